@@ -65,7 +65,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   await copyTemplate(host, scratch, scenario, join(folder, 'cluster'))
   useSmallCaches(scenario.smallCaches === true)
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
-  const scene = new Scene(cluster, folder, fail)
+  const scene = new Scene(cluster, folder, fail, scenario.byLibrary === true)
   let [at, steps] = ['start', 0]
   const failures: Failure[] = []
   const record = (error: unknown): void => void failures.push({ at, steps, ...describe(error, at) })

@@ -1,6 +1,6 @@
 /**
  * What the operator keeps away from the machines: a copy of the keyring, and perhaps a recovery kit. The operator does as told and
- * no more, so the copy is renewed only when a command or the manual asks for it.
+ * no more, so the copy is renewed only when a command, a warning or the manual asks for it.
  */
 import { copyFileSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,6 +21,10 @@ export class Safe {
     cluster.onOutput = (text, directory) => {
       if (directory === cluster.directory && text.includes('only copy')) this.renew()
     }
+  }
+
+  readonly heed = ({ code }: { readonly code: string }): void => {
+    if (code === 'only-copy') this.renew()
   }
 
   renew(): void {

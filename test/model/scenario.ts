@@ -18,6 +18,8 @@ export interface Scenario extends Shape {
   readonly smallCaches?: boolean
   /** The restore among the final checks uses `--fast`. */
   readonly endsFast?: boolean
+  /** Changes of access are calls of the library, and not commands. */
+  readonly byLibrary?: boolean
   readonly steps: readonly Step[]
 }
 
@@ -203,6 +205,7 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
         rules,
         smallCaches: seed % 4 === 0 || undefined,
         endsFast: seed % 3 === 0 || undefined,
+        byLibrary: seed % 7 < 3 || undefined,
         steps: withSnapshots(indexesFirst(steps, seed), seed).filter(({ op }) => !except.includes(op)),
       }))
     })

@@ -2,6 +2,8 @@
 import { join } from 'node:path'
 import type { Cipherlog, Done, Keyring, WatchEntry } from '@cipherlog/client'
 import type { MergingSet } from '@cipherlog/client/merging'
+import { Operator } from '@cipherlog/client/operator'
+import { commandEntrance, libraryEntrance, type Entrance } from './entrances.ts'
 import { Model, type Backup, type Command } from './model.ts'
 import type { RunningInstance } from './operations/replicated.ts'
 import { Safe } from './safe.ts'
@@ -40,6 +42,8 @@ export class Scene {
   readonly model = new Model(retention)
   readonly cluster: Cluster
   readonly safe: Safe
+  /** Makes the changes of access. */
+  readonly entrance: Entrance
   /** The operations that were not skipped, in their order. */
   readonly taken: string[] = []
   /** The restores with `--fast`, those that had a base, and those in which one was altered. */
@@ -97,7 +101,8 @@ export class Scene {
   readonly #open = new Map<string, Cipherlog>()
   #count = 0
 
-  constructor(cluster: Cluster, folder: string, fail: (error: unknown) => void) {
+  constructor(cluster: Cluster, folder: string, fail: (error: unknown) => void, byLibrary: boolean) {
+    this.entrance = byLibrary ? libraryEntrance(this) : commandEntrance(this)
     this.cluster = cluster
     this.folder = folder
     this.fail = fail
@@ -128,6 +133,11 @@ export class Scene {
       this.#open.set(name, await this.cluster.open(client === 'me' ? undefined : join(this.folder, client)))
     }
     return this.#open.get(name)!
+  }
+
+  /** The operator of a running program, who backs up the keyring only when a warning says so. */
+  async operator(): Promise<Operator> {
+    return new Operator(await this.handle('admin'), { onWarning: this.safe.heed })
   }
 
   /** The service keeps running until all programs end. */

@@ -183,3 +183,21 @@ export const operatorsTour: readonly Step[] = [
   disclose,
   provenExport,
 ]
+
+/** Every change of access, for a run through the library. */
+export const accessTour: readonly Step[] = [
+  { op: 'regrant', reads: ['people', 'prices'] },
+  { op: 'regrant', reads: ['prices'], keys: 'options', killedAfter: 25 },
+  { op: 'olderKeyring' },
+  { op: 'regrant', reads: ['people'], keys: 'printed' },
+  { op: 'invite' },
+  { op: 'revoke' },
+  { op: 'writer' },
+  { op: 'kit', killedAfter },
+  { op: 'regrant', reads: ['prices'], keys: 'options', rewraps: true },
+  { op: 'invite' },
+  { op: 'revoke', killedAfter: 20 },
+  { op: 'writer' },
+  { op: 'roll', killedAfter },
+  { op: 'revokeKey', namespace: 'people', killedAfter },
+]

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { allCommands, commandOf, excusedCommands } from '../model/commands.ts'
 import { excused, publicMethods } from '../model/public-methods.ts'
 import { report, runJob } from '../model/runner.ts'
-import { operatorsTour, tour } from '../model/tours.ts'
+import { accessTour, operatorsTour, tour } from '../model/tours.ts'
 import type { Result } from '../model/worker.ts'
 
 const runMsMax = 900_000
@@ -22,6 +22,7 @@ test(
           { op: 'keep', namespace: 'events', hours: 1, signsApart: true },
         ],
       },
+      { nodes: 1, byLibrary: true, steps: accessTour },
     ]
     const results: Result[] = []
     await Promise.all(

@@ -222,9 +222,9 @@ const trustMutants: readonly UnitMutant[] = [
     model,
     'hide no record',
   ),
-  mutantsOf('cli')(
+  sdk(
     'narrowed-client-keeps-its-key',
-    ['commands/clients/grant-client', 'const { surplus } = change', 'const surplus = []'],
+    ['operator/access/set-grants', '{ client, keysets, tolerates', '{ client, keysets: [], tolerates'],
     model,
     'has lost its grant',
   ),

@@ -5,13 +5,14 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
-import type { Operator } from '@cipherlog/client/operator'
+import type { Operator, Warning } from '@cipherlog/client/operator'
 import type { ConnectAsOptions, GuestOptions } from './admin/cluster/connect.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import { CommandEnded, type Context } from './context.ts'
 import { asUsageError } from './exit-codes.ts'
 import { writeNew } from './files.ts'
+import { warnOnce } from './terminal/output.ts'
 
 /** The command that writes the client's memory holds this lock. */
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')
@@ -33,11 +34,14 @@ export async function withLog<T>(
       context.output.progress('Waiting for the log …')
       const result = await use(log)
       // A saved content key saves the next command a new envelope.
-      if (log.keyring.unsaved) await log.keyring.save()
+      if (log.keyring.unsaved && readOnly !== true) await log.keyring.save()
       return result
     }),
   )
 }
+
+/** @param warn - prints a warning, unless a call of the operator has done so. */
+type OperatorWork<T> = (operator: Operator, log: Cipherlog, warn: (warning: Warning) => void) => Promise<T>
 
 /**
  * Connects as a key operator, whose keys are in the same keyring. With `--request` nothing is sent: the signing request
@@ -47,21 +51,20 @@ export async function withLog<T>(
  */
 export function withOperator<T>(
   context: Context,
-  use: (operator: Operator, log: Cipherlog) => Promise<T>,
+  use: OperatorWork<T>,
   signer: 'operator' | 'recovery' = 'operator',
 ): Promise<T> {
   const { requestFile, output } = context
   return withLog(context, async (log) => {
     const { Operator } = await import('@cipherlog/client/operator')
-    const operator = new Operator(log)
-    const { keyringWarnings } = await import('./admin/kit/key-findings.ts')
+    const warn = warnOnce(output)
+    const onWarning = ({ code, message }: Warning): void => {
+      // The result of `kit create` lists the gaps itself.
+      if (code !== 'kit-incomplete' || requestFile !== undefined) warn(message)
+    }
+    const operator = new Operator(log, { onWarning })
     const { keyringFile } = await readProfile(context.directory)
-    const before = log.keyring.entries
-    // A command that fails may have activated a new key version first.
-    const useAndWarn = (each: Operator): Promise<T> =>
-      use(each, log).finally(() => {
-        for (const warning of keyringWarnings(log, before, keyringFile)) output.warn(warning)
-      })
+    const useAndWarn = (outer: Operator) => Operator.asOneCall(outer, keyringFile, (each) => use(each, log, onWarning))
     if (requestFile === undefined) return useAndWarn(operator)
     const request = await operator.draft(useAndWarn, { byRecovery: signer === 'recovery' })
     await writeNew(requestFile, request)
@@ -77,16 +80,13 @@ export function withOperator<T>(
  * As {@link withOperator}, for a command that changes clients, grants, operators or keysets. It ends with a warning for each
  * difference between the keys and the grants.
  */
-export function changeAccess<T>(
-  context: Context,
-  use: (operator: Operator, log: Cipherlog) => Promise<T>,
-  signer?: 'operator' | 'recovery',
-): Promise<T> {
-  const useAndWarn = async (operator: Operator, log: Cipherlog): Promise<T> => {
-    const result = await use(operator, log)
+export function changeAccess<T>(context: Context, use: OperatorWork<T>, signer?: 'operator' | 'recovery'): Promise<T> {
+  const useAndWarn: OperatorWork<T> = async (operator, log, warn) => {
+    const result = await use(operator, log, warn)
     // A request has changed nothing yet, and `operators submit` warns.
     if (context.requestFile !== undefined) return result
-    const { accessWarnings, logTimeOf } = await import('./admin/access-findings.ts')
+    const { logTimeOf } = await import('@cipherlog/client/access')
+    const { accessWarnings } = await import('./admin/access-findings.ts')
     for (const warning of accessWarnings(log.view.current.registry, logTimeOf(log))) context.output.warn(warning)
     return result
   }

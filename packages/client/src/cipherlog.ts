@@ -15,6 +15,7 @@ import {
   toHex,
   type Random,
   type TimedClock,
+  type Warning,
 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { DefinedMachine, MachineDefinition } from '@cipherlog/registry'
@@ -618,14 +619,17 @@ export class Cipherlog {
    *
    * The keys with which the client reads do not change. If the keyring has been stolen, have an operator revoke the
    * client instead.
+   * @param options.onWarning - is told to back up the keyring. Default: a process warning.
    * @returns the event, or undefined if the change that an earlier call began has already taken effect.
    * @throws CipherlogError `ERR_KEY_MISSING` if the client's key is not in the keyring; RefusedError
    *   `ERR_REGISTRY_SIGNATURES` if several operators have to sign, `ERR_REGISTRY_KEY_STATE` within an hour of the last change.
    */
-  async changeKey(options: CallOptions = {}): Promise<AppliedEvent | undefined> {
-    checkOptions('changeKey', options, callOptionKinds)
+  async changeKey(
+    options: CallOptions & { readonly onWarning?: ((warning: Warning) => void) | undefined } = {},
+  ): Promise<AppliedEvent | undefined> {
+    checkOptions('changeKey', options, { ...callOptionKinds, onWarning: ['function'] })
     const { changeClientKey } = await import('./operator/client-key.ts')
-    return changeClientKey(this, options)
+    return changeClientKey(this, options, options.onWarning)
   }
 
   /**

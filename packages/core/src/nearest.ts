@@ -14,6 +14,12 @@ export function nearest(word: string, names: readonly string[]): string | undefi
   return best
 }
 
+/** @param path - of the object that has the option, such as `retention.`. */
+export function describeUnknownOption(method: string, name: string, names: readonly string[], path = ''): string {
+  const meant = nearest(name, names)
+  return `${method}() has no option ${path}${name}; ${meant ? `did you mean ${meant}?` : `it takes ${names.join(', ') || 'none'}`}`
+}
+
 /** Insertions, deletions, substitutions and swaps of neighbours that turn `a` into `b`. */
 function distance(a: string, b: string): number {
   const rows: number[][] = [Array.from({ length: b.length + 1 }, (_, j) => j)]

@@ -175,7 +175,7 @@ const durationMs = uint(31_536_000_000, 1000)
  * Settings of the placement driver, which splits, moves and merges groups by itself. Each field that is absent has the
  * driver's default.
  */
-const placementLimits = record(
+export const placementLimits = record(
   'placement-limits',
   {},
   {

@@ -23,6 +23,7 @@ import {
   tuple,
   uint,
   type TypeOf,
+  toHex,
 } from '@cipherlog/core'
 import { poseidon, sha256 } from '@cipherlog/crypto/hash'
 import { circuitId, digest, formatVersion } from './common.ts'
@@ -135,4 +136,24 @@ export function commitTo(value: unknown, declared: readonly ProvenField[], salt:
     throw new CipherlogError('ERR_RULE_BROKEN', message, { details: { field: name } })
   })
   return { commitment: bigintToBytes(poseidon([salt, ...fields]), 32), salt, fields }
+}
+
+/** The contributions to the two parts of a ceremony. */
+export type Contributions = Readonly<Record<'powersOfTau' | 'provingKeys', readonly { readonly sha256: Uint8Array }[]>>
+
+/**
+ * @param whose - continues the sentence that names a missing hash.
+ * @throws CipherlogError `ERR_CEREMONY_FILE` unless a ceremony has the contributions with these hashes.
+ */
+export function requireContributions(
+  { powersOfTau, provingKeys }: Contributions,
+  hashes: readonly Uint8Array[],
+  whose = '',
+): void {
+  const lacking = hashes.find((hash) => ![...powersOfTau, ...provingKeys].some((each) => equalBytes(each.sha256, hash)))
+  if (lacking === undefined) return
+  throw new CipherlogError(
+    'ERR_CEREMONY_FILE',
+    `The ceremony lacks the contribution ${toHex(lacking)}${whose}. Somebody has replaced it, or this is another ceremony. Do not use these keys.`,
+  )
 }

@@ -21,7 +21,8 @@ export async function connectToNewCluster(
   keyring.addNameKey(trustPolicy.cluster)
   const setup = await Cipherlog.connect({ endpoints, trustPolicy, keyring })
   try {
-    const operator = new Operator(setup, { signers: [cluster.operator] })
+    // The keys of a test need no backup.
+    const operator = new Operator(setup, { signers: [cluster.operator], onWarning: () => undefined })
     for (const [name, machine] of Object.entries(namespaces)) {
       const suite = machine === 'counter' ? suites.elgamalBjj : suites.hpkeXwing
       const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })

@@ -22,8 +22,8 @@ interface Listed {
 
 export const access = {
   /**
-   * The operator decides what a running service reads. The keys follow by the options of `clients grant`, or later by the
-   * commands that it prints. The first such step adds the service.
+   * The operator decides what a running service reads. The keys follow at once, or later by the
+   * commands that the warnings name. The first such step adds the service.
    */
   regrant: operation(
     'alone',
@@ -39,7 +39,7 @@ export const access = {
       if (service === undefined) await addService(scene, step.reads)
       else if (step.keys === 'options') await regrant(scene, service, step)
       else {
-        const { text } = await scene.cluster.run(step, 'clients', 'grant', service.name, ...grantsFor(step.reads))
+        const { text } = await scene.entrance.setGrants(service.name, grantsFor(step.reads), 'unchanged', step)
         service.reads = step.reads
         await checkList(scene)
         await mend(scene, text)
@@ -50,13 +50,14 @@ export const access = {
 }
 
 /** `envelope` lets the service confirm a rewrap. The last grant only keeps the list from being empty. */
-const grantsFor = (reads: readonly string[]): string[] =>
-  [...reads.map((name) => `${name}:read,envelope`), 'unused:read'].flatMap((grant) => ['--grant', grant])
+const grantsFor = (reads: readonly string[]): string[] => [
+  ...reads.map((name) => `${name}:read,envelope`),
+  'unused:read',
+]
 
 async function addService(scene: Scene, reads: readonly string[]): Promise<void> {
   const name = `service-${scene.next()}`
-  const add = ['clients', 'add', name, '--secret', '--read', ...grantsFor(reads)]
-  const { secret } = await scene.cluster.command<{ secret: string }>(...add)
+  const secret = await scene.entrance.addService(name, grantsFor(reads))
   scene.kept.service = { name, secret, reads }
   scene.kept.secrets.set(name, secret)
   await scene.serviceHandle()
@@ -67,10 +68,9 @@ async function regrant(
   service: Service,
   step: Interruption & { readonly reads: readonly string[]; readonly rewraps?: boolean },
 ): Promise<void> {
-  const words = ['clients', 'grant', service.name, ...grantsFor(step.reads), '--read', '--yes']
-  const { result } = await scene.cluster.run<{ given: { namespaces: string[]; older?: string }[] }>(step, ...words)
+  const { given } = await scene.entrance.setGrants(service.name, grantsFor(step.reads), 'follow', step)
   service.reads = step.reads
-  for (const { namespaces, older } of result.given) {
+  for (const { namespaces, older } of given) {
     if (older !== undefined && step.rewraps !== true) continue
     const log = await scene.serviceHandle()
     const namespace = step.reads.find((name) => namespaces.includes(name))!
@@ -131,6 +131,11 @@ export async function checkAccess(scene: Scene): Promise<void> {
 async function checkList(scene: Scene): Promise<Listed> {
   const listed = await scene.cluster.command<Listed>('clients', 'list')
   const { registry } = await (await scene.handle('admin')).view.refresh()
+  const { warnings } = await (await scene.operator()).checkAccess()
+  // A grace period may end between the two.
+  const lasting = (all: readonly { readonly code: string }[]) =>
+    all.map(({ code }) => code).filter((code) => code !== 'index-exposed' && code !== 'reader-in-grace')
+  assert.deepEqual(lasting(warnings), lasting(listed.differences), 'the differences of checkAccess, and clients list')
   const keyrings = await keyringsOf(scene)
   const { service } = scene.kept
   for (const namespace of probed) {

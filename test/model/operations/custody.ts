@@ -117,7 +117,7 @@ export const custody = {
   /** Makes the kit, or brings it up to date. */
   kit: operation('alone', 3, { killedAfter }, async (scene, step) => {
     const file = join(scene.safe.folder, 'kit')
-    await scene.cluster.run(step, 'kit', 'create', file)
+    await scene.entrance.makeKit(file, step)
     scene.safe.kit = file
     scene.history.hasKit = true
   }),

@@ -87,7 +87,11 @@ export const erasing = {
 
   keep: operation('alone', 1, { namespace: oneOf('people', 'events'), hours: oneOf(1, 72) }, async (scene, step) => {
     const log = await scene.handle('admin')
-    const [operator, { namespace }, keepMs] = [new Operator(log), step, step.hours * hourMs]
+    const [operator, { namespace }, keepMs] = [
+      new Operator(log, { onWarning: scene.safe.heed }),
+      step,
+      step.hours * hourMs,
+    ]
     if ('signsApart' in step) {
       const event = await operator.build({ type: 'setRetention', namespace, retention: { keepMs } })
       await operator.propose(signKeyEvent(event, log.keyring.operators(log.cluster)))

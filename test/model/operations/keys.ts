@@ -1,7 +1,6 @@
 /** Routine changes of keys. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { Operator } from '@cipherlog/client/operator'
 import type { Scene } from '../scene.ts'
 import { eventually } from '../world/sleep.ts'
 import { codeOf, killedAfter, oneOf, operation, skipped } from './operation.ts'
@@ -25,7 +24,7 @@ export const keys = {
   /** Afterwards no value needs the old versions, so they are retired. */
   rewrap: operation('alone', 3, { namespace: ofValues, retires: oneOf(false, true) }, async (scene, step) => {
     const { keyset, keyEpoch } = await rewrap(scene, step.namespace)
-    if (step.retires) await new Operator(await scene.handle('admin')).retireKeyVersion(keyset, keyEpoch - 1)
+    if (step.retires) await (await scene.operator()).retireKeyVersion(keyset, keyEpoch - 1)
   }),
 
   rekey: operation('alone', 1, {}, async (scene) => {
@@ -44,23 +43,20 @@ export const keys = {
 
   changeKey: operation('change', 1, {}, async (scene) => {
     try {
-      await (await scene.handle('admin')).changeKey()
+      await (await scene.handle('admin')).changeKey({ onWarning: scene.safe.heed })
     } catch (error) {
       // A client changes its key at most once an hour.
       if (codeOf(error) !== 'ERR_REGISTRY_KEY_STATE') throw error
       return skipped
     }
-    // The manual says to replace the copies of the keyring.
-    scene.safe.renew()
   }),
 }
 
-/** Rotates through a handle. The manual tells a sole reader to back up the keyring afterwards. */
+/** Rotates through a handle. */
 export async function rotate(scene: Scene, namespace: string): Promise<{ keyset: Uint8Array; keyEpoch: number }> {
   const admin = await scene.handle('admin')
   const { keyset } = admin.view.current.registry.namespace(namespace)!
-  const { keyEpoch } = await new Operator(admin).rotateKey({ keyset, readers: [admin.keyring], graceMs: 0 })
-  if (scene.safe.kit === undefined) scene.safe.renew()
+  const { keyEpoch } = await (await scene.operator()).rotateKey({ keyset, readers: [admin.keyring], graceMs: 0 })
   return { keyset, keyEpoch }
 }
 

@@ -64,7 +64,7 @@ async function createNamespace(scene: Scene): Promise<void> {
   const { registry } = await admin.view.refresh()
   const { keyset } = registry.namespace('people')!
   const { client } = admin.identity!
-  const operator = new Operator(admin)
+  const operator = new Operator(admin, { onWarning: scene.safe.heed })
   const application = { version: machine.version, code: machine.code }
   await operator.createNamespace({ name: namespace, machine: machine.name, application, suite: 1, keyset })
   const grant = { namespaces: namespace, operations: ['envelope', ...machine.operations] }

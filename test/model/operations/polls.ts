@@ -89,7 +89,8 @@ async function createPoll(scene: Scene): Promise<boolean> {
   const { model } = scene
   const admin = await scene.handle('admin')
   const poll = { name: `poll-${scene.next()}`, options: pollOptions, closesAt: Date.now() + hourMs, ballotsMin }
-  const create = (keyset: Uint8Array) => new Operator(admin).createPoll({ ...poll, keyset })
+  const create = (keyset: Uint8Array) =>
+    new Operator(admin, { onWarning: scene.safe.heed }).createPoll({ ...poll, keyset })
   if ((await admin.view.refresh()).registry.rulesVersion < pollsSince) {
     await assert.rejects(create(new Uint8Array(16)), { code: 'ERR_POLICY_RULES' })
     return false
@@ -101,7 +102,7 @@ async function createPoll(scene: Scene): Promise<boolean> {
 
 /** A restore can lose the key and its trustees, who then join again with the keyrings that they have. */
 async function createKey(scene: Scene, admin: Cipherlog): Promise<Uint8Array> {
-  const operator = new Operator(admin)
+  const operator = new Operator(admin, { onWarning: scene.safe.heed })
   const me = admin.view.current.registry.client(admin.identity!.client)!
   await operator.setGrants(me.id, [...me.grants, grant])
   const trustees = [me.id]

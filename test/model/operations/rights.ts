@@ -1,6 +1,5 @@
 /** Clients who come and go. A right that was taken away never returns unannounced. */
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
@@ -21,8 +20,8 @@ export const rights = {
     // A running handle may still know the address of a node that has left.
     const address = (await readProfile(cluster.directory)).endpoints[0]!
     const { request } = await cluster.command<{ request: string }>(...asGuest, address)
-    const add = ['clients', 'add', name, '--read', '--grant', '*:read,envelope,put,delete,append,add,adjust,transact']
-    const { invitation } = await cluster.command<{ invitation: string }>(...add, request)
+    const grants = ['*:read,envelope,put,delete,append,add,adjust,transact']
+    const invitation = await scene.entrance.invite(name, grants, request)
     await cluster.command(...asGuest, invitation)
     model.stored.guest = name
   }),
@@ -39,33 +38,19 @@ export const rights = {
 
   /** A client that only writes joins, or else loses its grant. */
   writer: operation('alone', 3, {}, async (scene) => {
-    const { cluster, model } = scene
+    const { entrance, model } = scene
     if (model.stored.writer !== undefined) return takeAway(scene, { of: 'grant', client: model.stored.writer })
     const name = `writer-${scene.next()}`
-    await cluster.command('clients', 'add', name, '--grant', 'people:envelope,put', '--out', join(scene.folder, name))
+    await entrance.addWriter(name, ['people:envelope,put'], join(scene.folder, name))
     model.stored.writer = name
   }),
 
   /** A list that grows is imported again. Each member is one client, whose secret writes under the present name key. */
   roll: operation('alone', 2, { killedAfter }, async (scene, step) => {
     const { cluster } = scene
-    const [list, out] = [join(scene.folder, 'roll.csv'), join(scene.folder, 'roll.jsonl')]
     const labels = ['member-a', 'member-b', `member-${scene.next()}`]
-    writeFileSync(list, ['id', ...labels].join('\n'))
-    await cluster.run(
-      step,
-      'clients',
-      'import',
-      list,
-      '--label-field',
-      'id',
-      '--grant',
-      'offsets:envelope,put',
-      '--out',
-      out,
-    )
+    const secret = await scene.entrance.addList(labels, ['offsets:envelope,put'], step)
     const admin = await scene.handle('admin')
-    const { secret } = JSON.parse(readFileSync(out, 'utf8').split('\n')[0]!) as { secret: string }
     const member = await Cipherlog.fromSecret(secret, { dial: cluster.wire.dial })
     await member
       .kv('offsets')
@@ -82,15 +67,14 @@ export const rights = {
   }),
 }
 
-/** Runs the commands that the manual gives for a revocation. A key version must be the active one. */
+/** Takes the steps that the manual gives for a revocation. A key version must be the active one. */
 export async function takeAway(scene: Scene, revocation: Revocation, step: Interruption = {}): Promise<void> {
-  const { cluster, model } = scene
+  const { entrance, model } = scene
   if (revocation.of === 'key') {
     const { keyEpoch } = await activeVersion(scene, revocation.namespace)
-    await cluster.run(step, 'keys', 'revoke', revocation.namespace, String(keyEpoch), '--reason', 'has leaked')
-  } else if (revocation.of === 'client') {
-    await cluster.run(step, 'clients', 'revoke', revocation.client, '--reason', 'has left', '--yes')
-  } else await cluster.run(step, 'clients', 'grant', revocation.client, '--grant', 'events:append')
+    await entrance.revokeKey(revocation.namespace, keyEpoch, step)
+  } else if (revocation.of === 'client') await entrance.remove(revocation.client, step)
+  else await entrance.setGrants(revocation.client, ['events:envelope,append'], 'unchanged', step)
   model.revoke(revocation)
 }
 

@@ -7,7 +7,7 @@ export const schema = {
   applySchema: operation('alone', 2, {}, async (scene) => {
     const admin = await scene.handle('admin')
     const { registry } = await admin.view.refresh()
-    const operator = new Operator(admin)
+    const operator = new Operator(admin, { onWarning: scene.safe.heed })
     await scene.cluster.command(
       'namespaces',
       'create',

@@ -1,6 +1,7 @@
 import type { Cipherlog } from '@cipherlog/client'
+import { resettableBy } from '@cipherlog/client/access'
 import { describe, expect, test } from 'vitest'
-import { parseGrant, requireOperations, resettableBy } from './grants.ts'
+import { parseGrant, requireOperations } from './grants.ts'
 
 describe('parseGrant()', () => {
   test('grants every operation if none is named', () => {
@@ -48,7 +49,7 @@ test.each([
   ['eu/*:delete', ['eu/stock']],
   ['*:put,read', []],
   ['meters', []],
-])('resettableBy() finds the rule-bound namespaces that the grant %s can reset', async (text, names) => {
+])('resettableBy() finds the rule-bound namespaces that the grant %s can reset', (text, names) => {
   const plain = { machine: 'kv', suite: 1, keyset: new Uint8Array(16), readPolicy: 1 }
   const ruled = { ...plain, circuit: 'rising' }
   const namespaces = [
@@ -57,5 +58,5 @@ test.each([
     { ...ruled, name: 'eu/stock' },
     { ...ruled, name: 'meters', noDelete: true },
   ]
-  expect(await resettableBy([parseGrant(text)], namespaces)).toEqual(names)
+  expect(resettableBy([parseGrant(text)], namespaces)).toEqual(names)
 })

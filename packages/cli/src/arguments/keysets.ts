@@ -1,9 +1,9 @@
-/** Finds a keyset by what a person types, and finds the namespaces and readers of keysets. */
-import { CipherlogError, equalBytes, namedLike, toHex } from '@cipherlog/core'
+/** Finds a keyset, or one of its readers, by what a person types. */
+import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { UsageError } from '../exit-codes.ts'
 import type { Cipherlog } from '@cipherlog/client'
-import { kitsOf } from '@cipherlog/client/recovery-kit'
+import { kitsOf, namespacesOf } from '@cipherlog/client/recovery-kit'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
 
@@ -32,16 +32,8 @@ export function keysetNamed(registry: Registry, text: string): Uint8Array {
   )
 }
 
-/** Names of the namespaces that are sealed for a keyset. */
-export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
-  return registry
-    .namespaces()
-    .filter((namespace) => equalBytes(namespace.keyset, keyset))
-    .map(({ name }) => name)
-}
-
 /** The signing keys of a keyring's readers, in hex. */
-export function ownReaders({ keyring, cluster }: Cipherlog): string[] {
+function ownReaders({ keyring, cluster }: Cipherlog): string[] {
   return keyring.of('reader', cluster).map(({ signingKey }) => toHex(publicKeyOf(signingKey)))
 }
 

@@ -110,7 +110,8 @@ async function published(trailDirectory: string, leaf: number): Promise<void> {
 
 async function createNamespace(log: Cipherlog): Promise<void> {
   if (log.view.current.registry.namespace(namespace) !== undefined) return
-  const operator = new Operator(log)
+  // The keys end with the demonstration, and need no backup.
+  const operator = new Operator(log, { onWarning: () => undefined })
   const suite = suites.hpkeXwing
   const { keyset } = await operator.createKeyset({ suite, readers: [log.keyring] })
   await operator.createNamespace({ name: namespace, machine: 'kv', suite, keyset })

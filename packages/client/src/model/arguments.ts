@@ -3,7 +3,7 @@
  * type would otherwise be ignored, and the call would not do what its caller expects. The ranges of values are checked
  * where they are used.
  */
-import { nearest } from '@cipherlog/core'
+import { describeUnknownOption } from '@cipherlog/core'
 import { kindOf } from './realm.ts'
 
 const descriptions = {
@@ -34,10 +34,7 @@ export function checkOptions(method: string, options: unknown, kinds: Readonly<R
   for (const name in options as object) {
     const value = (options as Record<string, unknown>)[name]
     if (value === undefined) continue
-    if (!Object.hasOwn(kinds, name)) {
-      const meant = nearest(name, Object.keys(kinds))
-      throw new TypeError(`${method}() has no option ${name}${meant ? `; did you mean ${meant}?` : listOf(kinds)}`)
-    }
+    if (!Object.hasOwn(kinds, name)) throw new TypeError(describeUnknownOption(method, name, Object.keys(kinds)))
     if (!isOneOf(value, kinds[name]!)) throw wrongKind(`the option ${name} of ${method}()`, value, kinds[name]!)
   }
 }

@@ -1,16 +1,37 @@
-/** Registers an application's circuit: a key event names it, and the nodes get its file. */
-import { equalBytes, RefusedError, utf8 } from '@cipherlog/core'
+/**
+ * Registers an application's circuit: a key event names it, and the nodes get its file.
+ *
+ * Invariant: the file is its builder's claim. Its constraints and its ceremony are verified, or a warning says that they were not.
+ */
+import { CipherlogError, equalBytes, RefusedError, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { decodeCircuitFile } from '@cipherlog/format/own-circuit'
-import { importCeremonyTransfer } from '#runtime'
-import type { Cipherlog } from '../cipherlog.ts'
-import type { AppliedEvent, Operator } from './operator.ts'
+import {
+  decodeCircuitFile,
+  encodeCircuitFile,
+  requireContributions,
+  type CircuitFile,
+  type Contributions,
+} from '@cipherlog/format/own-circuit'
+import { importCeremonyTransfer, importProver } from '#runtime'
+import type { EventSender } from './event-sender.ts'
+import type { AppliedEvent } from './operator.ts'
 
 export interface RegisterCircuitOptions {
   /** If false, the nodes do not get the file. Use it in a draft, whose event is not on the log yet. Default: true. */
   readonly upload?: boolean | undefined
   /** Called before the file is sent to a node. */
   readonly onUpload?: ((address: string) => void) | undefined
+  /** A complete ceremony, which is verified, and whose keys replace those of the circuit's file. Needs `@cipherlog/prover`. */
+  readonly ceremony?:
+    | {
+        readonly file: Uint8Array
+        /** The hashes that its participants have published, 32 bytes each. The ceremony must have these contributions. */
+        readonly hashes?: readonly Uint8Array[] | undefined
+        /** The BLAKE2b-512 hash of its finished powers of tau, if they are not well known. */
+        readonly trustedPowers?: Uint8Array | undefined
+        readonly onProgress?: ((step: string, fraction?: number) => void) | undefined
+      }
+    | undefined
 }
 
 export interface RegisteredCircuit {
@@ -21,26 +42,89 @@ export interface RegisteredCircuit {
   readonly problems: readonly string[]
 }
 
+type Ceremony = NonNullable<RegisterCircuitOptions['ceremony']>
+
+/** The part of `@cipherlog/prover` that checks circuits. */
+interface CircuitVerifier {
+  verifySource(circuit: CircuitFile): Promise<void>
+  verifyCeremony(
+    file: Uint8Array,
+    options: Pick<Ceremony, 'trustedPowers' | 'onProgress'> & { readonly circuits: readonly CircuitFile[] },
+  ): Promise<Contributions & { readonly circuits: readonly Pick<CircuitFile, 'verificationKey'>[] }>
+  provingKeysOf(file: Uint8Array, circuits: readonly CircuitFile[]): Uint8Array[]
+}
+
 export async function registerCircuit(
-  operator: Operator,
-  { view, replicas }: Cipherlog,
-  file: Uint8Array,
-  { upload = true, onUpload }: RegisterCircuitOptions,
+  events: EventSender,
+  built: Uint8Array,
+  { upload = true, onUpload, ceremony: given }: RegisterCircuitOptions,
 ): Promise<RegisteredCircuit> {
-  const { id, fields, source, r1cs, verificationKey, ceremony } = decodeCircuitFile(file)
+  const { view, replicas } = events.log
+  const file = given === undefined ? built : await withKeysOf(given, decodeCircuitFile(built))
+  const circuit = decodeCircuitFile(file)
+  const { id, fields, source, r1cs, verificationKey, ceremony } = circuit
   const rule = { fields, source: sha256(utf8(source)), file: sha256(file) }
-  const { registry } = await view.refresh()
-  const known = registry.circuit(id)
+  const known = (await view.refresh()).registry.circuit(id)
   if (known !== undefined && (known.rule === undefined || !equalBytes(known.rule.file, rule.file))) {
     throw new RefusedError(
       'ERR_REGISTRY_ID_USED',
       `The cluster has another circuit ${id}, or other keys for it, and circuits cannot be replaced. Each build makes new keys: use the file that was registered, or build with another --name.`,
     )
   }
-  const circuits = [{ id, r1cs: sha256(r1cs), verificationKey, ceremony, rule }]
-  const { rulesVersion } = registry
-  const event = known === undefined ? await operator.submit({ type: 'setRules', rulesVersion, circuits }) : undefined
+  let event: AppliedEvent | undefined
+  // A later compiler may give other constraints, and a registered file must still reach new nodes.
+  if (known === undefined) {
+    await checkClaims(events, circuit, given)
+    const circuits = [{ id, r1cs: sha256(r1cs), verificationKey, ceremony, rule }]
+    event = await events.submit({ type: 'setRules', rulesVersion: events.registry.rulesVersion, circuits }, {})
+  }
   if (!upload) return { id, event, problems: [] }
   const { giveToAll } = await importCeremonyTransfer()
-  return { id, event, problems: await giveToAll(replicas.nodeRoutes, file, onUpload) }
+  const problems = await giveToAll(replicas.nodeRoutes, file, onUpload)
+  // Anybody can then verify the ceremony.
+  const more = given === undefined ? [] : await giveToAll(replicas.nodeRoutes, given.file, onUpload)
+  return { id, event, problems: [...new Set([...problems, ...more])] }
+}
+
+async function checkClaims(events: EventSender, circuit: CircuitFile, verified: Ceremony | undefined): Promise<void> {
+  const verifier = await findVerifier()
+  if (verifier === undefined) {
+    const message = 'Without @cipherlog/prover, it could not be checked that the constraints are those of the source.'
+    events.warn({ code: 'source-unverified', severity: 'warning', message })
+  } else await verifier.verifySource(circuit)
+  if (circuit.ceremony === undefined || verified !== undefined) return
+  events.warn({
+    code: 'ceremony-unverified',
+    severity: 'warning',
+    message: `The file of ${circuit.id} claims keys from a ceremony that was not given, so its builder may be able to forge proofs. Run \`cipherlog ceremony verify FILE --circuit ${circuit.id}\` before you use it.`,
+  })
+}
+
+/** The circuit's file with the keys of a ceremony in place of the development keys. The same inputs give the same bytes. */
+async function withKeysOf(
+  { file, hashes = [], trustedPowers, onProgress }: Ceremony,
+  circuit: CircuitFile,
+): Promise<Uint8Array> {
+  const verifier = await findVerifier()
+  if (verifier === undefined) {
+    const message = 'A ceremony needs @cipherlog/prover (GPL-3.0-or-later): install it beside this package.'
+    throw new CipherlogError('ERR_PROVER_MISSING', message)
+  }
+  const result = await verifier.verifyCeremony(file, { circuits: [circuit], trustedPowers, onProgress })
+  requireContributions(result, hashes)
+  const [provingKey] = verifier.provingKeysOf(file, [circuit])
+  const { verificationKey } = result.circuits[0]!
+  return encodeCircuitFile({ ...circuit, provingKey: provingKey!, verificationKey, ceremony: sha256(file) })
+}
+
+/** Undefined if the package is not installed, is too old, or cannot run here. */
+async function findVerifier(): Promise<CircuitVerifier | undefined> {
+  try {
+    const found = await importProver()
+    return 'verifySource' in found ? (found as CircuitVerifier) : undefined
+  } catch (error) {
+    const { code } = error as { readonly code?: string }
+    if (code === 'ERR_MODULE_NOT_FOUND' || code === 'ERR_UNSUPPORTED_RUNTIME') return undefined
+    throw error
+  }
 }

@@ -5,6 +5,7 @@
  * the new one is proven to be in effect. So a crash at any point loses no key, and another call finishes what the first
  * began.
  */
+import { emitWarning, type Warning } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
@@ -44,7 +45,11 @@ export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | unde
 }
 
 /** As `Cipherlog.changeKey`. */
-export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<AppliedEvent | undefined> {
+export function changeClientKey(
+  log: Cipherlog,
+  options: CallOptions,
+  warn: (warning: Warning) => void = emitWarning,
+): Promise<AppliedEvent | undefined> {
   return withDeadline(log.clock, options, async (deadline) => {
     // An `Operator` would bring all its code into every browser's bundle.
     const events = new EventSender(log, [])
@@ -58,6 +63,11 @@ export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<A
     })
     await checkMayWrite(log.identity!, log.view)
     await log.keyring.save()
+    warn({
+      code: 'only-copy',
+      severity: 'warning',
+      message: 'This keyring holds the only copy of the new key. Back it up.',
+    })
     return event
   })
 }

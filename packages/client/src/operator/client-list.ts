@@ -11,6 +11,7 @@ import { possessionOf, type Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { checkArgument } from '../model/arguments.ts'
+import { grantWarnings, unknownNamespaces } from './access/grant-warnings.ts'
 import { checkRequest } from './check-request.ts'
 import type { EventSender } from './event-sender.ts'
 import { openRequest, sealInvitation, type OpenedRequest } from './invitation.ts'
@@ -75,6 +76,7 @@ export async function addClients(
   checkDistinct(candidates)
   await view.refresh()
   let missing = findMissing(events.registry, candidates, grants)
+  events.warn(...grantWarnings(events.registry, grants), ...unknownNamespaces(events.registry, grants))
   const added = new Set(missing)
   const addChain = async (): Promise<void> => {
     missing = findMissing(events.registry, candidates, grants)

@@ -2,7 +2,8 @@
  * Fields of definitions and options, for `checkOptions`. A misspelt field would otherwise be silently replaced by its
  * default.
  */
-import type { NamespaceDefinition } from '@cipherlog/format'
+import type { KnownOptions } from '@cipherlog/core'
+import { grant, namespaceDefinition, type NamespaceDefinition } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import type { OptionKinds } from '../model/arguments.ts'
 import type { CallOptions } from '../model/deadline.ts'
@@ -22,11 +23,14 @@ export const wantedNamespaceFields: OptionKinds<Omit<NamespaceDefinition, 'poll'
   retention: ['object'],
 }
 
-export const namespaceFields: OptionKinds<NamespaceDefinition & { readonly event: unknown }> = {
+export const namespaceFields: OptionKinds<
+  NamespaceDefinition & { readonly event: unknown; readonly warnings: unknown }
+> = {
   ...wantedNamespaceFields,
   poll: ['object'],
   // Ignored, so that the result of `createKeyset` can be spread into a definition.
   event: ['object'],
+  warnings: ['Array'],
 }
 
 export const keyRulesFields: OptionKinds<SetKeyRules> = {
@@ -49,6 +53,8 @@ export const optionsOf = {
   addClients: { ...limits, grants: ['Array'], onProgress: ['function'] },
   invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'] },
   removeReader: { ...limits, graceMs: ['number'] },
+  removeClient: { ...limits, onGroup: ['function'], takeKeys: ['boolean'] },
+  checkAccess: limits,
   createKeyset: {
     ...limits,
     suite: ['number'],
@@ -57,7 +63,7 @@ export const optionsOf = {
     readyMin: ['number'],
     label: ['string'],
   },
-  // The last two are ignored, so that the result of `createKeyset` or `rotateKey` can be spread into the options.
+  // The last three are ignored, so that the result of `createKeyset` or `rotateKey` can be spread into the options.
   rotateKey: {
     ...limits,
     keyset: ['Uint8Array'],
@@ -65,10 +71,11 @@ export const optionsOf = {
     members: ['Array', 'function'],
     graceMs: ['number'],
     event: ['object'],
+    warnings: ['Array'],
     keyEpoch: ['number'],
   },
   beginTrusteesKey: { trustees: ['Array'], threshold: ['number'], label: ['string'] },
-  // `event` is ignored, so that the result of `createTrusteesKeyset` can be spread into a definition.
+  // The last two are ignored, so that the result of `createTrusteesKeyset` can be spread into a definition.
   createPoll: {
     name: ['string'],
     keyset: ['Uint8Array'],
@@ -79,6 +86,7 @@ export const optionsOf = {
     closesAt: ['Date', 'number'],
     ballotsMin: ['number'],
     event: ['object'],
+    warnings: ['Array'],
   },
   ensureNamespace: limits,
   createIndex: {
@@ -91,7 +99,50 @@ export const optionsOf = {
   rebuildIndex: indexWork,
   dropIndex: indexWork,
   checkIndexes: { ...indexWork, repair: ['boolean'] },
-  registerCircuit: { ...limits, upload: ['boolean'], onUpload: ['function'] },
+  registerCircuit: { ...limits, upload: ['boolean'], onUpload: ['function'], ceremony: ['object'] },
+  ceremony: { file: ['Uint8Array'], hashes: ['Array'], trustedPowers: ['Uint8Array'], onProgress: ['function'] },
   enableGroups: { ...limits, membersMin: ['number'], zonesMin: ['number'], registryAgeMsMax: ['number'] },
   setOperators: { threshold: ['number'], add: ['Array'], remove: ['Array'], recovery: ['object'] },
 } as const
+
+/** The options of `setGrants` that decide about keys. The text `false` must not count as true. */
+export const keyChangeKinds = {
+  add: ['boolean'],
+  read: ['boolean'],
+  force: ['boolean'],
+  takeKeys: ['boolean'],
+} as const
+
+const wait = { ...limits, published: true, inGroups: true, onGroup: true } as const
+/** The results of `createKeyset` and `rotateKey` can be spread into these options. */
+const version = { ...limits, keyset: true, keyEpoch: true, readers: true, event: true, warnings: true } as const
+
+/** For `screenUnknownOptions`: the arguments, and the objects within arguments, that were released without a check. */
+export const fieldsOf = {
+  limits,
+  wait,
+  submit: { ...wait, byRecovery: true },
+  grants: grant,
+  namespace: namespaceDefinition,
+  setGrants: { ...wait, ...keyChangeKinds },
+  // The result of `addClient` is an identity too.
+  listedClient: {
+    request: true,
+    client: true,
+    secretKey: true,
+    nextSecretKey: true,
+    label: true,
+    event: true,
+    warnings: true,
+  },
+  addRecoveryKit: { ...limits, force: true },
+  activateKeyVersion: { ...version, graceMs: true },
+  destroyKeyVersion: version,
+  rotateDueKeys: { ...limits, readers: true, graceMs: true },
+  poll: { ...optionsOf.createPoll, choose: { least: true, most: true } },
+  cosignerSet: { ...wait, members: true, quorum: true, answerPossession: true },
+  operators: { ...optionsOf.setOperators, recovery: { threshold: true, delayMs: true, keys: true } },
+  draft: { ...limits, validMs: true, byRecovery: true },
+  node: { member: true, answerPossession: true, zone: true },
+  pausedEntry: { index: true, digest: true, group: true },
+} as const satisfies Record<string, KnownOptions>

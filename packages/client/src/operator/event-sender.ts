@@ -3,7 +3,7 @@
  *
  * Invariant: the sender of a call with a deadline sends nothing after that call has ended.
  */
-import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex, type Warning } from '@cipherlog/core'
 import { entryKinds, roles, type KeyOperation } from '@cipherlog/format'
 import {
   buildKeyEvent,
@@ -26,6 +26,7 @@ import { eventMsMax } from '../verify/key-ages.ts'
 import { firstCheckpointOfHour } from '../verify/lasting-checkpoint.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
+import type { Report } from './access/report.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { inTurn } from './event-turns.ts'
 import type { AppliedEvent, SubmitOptions, WaitOptions } from './operator.ts'
@@ -48,6 +49,8 @@ interface SignedEntry {
 
 export class EventSender {
   readonly log: Cipherlog
+  /** In the sender of one call: collects its warnings. */
+  report: Report | undefined
   readonly #signers: readonly OperatorSigner[]
   /** In the sender of one call: aborts when the call has ended. */
   #ended: AbortSignal | undefined
@@ -69,6 +72,15 @@ export class EventSender {
     return this.#draft !== undefined
   }
 
+  warn(...warnings: readonly Warning[]): void {
+    this.report?.add(...warnings)
+  }
+
+  /** For a call that may find nothing left to send. A draft has changed nothing, so its submission is checked instead. */
+  checkAccessAtEnd(): void {
+    if (this.report !== undefined && !this.isDraft) this.report.checksAccess = true
+  }
+
   /** Stops the work of a call that has ended. */
   throwIfEnded(): void {
     this.#ended?.throwIfAborted()
@@ -86,6 +98,7 @@ export class EventSender {
   async within<T>(options: CallOptions, work: (events: EventSender) => Promise<T>): Promise<T> {
     const events = new EventSender(this.log, this.#signers)
     events.#draft = this.#draft
+    events.report = this.report
     try {
       return await withDeadline(this.log.clock, options, (deadline) => {
         events.#ended = deadline?.signal
@@ -156,6 +169,7 @@ export class EventSender {
     const { view } = this.log
     const { event, digest } = decodeKeyEvent(signed)
     const { leaf } = await this.#send({ kind: entryKinds.keyEvent, signed })
+    this.report?.noteEvent(event.operation)
     const applied = { number: event.number, leaf, digest }
     if (!published) return applied
     await view.past(leaf)

@@ -35,3 +35,8 @@ export { makeKeyVersion, memberOf, readerOf, readersMax, type LocalReader } from
 export { secretOfVersion, sealShare, type SharedVersion } from '../keys/key-shares.ts'
 export type { RegisterCircuitOptions, RegisteredCircuit } from './circuits.ts'
 export type { Grant, NamespaceDefinition } from '@cipherlog/format'
+export type { GivenKeyset } from './access/key-change.ts'
+export type { RemoveClientOptions, RemovedClient } from './access/remove-client.ts'
+export type { Warned } from './access/report.ts'
+export type { ChangedGrants, SetGrantsOptions } from './access/set-grants.ts'
+export type { Warning } from '@cipherlog/core'

@@ -21,7 +21,7 @@ test('rotateDueKeys() rotates only keys that are due and whose reader is in the 
   const { keyset: free } = await operator.createKeyset({ suite, readers: [keyring] })
   const log = await connect()
   const due = () => operator.rotateDueKeys({ readers: [keyring], graceMs: 0 })
-  expect(await due()).toEqual({ rotated: [], left: [] })
+  expect(await due()).toEqual({ rotated: [], left: [], warnings: [] })
   await operator.setKeyRules(keyset, { rotateAfterMs: 90 * day, endAfterMs: 10 * day })
   await operator.setKeyRules(theirs, { rotateAfterMs: 91 * day })
   expect(await keyAges(log)).toMatchObject([
@@ -29,7 +29,7 @@ test('rotateDueKeys() rotates only keys that are due and whose reader is in the 
     { keyset: theirs, keyEpoch: 1, endsAt: undefined },
   ])
   testLog.clock.time += 89 * day
-  expect(await due()).toEqual({ rotated: [], left: [] })
+  expect(await due()).toEqual({ rotated: [], left: [], warnings: [] })
   testLog.clock.time += 2 * day + 1000
   expect(await due()).toMatchObject({ rotated: [{ keyset, keyEpoch: 2 }], left: [{ keyset: theirs }] })
   expect(await due()).toMatchObject({ rotated: [], left: [{ keyset: theirs }] })
@@ -63,7 +63,7 @@ test('a key becomes due, and then ends, according to how much was written under 
   await append()
   const due = () => operator.rotateDueKeys({ readers: [keyring], graceMs: 0 })
   expect(await keyAges(log)).toMatchObject([{ keyset, entries: 2, isDue: false, hasEnded: false, dueAt: undefined }])
-  expect(await due()).toEqual({ rotated: [], left: [] })
+  expect(await due()).toEqual({ rotated: [], left: [], warnings: [] })
   await append()
   expect(await keyAges(log)).toMatchObject([{ entries: 3, isDue: true, hasEnded: false }])
   await append()

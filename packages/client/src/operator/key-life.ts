@@ -11,6 +11,7 @@ import { keyAges, type KeyAge } from '../verify/key-ages.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { isSecretOf } from '../keys/version-secret.ts'
 import { envelopesNeeding } from '../values/rewrap.ts'
+import type { EventSender } from './event-sender.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { localReaders } from './reader-keys.ts'
 
@@ -42,9 +43,10 @@ export async function rotateDueKeys(
 /** {@link Operator.destroyKeyVersion} describes it. */
 export async function destroyKeyVersion(
   operator: Operator,
-  log: Cipherlog,
+  events: EventSender,
   { keyset, keyEpoch, readers }: Parameters<Operator['destroyKeyVersion']>[0],
 ): Promise<AppliedEvent | undefined> {
+  const { log } = events
   const { registry } = await log.view.refresh()
   const isDestroyed = registry.keyset(keyset)?.versions.get(keyEpoch)?.end === keyEnds.destroyed
   if (!isDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers)
@@ -52,7 +54,12 @@ export async function destroyKeyVersion(
     ? undefined
     : await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed })
   // A drafted event has no leaf. Its request may never be sent, so the secret stays until the call is repeated.
-  if (Number.isNaN(event?.leaf)) return event
+  if (Number.isNaN(event?.leaf)) {
+    const message =
+      'The secret stays in this keyring. Destroy the version again, without a request, once this one is submitted.'
+    events.warn({ code: 'secret-not-destroyed', severity: 'warning', message })
+    return event
+  }
   const { suite, versions } = log.view.current.registry.keyset(keyset)!
   for (const keyring of readers) {
     await keyring.reload()

@@ -10,7 +10,6 @@ import {
   type KeysetEntry,
   type Registry,
 } from '@cipherlog/registry'
-import type { Cipherlog } from '../cipherlog.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
@@ -50,7 +49,7 @@ export async function createKeyset(
   members.push(...kitsBeside(events.registry, suite, members))
   const readers = keyrings.map((keyring, member) => ({ keyring, member }))
   const shared = members.length > keyrings.length
-  const version = await savedVersion(log, keyrings, { keyset, keyEpoch: 1, suite, members, readers, shared })
+  const version = await savedVersion(events, keyrings, { keyset, keyEpoch: 1, suite, members, readers, shared })
   const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
   await operator.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
   return { keyset, event: await operator.activateKeyVersion({ keyset, keyEpoch: 1, readers: keyrings, graceMs: 0 }) }
@@ -109,7 +108,7 @@ async function nextVersion(
   const readers = localReaders(keyrings, cluster, members)
   const { suite } = entry
   const shared = named !== undefined
-  const version = await savedVersion(events.log, keyrings, { keyset, keyEpoch, suite, members, readers, shared })
+  const version = await savedVersion(events, keyrings, { keyset, keyEpoch, suite, members, readers, shared })
   const signingKey = signingKeyOf(endorser, cluster, entry.members)
   const endorsement: [number, Uint8Array] = [
     endorser.member,
@@ -120,7 +119,7 @@ async function nextVersion(
 
 /** Makes a key version, and saves its secrets in the keyrings before anything is sent. */
 async function savedVersion(
-  { cluster, random, view }: Cipherlog,
+  { log: { cluster, random, view }, report }: EventSender,
   keyrings: readonly Keyring[],
   parts: Omit<Parameters<typeof makeKeyVersion>[0], 'cluster' | 'cellNames' | 'random'>,
 ): Promise<KeyVersion> {
@@ -128,6 +127,10 @@ async function savedVersion(
   for (const keyring of keyrings) await makeRoom(keyring, view.current.registry)
   const version = await makeKeyVersion({ ...parts, cluster, cellNames, random })
   for (const keyring of keyrings) await keyring.save()
+  const { keyset, keyEpoch, readers } = parts
+  const holders = [...new Set(readers.map(({ keyring }) => keyring))]
+  if (version.shares === undefined && holders.length === 1)
+    report?.onlyCopies.push({ keyring: holders[0]!, keyset, keyEpoch })
   return version
 }
 

@@ -4,8 +4,10 @@
  * Operators hold no decryption key. If operators work on different machines, `build` returns the bytes that each signs
  * with `operatorSignature`, and `propose` takes the result of `assembleKeyEvent` (both in `@cipherlog/registry`).
  */
+import { screenUnknownOptions } from '@cipherlog/core'
 import {
-  readPolicies,
+  keyOperation,
+  placementLimits,
   type CosignerMember,
   type Grant,
   type KeyOperation,
@@ -14,19 +16,35 @@ import {
   type PlacementLimits,
   type Suite,
 } from '@cipherlog/format'
-import { isolatedMachinesSince, type OperatorSigner } from '@cipherlog/registry'
 import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
+import type { CallOptions } from '../model/deadline.ts'
 import { Kv } from '../values/kv.ts'
-import type { FollowingGroup } from '../verify/following.ts'
 import type { KeyAge } from '../verify/key-ages.ts'
-import { defaultCircuit } from '../verify/namespaces.ts'
+import { checkAccess, logTimeOf } from './access/findings.ts'
+import {
+  removeClient,
+  removeReader,
+  revokeClient,
+  type RemoveClientOptions,
+  type RemovedClient,
+} from './access/remove-client.ts'
+import type { Warned } from './access/report.ts'
+import { setGrants, type ChangedGrants, type SetGrantsOptions } from './access/set-grants.ts'
+import type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions } from './call-types.ts'
+import { Calls } from './calls.ts'
 import { registerCircuit, type RegisterCircuitOptions, type RegisteredCircuit } from './circuits.ts'
-import { keyRulesFields, namespaceFields, optionsOf, wantedNamespaceFields } from './definition-fields.ts'
+import {
+  fieldsOf,
+  keyChangeKinds,
+  keyRulesFields,
+  namespaceFields,
+  optionsOf,
+  wantedNamespaceFields,
+} from './definition-fields.ts'
 import { addClients, type AddClientsOptions, type ListedClient, type RegisteredClient } from './client-list.ts'
 import { EventSender } from './event-sender.ts'
 import type { GenesisOptions } from './genesis.ts'
@@ -35,92 +53,69 @@ import type { IndexAdmin, IndexReport, IndexWorkOptions, NewIndex } from './inde
 import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { addRecoveryKit, type AddedKit } from './kit/add-kit.ts'
-import { isKit } from './kit/coverage.ts'
+import { scheduleWarnings } from './kit/only-copies.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
+import { createNamespace, setRetention } from './schema/definitions.ts'
 import { ensureNamespace, type EnsuredNamespace, type WantedNamespace } from './schema/namespaces.ts'
 import { addNode, setCosigners, setZone, type NewNode } from './nodes.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
 import { createPoll, type NewPoll } from './polls.ts'
 import type { PausedEntry } from './quarantine.ts'
-import { addClient, invite, removeReader, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
+import { addClient, invite, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
 import { signedEvents } from './signing-requests.ts'
 import { createTrusteesKeyset } from './trustees.ts'
 
-/** An applied key event. */
-export interface AppliedEvent {
-  readonly number: number
-  readonly leaf: number
-  /** SHA-256 of the event without signatures. */
-  readonly digest: Uint8Array
-  /**
-   * The groups that had not synced the event when the call ended, as 32 hex digits each. Too few of their nodes may be
-   * running, or they cannot reach the root log.
-   */
-  readonly openGroups?: readonly string[]
-}
-
-export interface OperatorOptions {
-  /** Default: the operator keys of the log's keyring. */
-  readonly signers?: readonly OperatorSigner[]
-}
-
-export interface SubmitOptions extends WaitOptions {
-  /** If true, the recovery set signs instead of the operators. */
-  readonly byRecovery?: boolean
-}
-
-export interface WaitOptions extends CallOptions {
-  /**
-   * If true, the call waits until a published checkpoint covers the event, so that every client can prove it, and until
-   * all groups have synced it. Default: true.
-   */
-  readonly published?: boolean
-  /** If false, the call does not wait for the groups. Use it when another event follows at once and waits for them. */
-  readonly inGroups?: boolean
-  /**
-   * In a cluster with many logs, called for each group as soon as it has synced the event, or when the wait times out.
-   */
-  readonly onGroup?: ((group: FollowingGroup) => void) | undefined
-}
+export type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions }
 
 /**
  * Manages the clients, keys, namespaces and nodes of a cluster by signing key events. Every call accepts `timeoutMs`
  * and `signal`. If a call ends early after it has sent an event, the error is {@link EventOutcomeUnknownError}: the
- * event may have been applied, and `resend()` finds out.
+ * event may have been applied, and `resend()` finds out. The `warnings` of a result say what is left to decide or to do.
  */
 export class Operator {
   readonly #log: Cipherlog
+  readonly #onWarning: OperatorOptions['onWarning']
   #events: EventSender
 
   /** @param log - a connected log. It needs no identity. */
   constructor(log: Cipherlog, options: OperatorOptions = {}) {
+    const { onWarning } = options
+    if (onWarning !== undefined) checkArgument('the option onWarning', onWarning, 'function')
+    screenUnknownOptions('new Operator', options, { signers: true, onWarning: true }, onWarning)
     this.#log = log
+    this.#onWarning = onWarning
     this.#events = new EventSender(log, options.signers ?? log.keyring.operators(log.cluster))
   }
 
   /** An operator that sends its events through another sender. */
   #using(events: EventSender): Operator {
-    const operator = new Operator(this.#log, { signers: [] })
+    const operator = new Operator(this.#log, { signers: [], onWarning: this.#onWarning })
     operator.#events = events
     return operator
   }
 
-  /** As {@link EventSender.within}. */
-  #within<T>(options: CallOptions, work: (operator: Operator) => Promise<T>): Promise<T> {
-    return this.#events.within(options, (events) => work(this.#using(events)))
+  /**
+   * For the command line: runs several calls, and warns once of all new secrets. The caller compares keys and grants afterwards.
+   * @internal
+   */
+  static asOneCall<T>(operator: Operator, keyringName: string, work: (operator: Operator) => Promise<T>): Promise<T> {
+    return operator.#calls.together(keyringName, work)
   }
 
-  /** A call without a deadline of its own stays with this operator, and so within the call or the draft that it is part of. */
-  #limited<T>(options: CallOptions, work: (operator: Operator) => Promise<T>): Promise<T> {
-    return hasLimits(options) ? this.#within(options, work) : work(this)
+  get #calls(): Calls {
+    return new Calls(this.#events, this.#onWarning, (events) => this.#using(events))
   }
 
   /** Refreshes the registry, and returns the bytes of the next key event for the operators to sign. */
   build(operation: KeyOperation, options: CallOptions = {}): Promise<Uint8Array> {
-    return withDeadline(this.#log.clock, options, async () => {
-      await this.#log.view.refresh()
-      return this.#events.build(operation)
-    })
+    return this.#calls.run(
+      ['build', [operation, keyOperation], [options, fieldsOf.limits]],
+      options,
+      async (_, events) => {
+        await this.#log.view.refresh()
+        return events.build(operation)
+      },
+    )
   }
 
   /**
@@ -128,8 +123,10 @@ export class Operator {
    * @param options.published - if false, waits only until the event is applied.
    * @throws RefusedError `ERR_REGISTRY_*`; if the proven registry shows the fault, before anything is sent.
    */
-  async propose(signed: Uint8Array, options: WaitOptions = {}): Promise<AppliedEvent> {
-    return this.#limited(options, (operator) => operator.#events.propose(signed, options))
+  propose(signed: Uint8Array, options: WaitOptions = {}): Promise<AppliedEvent> {
+    return this.#calls.run(['propose', [options, fieldsOf.wait]], options, (_, events) =>
+      events.propose(signed, options),
+    )
   }
 
   /**
@@ -138,11 +135,15 @@ export class Operator {
    * @param operation - the operation, or a function that returns it and is called again on each attempt.
    * @throws CipherlogError `ERR_KEY_MISSING` with too few operator keys; as {@link Operator.propose}.
    */
-  async submit(
-    operation: KeyOperation | (() => Promise<KeyOperation>),
-    options: SubmitOptions = {},
-  ): Promise<AppliedEvent> {
-    return this.#limited(options, (operator) => operator.#events.submit(operation, options))
+  submit(operation: KeyOperation | (() => Promise<KeyOperation>), options: SubmitOptions = {}): Promise<AppliedEvent> {
+    const isOfCaller = this.#events.report === undefined
+    return this.#calls.run(['submit', [options, fieldsOf.submit]], options, (_, events) =>
+      events.submit(async () => {
+        const made = typeof operation === 'function' ? await operation() : operation
+        if (isOfCaller) screenUnknownOptions('submit', made, keyOperation, (each) => events.warn(each))
+        return made
+      }, options),
+    )
   }
 
   /**
@@ -155,9 +156,11 @@ export class Operator {
       readonly label?: string
       readonly keyring?: Keyring
     },
-  ): Promise<Identity & { readonly event: AppliedEvent }> {
+  ): Promise<Identity & { readonly event: AppliedEvent } & Warned> {
     checkOptions('addClient', options, optionsOf.addClient)
-    return this.#limited(options, (operator) => addClient(operator, this.#log, options))
+    return this.#calls.warned(['addClient', [options.grants, fieldsOf.grants]], options, (operator, events) =>
+      addClient(operator, events, options),
+    )
   }
 
   /**
@@ -169,9 +172,13 @@ export class Operator {
   async addClients(
     clients: readonly ListedClient[],
     options: AddClientsOptions & CallOptions,
-  ): Promise<RegisteredClient[]> {
+  ): Promise<RegisteredClient[] & Warned> {
     checkOptions('addClients', options, optionsOf.addClients)
-    return this.#limited(options, (operator) => addClients(operator.#events, clients, options))
+    return this.#calls.warned(
+      ['addClients', [options.grants, fieldsOf.grants], [clients, fieldsOf.listedClient]],
+      options,
+      (_, events) => addClients(events, clients, options),
+    )
   }
 
   /**
@@ -182,29 +189,28 @@ export class Operator {
    * @param request - the line from the client.
    * @throws CipherlogError `ERR_INVITATION` if the request is incomplete, for another cluster, or names keys of others.
    */
-  async invite(request: string, options: InviteOptions & CallOptions): Promise<Invited> {
+  async invite(request: string, options: InviteOptions & CallOptions): Promise<Invited & Warned> {
     checkOptions('invite', options, optionsOf.invite)
-    return this.#within(options, (operator) => invite(operator, this.#log, request, options))
+    return this.#calls.warned(['invite', [options.grants, fieldsOf.grants]], options, (operator, events) =>
+      invite(operator, events, request, options),
+    )
   }
 
   /**
    * Stops a client from reading what is written from now on, by rotating the key of each keyset that it can open. The
-   * client can still read what was written before.
+   * client can still read what was written before, and keeps its grants. {@link Operator.removeClient} ends those too.
    * @param options.graceMs - as for `rotateKey`; default 0, so that it reads nothing new.
+   * @throws RefusedError `ERR_REGISTRY_UNKNOWN` if there is no such client.
    */
   async removeReader(
     client: Uint8Array,
     options: CallOptions & { readonly graceMs?: number } = {},
-  ): Promise<RemovedReader> {
+  ): Promise<RemovedReader & Warned> {
     checkOptions('removeReader', options, optionsOf.removeReader)
-    return this.#within(options, async (operator) => {
-      const { graceMs = 0 } = options
-      const reader = (await this.#log.view.find(({ registry }) => registry.client(client)))?.reader
-      if (reader !== undefined && isKit(operator.#events.registry.client(client)!)) {
-        throw new RangeError('every key version includes a recovery kit until it is revoked; revoke the kit first')
-      }
-      return reader === undefined ? { rotated: [], lacking: [] } : removeReader(operator, this.#log, reader, graceMs)
-    })
+    checkArgument('the id of the client', client, 'Uint8Array')
+    return this.#calls.warned(['removeReader'], options, (operator, events) =>
+      removeReader(operator, events, client, options.graceMs),
+    )
   }
 
   /**
@@ -212,27 +218,84 @@ export class Operator {
    * keyset and key version includes the kit until its client is revoked. The secrets of such versions are on the log, so
    * they cannot be destroyed. Repeating the call with the same kit gives it whatever it lacks. Requires rules 3.
    * @param kit - an empty keyring, or an earlier kit. It is saved before anything is sent.
+   * @param options.force - accepts without a warning that the kit holds the votes of several operators.
    * @returns the kit's client, and in `gaps` what the kit does not bring back.
    */
-  async addRecoveryKit(kit: Keyring, options: CallOptions = {}): Promise<AddedKit> {
+  async addRecoveryKit(
+    kit: Keyring,
+    options: CallOptions & { readonly force?: boolean | undefined } = {},
+  ): Promise<AddedKit & Warned> {
     checkArgument('the kit', kit, 'object')
-    return this.#within(options, (operator) => addRecoveryKit(operator, operator.#events, kit))
+    checkArgument('the option force', options.force ?? false, 'boolean')
+    return this.#calls.warned(['addRecoveryKit', [options, fieldsOf.addRecoveryKit]], options, (operator, events) =>
+      addRecoveryKit(operator, events, kit, options.force),
+    )
   }
 
-  /** Replaces all grants of a client. */
-  setGrants(client: Uint8Array, grants: readonly Grant[], options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.submit({ type: 'setGrants', client, grants: [...grants] }, options)
+  /**
+   * Replaces all grants of a client. If it may then read no namespace of a keyset any more, that key is rotated without it, or
+   * is named in `lacking`. The new secret goes into the log's keyring. The client gets keys only with `read`. If the call ends
+   * early, repeat it.
+   * @throws RangeError, CipherlogError `ERR_KEY_MISSING` if `read` cannot give a key. Nothing is changed then.
+   */
+  async setGrants(
+    client: Uint8Array,
+    grants: readonly Grant[],
+    options: SetGrantsOptions = {},
+  ): Promise<ChangedGrants & Warned> {
+    checkArgument('the id of the client', client, 'Uint8Array')
+    const { add, read, force, takeKeys } = options
+    checkOptions('setGrants', { add, read, force, takeKeys }, keyChangeKinds)
+    return this.#calls.warned(
+      ['setGrants', [grants, fieldsOf.grants], [options, fieldsOf.setGrants]],
+      options,
+      (operator, events) => setGrants(operator, events, client, [...grants], options),
+    )
   }
 
   /**
    * Revokes a client permanently: nothing that it signs is applied after this event's leaf. In a cluster with many
-   * logs, each group syncs the revocation a moment later.
+   * logs, each group syncs the revocation a moment later. The client keeps its keys, so prefer {@link Operator.removeClient}.
    * @param options.onGroup - called for each group as soon as the revocation has taken effect there.
    * @returns the event, with `openGroups` if some groups did not sync it in time. These accept the client's commands
    *   for at most another minute, or the cluster's `registryAgeMsMax`.
    */
-  revokeClient(client: Uint8Array, reason: string, options: WaitOptions = {}): Promise<AppliedEvent> {
-    return this.submit({ type: 'revokeClient', client, reason }, options)
+  async revokeClient(client: Uint8Array, reason: string, options: WaitOptions = {}): Promise<AppliedEvent & Warned> {
+    checkArgument('the id of the client', client, 'Uint8Array')
+    return this.#calls.warned(['revokeClient', [options, fieldsOf.submit]], options, (_, events) =>
+      revokeClient(events, client, reason, options),
+    )
+  }
+
+  /**
+   * Revokes a client, and rotates every key that it has, so that it neither writes nor decrypts anything new. If the call ends
+   * early, repeat it. If `lacking` names keysets, have one of their readers repeat it.
+   * @param reason - public and permanent.
+   * @throws RefusedError `ERR_REGISTRY_UNKNOWN` if there is no such client.
+   */
+  async removeClient(
+    client: Uint8Array,
+    reason: string,
+    options: RemoveClientOptions = {},
+  ): Promise<RemovedClient & Warned> {
+    checkArgument('the id of the client', client, 'Uint8Array')
+    checkArgument('the reason', reason, 'string')
+    checkOptions('removeClient', options, optionsOf.removeClient)
+    return this.#calls.warned(['removeClient'], options, (operator, events) =>
+      removeClient(operator, events, client, reason, options),
+    )
+  }
+
+  /**
+   * Compares the keys with the grants, as `cipherlog doctor` does. It names readers without a right, rights without a key, kits of
+   * former operators and exposed indexes. It needs no operator key, and changes nothing.
+   */
+  async checkAccess(options: CallOptions = {}): Promise<Warned> {
+    checkOptions('checkAccess', options, optionsOf.checkAccess)
+    return this.#calls.run(['checkAccess'], options, async (_, events) => {
+      await this.#log.view.refresh()
+      return { warnings: checkAccess(events.registry, logTimeOf(this.#log)) }
+    })
   }
 
   /**
@@ -253,9 +316,9 @@ export class Operator {
       readonly readyMin?: number
       readonly label?: string
     },
-  ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
+  ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent } & Warned> {
     checkOptions('createKeyset', options, optionsOf.createKeyset)
-    return this.#limited(options, (operator) => createKeyset(operator, operator.#events, options))
+    return this.#calls.warned(['createKeyset'], options, (operator, events) => createKeyset(operator, events, options))
   }
 
   /**
@@ -279,21 +342,25 @@ export class Operator {
       readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])
       readonly graceMs: number
     },
-  ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
+  ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent } & Warned> {
     checkOptions('rotateKey', options, optionsOf.rotateKey)
-    return this.#limited(options, (operator) => rotateKey(operator, operator.#events, options))
+    return this.#calls.warned(['rotateKey'], options, (operator, events) => rotateKey(operator, events, options))
   }
 
   /** Activates a pending version. Those of `readers` that hold it sign that they are ready. */
-  async activateKeyVersion(
+  activateKeyVersion(
     options: CallOptions & {
       readonly keyset: Uint8Array
       readonly keyEpoch: number
       readonly readers: readonly Keyring[]
       readonly graceMs: number
     },
-  ): Promise<AppliedEvent> {
-    return this.#limited(options, (operator) => activateKeyVersion(operator, operator.#events, options))
+  ): Promise<AppliedEvent & Warned> {
+    return this.#calls.warned(
+      ['activateKeyVersion', [options, fieldsOf.activateKeyVersion]],
+      options,
+      (operator, events) => activateKeyVersion(operator, events, options),
+    )
   }
 
   /** Ends a version at once, without grace: commands sealed under it are rejected from this event's leaf on. */
@@ -302,8 +369,12 @@ export class Operator {
     keyEpoch: number,
     reason: string,
     options: CallOptions = {},
-  ): Promise<AppliedEvent> {
-    return this.submit({ type: 'compromiseKeyVersion', keyset, keyEpoch, reason }, options)
+  ): Promise<AppliedEvent & Warned> {
+    return this.#calls.event(
+      'compromiseKeyVersion',
+      { type: 'compromiseKeyVersion', keyset, keyEpoch, reason },
+      options,
+    )
   }
 
   /**
@@ -317,9 +388,14 @@ export class Operator {
     keyset: Uint8Array,
     rules: Omit<SetKeyRules, 'keyset'>,
     options: CallOptions = {},
-  ): Promise<AppliedEvent> {
+  ): Promise<AppliedEvent & Warned> {
     checkOptions('setKeyRules', rules, keyRulesFields)
-    return this.submit({ type: 'setKeyRules', keyset, ...rules }, options)
+    return this.#calls.warned(['setKeyRules', [options, fieldsOf.submit]], options, async (_, events) => {
+      const event = await events.submit({ type: 'setKeyRules', keyset, ...rules }, options as SubmitOptions)
+      if (Object.values(rules).some((each) => typeof each === 'number'))
+        events.warn(...scheduleWarnings(events.registry, keyset))
+      return event
+    })
   }
 
   /**
@@ -329,8 +405,10 @@ export class Operator {
    */
   rotateDueKeys(
     options: CallOptions & { readonly readers: readonly Keyring[]; readonly graceMs: number },
-  ): Promise<{ readonly rotated: readonly ReplacedKey[]; readonly left: readonly KeyAge[] }> {
-    return this.#within(options, (operator) => rotateDueKeys(operator, this.#log, options))
+  ): Promise<{ readonly rotated: readonly ReplacedKey[]; readonly left: readonly KeyAge[] } & Warned> {
+    return this.#calls.warned(['rotateDueKeys', [options, fieldsOf.rotateDueKeys]], options, (operator) =>
+      rotateDueKeys(operator, this.#log, options),
+    )
   }
 
   /**
@@ -342,8 +420,8 @@ export class Operator {
     keyEpoch: number,
     to: 'retired' | 'decryptOnly' = 'retired',
     options: CallOptions = {},
-  ): Promise<AppliedEvent> {
-    return this.submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds[to] }, options)
+  ): Promise<AppliedEvent & Warned> {
+    return this.#calls.event('retireKeyVersion', { type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds[to] }, options)
   }
 
   /**
@@ -359,7 +437,9 @@ export class Operator {
       readonly readers: readonly Keyring[]
     },
   ): Promise<AppliedEvent | undefined> {
-    return this.#within(options, (operator) => destroyKeyVersion(operator, this.#log, options))
+    return this.#calls.run(['destroyKeyVersion', [options, fieldsOf.destroyKeyVersion]], options, (operator, events) =>
+      destroyKeyVersion(operator, events, options),
+    )
   }
 
   /**
@@ -367,23 +447,30 @@ export class Operator {
    * later changes to older names. All readers on the log get the new key with the event. Requires rules 3.
    * @throws RefusedError `ERR_REGISTRY_*`; CipherlogError `ERR_KEY_MISSING` without the present name key.
    */
-  replaceNameKey(options: CallOptions = {}): Promise<ReplacedNameKey> {
-    return this.#within(options, (operator) => replaceNameKey(operator, this.#log))
+  replaceNameKey(options: CallOptions = {}): Promise<ReplacedNameKey & Warned> {
+    return this.#calls.warned(['replaceNameKey', [options, fieldsOf.limits]], options, (operator) =>
+      replaceNameKey(operator, this.#log),
+    )
   }
 
   /**
    * Registers an application's circuit permanently, and gives its file to the nodes, from which writers fetch it. Repeating
-   * the call with the same file only gives it to the nodes that lack it. Requires rules 4.
+   * the call with the same file only gives it to the nodes that lack it. With `@cipherlog/prover`, the source is compiled again
+   * and compared with the constraints; otherwise the call warns. Requires rules 4.
    * @param file - the file that `cipherlog circuits build` has written.
-   * @throws CipherlogError `ERR_CIRCUIT_FILE`; RefusedError `ERR_REGISTRY_*`.
+   * @throws CipherlogError `ERR_CIRCUIT_FILE`, `ERR_CIRCUIT_SOURCE`, `ERR_CEREMONY_FILE`; RefusedError `ERR_REGISTRY_*`.
    */
   async registerCircuit(
     file: Uint8Array,
     options: RegisterCircuitOptions & CallOptions = {},
-  ): Promise<RegisteredCircuit> {
+  ): Promise<RegisteredCircuit & Warned> {
     checkArgument('the circuit file', file, 'Uint8Array')
     checkOptions('registerCircuit', options, optionsOf.registerCircuit)
-    return this.#limited(options, (operator) => registerCircuit(operator, this.#log, file, options))
+    if (options.ceremony !== undefined) {
+      checkOptions('registerCircuit', options.ceremony, optionsOf.ceremony)
+      checkArgument('the file of the ceremony', options.ceremony.file, 'Uint8Array')
+    }
+    return this.#calls.warned(['registerCircuit'], options, (_, events) => registerCircuit(events, file, options))
   }
 
   /**
@@ -395,21 +482,14 @@ export class Operator {
   async createNamespace(
     definition: Omit<NamespaceDefinition, 'readPolicy'> & { readonly readPolicy?: number },
     options: CallOptions = {},
-  ): Promise<AppliedEvent> {
+  ): Promise<AppliedEvent & Warned> {
     checkOptions('createNamespace', definition, namespaceFields)
-    const operation = { type: 'createNamespace', readPolicy: readPolicies.public, ...definition } as const
-    const { application } = definition
-    if (application !== undefined && application.isolated === undefined) {
-      return this.submit(async () => {
-        await this.#log.view.fresh()
-        const canIsolate = this.#events.registry.rulesVersion >= isolatedMachinesSince
-        return canIsolate ? { ...operation, application: { ...application, isolated: true } } : operation
-      }, options)
-    }
-    if (definition.circuit !== undefined || !['counter', 'tally'].includes(definition.machine)) {
-      return this.submit(operation, options)
-    }
-    return this.submit(async () => ({ ...operation, circuit: await defaultCircuit(this.#log.view) }), options)
+    const { vector, application, retention, poll } = definition
+    return this.#calls.warned(
+      ['createNamespace', [{ vector, application, retention, poll }, fieldsOf.namespace], [options, fieldsOf.submit]],
+      options,
+      (_, events) => createNamespace(events, definition, options),
+    )
   }
 
   /**
@@ -419,11 +499,13 @@ export class Operator {
    * {@link Operator.createNamespace}. If two programs race, both succeed, and the slower one leaves an unused keyset.
    * @throws RefusedError `ERR_REGISTRY_ID_USED` with `details.fields` if the namespace has another definition.
    */
-  async ensureNamespace(definition: WantedNamespace, options: CallOptions = {}): Promise<EnsuredNamespace> {
+  async ensureNamespace(definition: WantedNamespace, options: CallOptions = {}): Promise<EnsuredNamespace & Warned> {
     checkOptions('ensureNamespace', definition, wantedNamespaceFields)
     checkArgument('the name of the namespace', definition.name, 'string')
     checkOptions('ensureNamespace', options, optionsOf.ensureNamespace)
-    return this.#limited(options, (operator) => ensureNamespace(operator, operator.#events, definition))
+    return this.#calls.warned(['ensureNamespace', [definition, fieldsOf.namespace]], options, (operator, events) =>
+      ensureNamespace(operator, events, definition),
+    )
   }
 
   /**
@@ -434,8 +516,10 @@ export class Operator {
   createTrusteesKeyset(
     text: string,
     options: CallOptions = {},
-  ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
-    return this.#limited(options, (operator) => createTrusteesKeyset(operator, this.#log, text))
+  ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent } & Warned> {
+    return this.#calls.warned(['createTrusteesKeyset', [options, fieldsOf.limits]], options, (operator) =>
+      createTrusteesKeyset(operator, this.#log, text),
+    )
   }
 
   /**
@@ -443,9 +527,11 @@ export class Operator {
    * rules 4.
    * @throws RangeError if no ballot could be cast; RefusedError `ERR_REGISTRY_*`.
    */
-  async createPoll(poll: NewPoll, options: CallOptions = {}): Promise<AppliedEvent> {
+  async createPoll(poll: NewPoll, options: CallOptions = {}): Promise<AppliedEvent & Warned> {
     checkOptions('createPoll', poll, optionsOf.createPoll)
-    return this.#limited(options, (operator) => createPoll(operator, this.#log, poll))
+    return this.#calls.warned(['createPoll', [poll, fieldsOf.poll], [options, fieldsOf.limits]], options, (operator) =>
+      createPoll(operator, this.#log, poll),
+    )
   }
 
   /**
@@ -453,9 +539,14 @@ export class Operator {
    * @param keepMs - how long replaced or deleted values, and the records of a log, are kept. 0 keeps only the newest
    *   value of each name. Undefined keeps everything.
    */
-  setRetention(namespace: string, keepMs: number | undefined, options: CallOptions = {}): Promise<AppliedEvent> {
-    const retention = keepMs === undefined ? {} : { keepMs }
-    return this.submit({ type: 'setRetention', namespace, retention }, options)
+  setRetention(
+    namespace: string,
+    keepMs: number | undefined,
+    options: CallOptions = {},
+  ): Promise<AppliedEvent & Warned> {
+    return this.#calls.warned(['setRetention', [options, fieldsOf.submit]], options, (_, events) =>
+      setRetention(events, namespace, keepMs, options),
+    )
   }
 
   /**
@@ -514,7 +605,7 @@ export class Operator {
   ): Promise<IndexReport> {
     const { IndexAdmin } = await import('./indexes.ts')
     const indexes = await Kv.indexesOf(this.#log.kv(namespace))
-    return this.#within(options, (operator) => work(new IndexAdmin(operator.#events, indexes, namespace, options)))
+    return this.#events.within(options, (events) => work(new IndexAdmin(events, indexes, namespace, options)))
   }
 
   /**
@@ -524,27 +615,33 @@ export class Operator {
    *   log, as for a genesis. The proofs of the other members are on the log.
    * @throws CipherlogError `ERR_REGISTRY_POSSESSION` if one is missing.
    */
-  async cosignerSet(
+  cosignerSet(
     options: WaitOptions & {
       readonly members: readonly CosignerMember[]
       readonly quorum?: number
       readonly answerPossession?: GenesisOptions['answerPossession']
     },
   ): Promise<AppliedEvent> {
-    return this.#limited(options, (operator) => setCosigners(operator.#events, options))
+    return this.#calls.run(['cosignerSet', [options, fieldsOf.cosignerSet]], options, (_, events) =>
+      setCosigners(events, options),
+    )
   }
 
   /**
    * Replaces operators, sets how many of them must sign, or makes a recovery set. Requires rules 3.
    * @throws CipherlogError `ERR_INVITATION` if a line is no request of this cluster; RefusedError `ERR_REGISTRY_*`.
    */
-  async setOperators(change: NewOperatorsOptions, options: CallOptions = {}): Promise<AppliedEvent> {
+  async setOperators(change: NewOperatorsOptions, options: CallOptions = {}): Promise<AppliedEvent & Warned> {
     checkOptions('setOperators', change, optionsOf.setOperators)
     const operation = async (): Promise<KeyOperation> => {
       const { registry } = await this.#log.view.refresh()
       return { type: 'setOperators', ...newOperators(registry, change) }
     }
-    return this.submit(operation, options)
+    return this.#calls.warned(
+      ['setOperators', [change, fieldsOf.operators], [options, fieldsOf.submit]],
+      options,
+      (_, events) => events.submit(operation, options as SubmitOptions),
+    )
   }
 
   /**
@@ -556,13 +653,17 @@ export class Operator {
   recoverOperators(
     change: NewOperatorsOptions,
     options: CallOptions = {},
-  ): Promise<{ readonly event: AppliedEvent; readonly announcedUntil: number | undefined }> {
-    return this.#within(options, (operator) => recoverOperators(operator, this.#log, change))
+  ): Promise<{ readonly event: AppliedEvent; readonly announcedUntil: number | undefined } & Warned> {
+    return this.#calls.warned(
+      ['recoverOperators', [change, fieldsOf.operators], [options, fieldsOf.limits]],
+      options,
+      (operator) => recoverOperators(operator, this.#log, change),
+    )
   }
 
   /** Refuses the operators whom the recovery set has announced. */
-  refuseOperators(reason: string, options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.submit({ type: 'refuseOperators', reason }, options)
+  refuseOperators(reason: string, options: CallOptions = {}): Promise<AppliedEvent & Warned> {
+    return this.#calls.event('refuseOperators', { type: 'refuseOperators', reason }, options)
   }
 
   /**
@@ -571,11 +672,13 @@ export class Operator {
    * @param options.validMs - how long the log will accept the events; default: a week.
    * @returns a text for `signRequest`.
    */
-  async draft(
+  draft(
     work: (operator: Operator) => Promise<unknown>,
     options: CallOptions & { readonly validMs?: number; readonly byRecovery?: boolean } = {},
   ): Promise<string> {
-    return this.#limited(options, (operator) => operator.#events.draft((events) => work(this.#using(events)), options))
+    return this.#calls.run(['draft', [options, fieldsOf.draft]], options, (_, events) =>
+      events.draft((drafted) => work(this.#using(drafted)), options),
+    )
   }
 
   /**
@@ -583,8 +686,10 @@ export class Operator {
    * @param requests - copies of one request, each signed by some of the operators.
    * @throws as {@link Operator.propose}; `ERR_REGISTRY_NUMBER` if another event was sent since: create a new request.
    */
-  async submitSigned(requests: readonly string[], options: WaitOptions = {}): Promise<AppliedEvent[]> {
-    return this.#limited(options, (operator) => operator.#events.proposeAll(signedEvents(requests), options))
+  submitSigned(requests: readonly string[], options: WaitOptions = {}): Promise<AppliedEvent[] & Warned> {
+    return this.#calls.warned(['submitSigned', [options, fieldsOf.wait]], options, (_, events) =>
+      events.proposeAll(signedEvents(requests), options),
+    )
   }
 
   /**
@@ -596,7 +701,7 @@ export class Operator {
    */
   async enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {
     checkOptions('enableGroups', options, optionsOf.enableGroups)
-    return this.#within(options, (operator) => enableGroups(operator, this.#log, options))
+    return this.#calls.run(['enableGroups'], options, (operator) => enableGroups(operator, this.#log, options))
   }
 
   /**
@@ -606,7 +711,11 @@ export class Operator {
    * @throws CipherlogError `ERR_REGISTRY_UNKNOWN` in a cluster with one log.
    */
   setPlacement(limits: PlacementLimits, options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.#within(options, (operator) => setPlacement(operator, this.#log, limits))
+    return this.#calls.run(
+      ['setPlacement', [limits, placementLimits], [options, fieldsOf.limits]],
+      options,
+      (operator) => setPlacement(operator, this.#log, limits),
+    )
   }
 
   /**
@@ -615,7 +724,9 @@ export class Operator {
    * @throws RefusedError `ERR_REGISTRY_*`.
    */
   addNode(node: NewNode, options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.#within(options, (operator) => addNode(operator, node))
+    return this.#calls.run(['addNode', [node, fieldsOf.node], [options, fieldsOf.limits]], options, (operator) =>
+      addNode(operator, node),
+    )
   }
 
   /**
@@ -625,7 +736,9 @@ export class Operator {
    * @throws CipherlogError `ERR_REGISTRY_UNKNOWN` if there is no such node; RefusedError `ERR_REGISTRY_*`.
    */
   setZone(peerId: Uint8Array, zone: string, options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.#within(options, (operator) => setZone(operator, this.#log, peerId, zone))
+    return this.#calls.run(['setZone', [options, fieldsOf.limits]], options, (operator) =>
+      setZone(operator, this.#log, peerId, zone),
+    )
   }
 
   /**
@@ -634,7 +747,9 @@ export class Operator {
    * @throws RefusedError `ERR_REGISTRY_*`.
    */
   retireNode(peerId: Uint8Array, options: CallOptions = {}): Promise<AppliedEvent> {
-    return this.#within(options, (operator) => operator.submit({ type: 'nodes', retired: [peerId] }))
+    return this.#calls.run(['retireNode', [options, fieldsOf.limits]], options, (operator) =>
+      operator.submit({ type: 'nodes', retired: [peerId] }),
+    )
   }
 
   /**
@@ -643,7 +758,11 @@ export class Operator {
    * @throws CipherlogError `ERR_QUARANTINE_LATE` if a published checkpoint covers the entry already.
    * @throws RefusedError `ERR_QUARANTINE_*`.
    */
-  async quarantine(entry: PausedEntry, options: CallOptions = {}): Promise<{ readonly leaf: number }> {
-    return this.#limited(options, (operator) => operator.#events.quarantine(entry))
+  quarantine(entry: PausedEntry, options: CallOptions = {}): Promise<{ readonly leaf: number }> {
+    return this.#calls.run(
+      ['quarantine', [entry, fieldsOf.pausedEntry], [options, fieldsOf.limits]],
+      options,
+      (_, events) => events.quarantine(entry),
+    )
   }
 }

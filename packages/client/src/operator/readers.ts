@@ -2,16 +2,28 @@
  * Adds clients, gives them the keys of the keysets that their grants allow them to read, and removes readers from
  * everything that is written later (docs/reference/protocol.md "Keysets").
  */
-import { CipherlogError, encode, equalBytes, errorCode, systemClock, toHex } from '@cipherlog/core'
+import {
+  CipherlogError,
+  encode,
+  equalBytes,
+  errorCode,
+  foldLabel,
+  systemClock,
+  toHex,
+  type Warning,
+} from '@cipherlog/core'
 import { grant, roles, type Grant, type KeysetMember } from '@cipherlog/format'
 import type { InvitationContent } from '@cipherlog/format/invitation'
 import { endorseSignature, findGrant, possessionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
-import { accessOf } from '@cipherlog/registry/access'
+import { nameOfClient } from '@cipherlog/registry/access'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
+import { logTimeOf } from './access/findings.ts'
+import { grantWarnings } from './access/grant-warnings.ts'
+import type { EventSender } from './event-sender.ts'
 import { checkRequest } from './check-request.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
@@ -59,7 +71,7 @@ export interface RotatedKeyset {
 /** The result of {@link Operator.removeReader}. */
 export interface RemovedReader {
   readonly rotated: readonly RotatedKeyset[]
-  /** Keysets whose key another of their readers must replace, because this keyring does not read them. */
+  /** Keysets whose key another of their readers must replace, because this keyring cannot. A warning says why. */
   readonly lacking: readonly Uint8Array[]
 }
 
@@ -90,15 +102,13 @@ export function readersFor(registry: Registry, namespace: string, logTime: numbe
   })
 }
 
-/** The log time that the next entry will have at least. The newest proven time of an idle log is in the past. */
-const logTimeOf = ({ view, clock }: Cipherlog): number => Math.max(clock.now(), view.current.batchRecord.logTime)
-
 /** As {@link Operator.addClient}. */
 export async function addClient(
   operator: Pick<Operator, 'submit'>,
-  { random, cluster }: Cipherlog,
+  events: EventSender,
   options: Parameters<Operator['addClient']>[0],
 ): Promise<Identity & { readonly event: AppliedEvent }> {
+  const { random, cluster } = events.log
   const client = random.bytes(16)
   const { secretKey, publicKey } = generateSigningKey(random)
   options.keyring?.add({ type: 'client', cluster, client, secretKey })
@@ -111,6 +121,11 @@ export async function addClient(
     grants: [...options.grants],
     ...(options.label === undefined ? {} : { label: options.label }),
   })
+  const { registry } = events
+  const keyrings = options.keyring === undefined ? [] : [options.keyring]
+  const reads = ({ keyset }: { readonly keyset: Uint8Array }): boolean =>
+    localReaders(keyrings, cluster, [...registry.keyset(keyset)!.readers.values()]).length > 0
+  events.warn(...grantWarnings(registry, options.grants, reads))
   return { client, secretKey, event }
 }
 
@@ -133,11 +148,19 @@ export function invitationContentOf(
 const invitationAttemptsMax = 100
 
 /** Adds the client of a request and makes its invitation. {@link Operator.invite} describes it. */
-export async function invite(...[operator, log, ...rest]: Parameters<typeof inviteOnce>): Promise<Invited> {
+export async function invite(
+  operator: Operator,
+  events: EventSender,
+  line: string,
+  options: InviteOptions,
+): Promise<Invited> {
+  const { log } = events
   for (let attempt = 1; ; attempt++) {
     const { number } = log.view.current.registry.head
     try {
-      return await inviteOnce(operator, log, ...rest)
+      const invited = await inviteOnce(operator, log, line, options)
+      events.warn(...invitationWarnings(events.registry, invited, options))
+      return invited
     } catch (error) {
       // Another call may have added the same client or reader meanwhile, or rotated a key. Each step is safe to repeat.
       const isOutdated =
@@ -145,6 +168,31 @@ export async function invite(...[operator, log, ...rest]: Parameters<typeof invi
       if (!isOutdated || attempt === invitationAttemptsMax) throw error
     }
   }
+}
+
+function invitationWarnings(
+  registry: Registry,
+  { client, keysets }: Invited,
+  { grants, label }: InviteOptions,
+): Warning[] {
+  const warnings = grantWarnings(registry, grants, ({ keyset }) =>
+    keysets.some((each) => equalBytes(each.keyset, keyset)),
+  )
+  if (label === undefined) return warnings
+  const known = registry.client(client)!
+  if (known.label !== label) {
+    const message = `The label ${label} has no effect, because the request is of the existing client ${nameOfClient(known)}.`
+    warnings.push({ code: 'label-ignored', severity: 'info', message })
+  }
+  const folded = foldLabel(label)
+  const namesakes = registry
+    .clients()
+    .filter((each) => each.revoked === undefined && foldLabel(each.label ?? '') === folded)
+  if (namesakes.length > 1) {
+    const message = `${namesakes.length} active clients now have the label ${label}. If they are one person, revoke all but one.`
+    warnings.push({ code: 'label-repeated', severity: 'info', message })
+  }
+  return warnings
 }
 
 async function inviteOnce(
@@ -211,7 +259,7 @@ async function inviteOnce(
 }
 
 /** The grants that a client has, and those of the others that it lacks. */
-function joinGrants(present: readonly Grant[], others: readonly Grant[]): Grant[] {
+export function joinGrants(present: readonly Grant[], others: readonly Grant[]): Grant[] {
   const known = new Set(present.map((each) => toHex(encode(grant, each))))
   return [...present, ...others.filter((other) => !known.has(toHex(encode(grant, other))))]
 }
@@ -253,32 +301,4 @@ export async function addReader(
   const endorsement: [number, Uint8Array] = [endorser.member, endorseSignature(signingKey, claim)]
   await operator.submit({ type: 'addReader', keyset, reader, endorsement })
   return undefined
-}
-
-/** Replaces the key of each keyset that a reader can open. {@link Operator.removeReader} describes it. */
-export async function removeReader(
-  operator: Pick<Operator, 'rotateKey'>,
-  log: Cipherlog,
-  reader: KeysetMember,
-  graceMs: number,
-): Promise<RemovedReader> {
-  const { cluster, view, keyring } = log
-  const rotated: RotatedKeyset[] = []
-  const lacking: Uint8Array[] = []
-  const { registry } = await view.refresh()
-  const members = (staying: readonly KeysetMember[]) =>
-    staying.filter(({ signingKey }) => !equalBytes(signingKey, reader.signingKey))
-  // The reader may have only a version that is in its grace period, or a copy in a kit.
-  const opened = accessOf(registry, logTimeOf(log))
-    .filter(({ openers }) => openers.some((opener) => opener.reader === toHex(reader.signingKey)))
-    .map(({ keyset }) => registry.keyset(keyset)!)
-  for (const entry of new Set([...keysetsOf(registry, reader), ...opened])) {
-    if (localReaders([keyring], cluster, members([...entry.readers.values()])).length === 0) {
-      lacking.push(entry.id)
-      continue
-    }
-    const { keyEpoch } = await operator.rotateKey({ keyset: entry.id, readers: [keyring], members, graceMs })
-    rotated.push({ keyset: entry.id, keyEpoch })
-  }
-  return { rotated, lacking }
 }

@@ -50,7 +50,11 @@ test('trustees deal, check and sign, and only then does an operator create their
     expect.objectContaining({ kind: 'trustees', keyset }),
   )
   await expect(operator.rotateKey({ keyset, readers: [ana.keyring], graceMs: 0 })).rejects.toThrow('never rotated')
-  expect(await operator.removeReader(trustees[0]!)).toEqual({ rotated: [], lacking: [] })
+  expect(await operator.removeReader(trustees[0]!)).toMatchObject({
+    rotated: [],
+    lacking: [],
+    warnings: expect.arrayContaining([expect.objectContaining({ code: 'trustee-keeps-share' })]) as unknown,
+  })
 })
 
 test('a trustee whose keyring cannot be saved does not sign', async () => {

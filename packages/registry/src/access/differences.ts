@@ -77,7 +77,7 @@ function formerKit({ operatorSet }: Registry, kit: ClientEntry, access: Sharing)
       subject: `client ${toHex(kit.id)}`,
       client: kit.id,
       namespaces,
-      says: `the recovery kit ${nameOf(kit)} ${holds}, and opens new values of ${listed(namespaces) || 'later namespaces'}`,
+      says: `the recovery kit ${nameOfClient(kit)} ${holds}, and opens new values of ${listed(namespaces) || 'later namespaces'}`,
       action: `if its owner has left, run \`${command}\``,
       command,
     },
@@ -108,7 +108,7 @@ function surplusKey(sharing: Sharing, index: number): Difference[] {
 
 /** @param isNeeded - no other reader could make the next key version. */
 function adviceOn({ client, reader, why, graceUntilMax }: Opener, names: readonly string[], isNeeded: boolean): Advice {
-  const who = client === undefined ? `the reader ${reader}` : `the client ${nameOf(client)}`
+  const who = client === undefined ? `the reader ${reader}` : `the client ${nameOfClient(client)}`
   const opens = `opens new values of ${listed(names)}`
   const rotate = (code: Advice['code'], says: string, without?: string): Advice => {
     const command = `cipherlog keys rotate ${names[0]} --grace 0s${without === undefined ? '' : ` --without ${without}`}`
@@ -161,7 +161,7 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
       subject: `client ${toHex(client.id)} and keyset ${toHex(keyset)}`,
       client: client.id,
       namespaces,
-      says: `the client ${nameOf(client)} may read ${listed(namespaces)}, but has no key to decrypt new values`,
+      says: `the client ${nameOfClient(client)} may read ${listed(namespaces)}, but has no key to decrypt new values`,
       action: `${condition}have a reader run \`${command}\``,
       command,
     },
@@ -171,7 +171,7 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
 const grantCommand = ({ id }: ClientEntry, namespaces: readonly string[]): string =>
   `cipherlog clients grant ${toHex(id)} --add ${namespaces.map((name) => `--grant ${name}:read`).join(' ')}`
 
-const nameOf = ({ id, label }: ClientEntry): string => label?.replaceAll(/\s/g, ' ') ?? toHex(id)
+export const nameOfClient = ({ id, label }: ClientEntry): string => label?.replaceAll(/\s/g, ' ') ?? toHex(id)
 
 const namesMax = 10
 function listed(names: readonly string[]): string {

@@ -1,5 +1,5 @@
 /** Who can open new values, and where that differs from the grants. */
-export { differencesOf, type Difference } from './differences.ts'
+export { differencesOf, nameOfClient, type Difference } from './differences.ts'
 export { exposedIndexCount } from './exposed-indexes.ts'
 export { isMarkedAsKit, kitGrant, lastEpochInKit, operatorKeysInKit } from './kits.ts'
 export { accessOf, describeReason, type NamespaceAccess, type Opener } from './openers.ts'

@@ -233,6 +233,8 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Operator.addClients': (options) => operator.addClients([{ request }], { grants: [], ...options }),
   'Operator.invite': (options) => operator.invite(request, { grants: [], ...options }),
   'Operator.removeReader': (options) => operator.removeReader(new Uint8Array(16), options),
+  'Operator.removeClient': (options) => operator.removeClient(world.identity.client, 'left', options),
+  'Operator.checkAccess': (options) => operator.checkAccess(options),
   'Operator.addRecoveryKit': (options) => operator.addRecoveryKit(new Keyring(), options),
   'Operator.setGrants': (options) => operator.setGrants(world.identity.client, [], options),
   'Operator.revokeClient': (options) => operator.revokeClient(world.identity.client, 'left', options),

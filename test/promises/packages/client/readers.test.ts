@@ -52,13 +52,13 @@ describe('a colleague who is invited', () => {
     }
     expect(await alice.kv('orders').put('mine', 1).catch(errorCode), 'without a grant').toBe('ERR_POLICY_GRANT')
 
-    expect(await operator.removeReader(client)).toEqual({ rotated: [{ keyset, keyEpoch: 5 }], lacking: [] })
+    expect(await operator.removeReader(client)).toMatchObject({ rotated: [{ keyset, keyEpoch: 5 }], lacking: [] })
     await writer.view.refresh()
     await orders.put('later', 'without her')
     expect(await read('later').catch(errorCode)).toBe('ERR_KEY_MISSING')
     expect(await read('rotated')).toMatchObject({ value: 'second' })
     expect(await writer.kv('orders').get('later')).toMatchObject({ value: 'without her' })
-    expect(await operator.removeReader(client), 'once more').toEqual({ rotated: [], lacking: [] })
+    expect(await operator.removeReader(client), 'once more').toMatchObject({ rotated: [], lacking: [] })
   })
 
   test('replaces a key from before a restore with the current key of the same version', async () => {

@@ -1,6 +1,7 @@
 /** Connects the SDK to the cluster of a directory. */
 import {
   Cipherlog,
+  CipherlogError,
   fileMemory,
   inMemory,
   Keyring,
@@ -19,7 +20,7 @@ export interface ConnectAsOptions {
   readonly endpoints?: readonly string[]
   /** Default: the profile's file. */
   readonly memory?: ClientMemory
-  /** Writes neither keyring nor memory. Otherwise only one process at a time may use a profile. */
+  /** Writes neither keyring nor memory, and refuses calls that must save a key. Otherwise only one process at a time may use a profile. */
   readonly readOnly?: boolean
   /** As in the SDK. */
   readonly registryMaxAgeMs?: number | undefined
@@ -107,5 +108,8 @@ function neverSaved(keyring: Keyring): Keyring {
       ? undefined
       : keyring.toBytes()
   }
-  return new Keyring(keyring.entries, { load })
+  // A key that only this process knows would be lost when it ends.
+  const message = 'A read-only connection cannot store new keys; connect without readOnly for this call.'
+  const save = () => Promise.reject(new CipherlogError('ERR_KEYRING_FILE', message))
+  return new Keyring(keyring.entries, { load, save })
 }

@@ -1,12 +1,11 @@
 /** `cipherlog circuits`: builds, tests and registers an application's own circuit. Only `register` and `list` need a cluster. */
 import { basename } from 'node:path'
-import { CipherlogError, encode, errorCode, RefusedError, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, RefusedError, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { modes } from '@cipherlog/format'
 import { circuitId } from '@cipherlog/format/common'
 import {
   circuitSourceBytesMax,
-  decodeCircuitFile,
   encodeCircuitFile,
   type CircuitFile,
   type ProvenField,
@@ -16,7 +15,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent } from '../../files.ts'
 import { withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { verifiedCeremony, withTrust, type TrustOptions } from '../keys/ceremony.ts'
+import { readCeremony, withTrust, type TrustOptions } from '../keys/ceremony.ts'
 import { testCases } from './cases.ts'
 import { circuitEnding, loadProver, readCircuit } from './circuit-files.ts'
 import { formatFields, parseFields } from './fields.ts'
@@ -137,30 +136,21 @@ async function register(context: Context, name: string, options: RegisterOptions
   if (options.ceremony === undefined && (options.hash ?? options.trustPowers) !== undefined) {
     throw new UsageError('--hash and --trust-powers are for --ceremony.')
   }
-  const { file, transcript } =
-    options.ceremony === undefined
-      ? { file: (await readCircuit(name)).stored, transcript: undefined }
-      : await withKeysOfCeremony(context, name, options.ceremony, options)
-  const { id, event, problems } = await withOperator(context, async (operator, { view, replicas }) => {
-    if (transcript === undefined && view.current.registry.genesis.mode === modes.production) {
+  const { stored, circuit } = await readCircuit(name)
+  const ceremony = await ceremonyOf(context, circuit, options)
+  const { id, event, problems } = await withOperator(context, async (operator, { view }) => {
+    if (ceremony === undefined && view.current.registry.genesis.mode === modes.production) {
       throw new RefusedError(
         'ERR_REGISTRY_RULES',
         `A production cluster refuses development keys. Make keys with \`cipherlog ceremony begin keys.ceremony --circuit ${name}\`, and give that file with --ceremony.`,
       )
     }
-    const circuit = decodeCircuitFile(file)
-    // A later compiler may give other constraints, and a registered file must still reach new nodes.
-    if (view.current.registry.circuit(circuit.id) === undefined) await verifySource(context, circuit)
     const upload = requestFile === undefined
     const onUpload = (address: string) => output.progress(`Giving the circuit to ${address} …`)
-    const registered = await operator.registerCircuit(file, { upload, onUpload })
+    const registered = await operator.registerCircuit(stored, { upload, onUpload, ceremony })
     if (!upload)
       output.note('Once that was submitted, run this command again without --request: it gives the file to the nodes.')
-    if (!upload || transcript === undefined) return registered
-    // Anybody can then verify the ceremony.
-    const { giveToAll } = await import('@cipherlog/client/ceremony')
-    const more = await giveToAll(replicas.nodeRoutes, transcript, onUpload)
-    return { ...registered, problems: [...new Set([...registered.problems, ...more])] }
+    return registered
   })
   output.result(
     { id, registered: event !== undefined, ...event, problems },
@@ -173,24 +163,11 @@ async function register(context: Context, name: string, options: RegisterOptions
   )
 }
 
-async function verifySource({ output }: Context, circuit: CircuitFile): Promise<void> {
-  try {
-    await (await loadProver('Compiling')).verifySource(circuit)
-  } catch (error) {
-    if (errorCode(error) !== 'ERR_PROVER_MISSING') throw error
-    output.warn('Without @cipherlog/prover, it could not be checked that the constraints are those of the source.')
-  }
-}
-
-/** The circuit's file with the keys of a ceremony in place of the development keys. The same inputs give the same bytes. */
-async function withKeysOfCeremony(context: Context, name: string, ceremony: string, options: TrustOptions) {
-  const { hash, trustPowers } = options
-  const { circuit } = await readCircuit(name)
-  const { content, result, listing } = await verifiedCeremony(context, ceremony, { hash, trustPowers }, [circuit])
+async function ceremonyOf(context: Context, circuit: CircuitFile, { ceremony, hash, trustPowers }: RegisterOptions) {
+  if (ceremony === undefined) return undefined
+  const { content, options, listing } = await readCeremony(context, ceremony, { hash, trustPowers }, [circuit])
   context.output.note(listing)
-  const [provingKey] = (await loadProver('A ceremony')).provingKeysOf(content, [circuit])
-  const keys = { provingKey: provingKey!, verificationKey: result.circuits[0]!.verificationKey }
-  return { file: encodeCircuitFile({ ...circuit, ...keys, ceremony: result.sha256 }), transcript: content }
+  return { file: content, hashes: hash, trustedPowers: trustPowers, onProgress: options.onProgress }
 }
 
 async function list(context: Context): Promise<void> {

@@ -6,7 +6,7 @@ import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
-import { foldLabel, toHex, visibleName } from '@cipherlog/core'
+import { toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { hexBytes } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
@@ -15,14 +15,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, replaceContent, requireAbsent, writeNew } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
-import {
-  checkGrants,
-  collectGrants,
-  everything,
-  isForPolls,
-  warnOfIndexes,
-  warnOfResets,
-} from '../../arguments/grants.ts'
+import { checkGrants, collectGrants, everything, isForPolls } from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { changeAccess } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
@@ -113,7 +106,6 @@ export function addAddClient(clients: CliCommand): void {
       await checkGrants(context, grants)
       const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
-      await warnOfResets(context, grants)
       const { reads: _, ...registered } = registration
       if (
         reads &&
@@ -154,7 +146,7 @@ async function addClient(
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
       throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
     }
-    return register(context, registration, (operator, log) => invite(context, operator, log, request, registration))
+    return changeAccess(context, (operator, log) => invite(context, operator, log, request, registration))
   }
   if (publicKey === undefined && possession === undefined) {
     if (out !== undefined) return addLocalClient(context, resolve(out), newPassphraseFile, registration)
@@ -172,7 +164,9 @@ async function addClient(
     possession: hexBytes(possession, 64, '--possession'),
   }
   const { reads: _, ...registered } = registration
-  return register(context, registration, async (operator, log) => {
+  return changeAccess(context, async (operator, log, warn) => {
+    const { grantWarnings } = await import('@cipherlog/client/access')
+    grantWarnings(log.view.current.registry, registered.grants).forEach(warn)
     const client = log.random.bytes(16)
     const { number, leaf } = await operator.submit({ type: 'addClient', client, ...keys, ...registered })
     return { client, number, leaf }
@@ -196,22 +190,7 @@ async function invite(
   registration: Registration,
 ): Promise<AddedClient> {
   const { event, ...invited } = await operator.invite(request, registration)
-  const { registry } = view.current
-  const { rulesVersion, readersChange } = registry
-  const { label } = registration
-  const known = registry.client(invited.client)
-  if (label !== undefined && known !== undefined && known.label !== label) {
-    output.warn(
-      `The label ${label} has no effect, because the request is of the existing client ${known.label ?? toHex(known.id)}.`,
-    )
-  }
-  const namesakes = registry
-    .clients()
-    .filter((client) => foldLabel(client.label ?? '') === foldLabel(label ?? '') && client.revoked === undefined)
-  if (label !== undefined && namesakes.length > 1)
-    output.warn(
-      `${namesakes.length} active clients now have the label ${label}. If they are one person, revoke all but one.`,
-    )
+  const { rulesVersion, readersChange } = view.current.registry
   if (registration.reads && !readersChange) {
     output.note(
       `The log follows rules ${rulesVersion}: after each \`cipherlog keys rotate\` it needs a new invitation, by the same command. Once you have run \`cipherlog cluster rules 3\`, one more is enough.`,
@@ -236,7 +215,7 @@ async function addLocalClient(
     { ...context, file: newPassphraseFile, option: '--new-passphrase-file', variable: 'CIPHERLOG_NEW_PASSPHRASE' },
     { confirm: true, question: "Passphrase for the new client's keyring: " },
   )
-  return register(context, registration, async (operator, log) => {
+  return changeAccess(context, async (operator, log) => {
     await makeSecretFolder(directory)
     try {
       const { createKeyringFile } = await import('@cipherlog/client')
@@ -273,7 +252,7 @@ async function addClientWithSecret(
   }
   const profile = await readProfile(context.directory)
   const tls = await tlsOf(profile)
-  return register(context, registration, async (operator, log) => {
+  return changeAccess(context, async (operator, log) => {
     const { Keyring } = await import('@cipherlog/client')
     const { encodeSecret } = await import('@cipherlog/client/operator')
     const keyring = new Keyring()
@@ -350,14 +329,4 @@ function explain(
   output.note(
     `It can decrypt ${patterns.includes('*') ? 'ALL namespaces' : patterns.join(', ')}${except}. \`cipherlog clients revoke\` ends its access, but cannot take back the keys and data that it already has.`,
   )
-}
-
-/** Runs once the arguments are checked, and warns before anything is sent. */
-async function register<T>(
-  context: Context,
-  { grants, reads }: Registration,
-  use: (operator: Operator, log: Cipherlog) => Promise<T>,
-): Promise<T> {
-  if (!reads) await warnOfIndexes(context, grants, 'If this client must write there, add it with --read.')
-  return changeAccess(context, use)
 }

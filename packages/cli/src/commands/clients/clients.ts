@@ -47,10 +47,9 @@ function addChangeKey(clients: CliCommand): void {
         })
       }
       const { client, event } = await withLog(context, async (log) => {
-        const event = await log.changeKey()
+        const event = await log.changeKey({ onWarning: ({ message }) => context.output.warn(message) })
         return { client: log.identity!.client, event }
       })
-      context.output.warn('This keyring holds the only copy of the new key. Back it up.')
       const since = event === undefined ? 'since an earlier call' : `from leaf ${event.leaf} on`
       context.output.result(
         { client, ...event },

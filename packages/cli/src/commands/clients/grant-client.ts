@@ -1,7 +1,8 @@
 /** `cipherlog clients grant`: sets the grants of a client, and lets its keys follow them. */
-import { encode, toHex } from '@cipherlog/core'
-import { grant as grantCodec, type Grant } from '@cipherlog/format'
-import { checkGrants, collectGrants, formatGrant, warnOfIndexes, warnOfResets } from '../../arguments/grants.ts'
+import { equalBytes } from '@cipherlog/core'
+import type { Grant } from '@cipherlog/format'
+import { formatGrant } from '@cipherlog/format/grant-operations'
+import { checkGrants, collectGrants } from '../../arguments/grants.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
@@ -51,50 +52,31 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
   }
   const client = await clientNamed(context, name)
   await checkGrants(context, named)
-  await warnOfResets(context, named)
-  const { left, ...done } = await changeAccess(context, async (operator, log) => {
-    const { KeyChange } = await import('./key-change.ts')
-    const { warnOfEarlierRotations } = await import('./opened-keysets.ts')
-    warnOfEarlierRotations(context, log, client)
-    const grantsNow = () => (add ? joined(log.view.current.registry.client(client)?.grants ?? [], named) : [...named])
-    let grants = grantsNow()
-    const change = new KeyChange(log, { client, name, grants, named, read })
-    const beyond = change.openedBeyond.join(', ')
+  const { lacking, ...done } = await changeAccess(context, async (operator, log) => {
+    const { KeyChange } = await import('@cipherlog/client/access')
+    const { surplus, openedBeyond } = new KeyChange(log, { client, named, add, read })
+    const beyond = openedBeyond.join(', ')
     if (beyond !== '' && !yes && !(await confirm(context, `The key also opens ${beyond}. Give it to ${name}?`))) {
       throw new UsageError(
         `That key also opens ${beyond}, which ${name} may not read. Nothing was changed. Grant read there too, or accept it with --yes.`,
       )
     }
-    await warnOfIndexes(context, grants, change.remedyForWriter, (namespace) => change.willRead(namespace))
-    for (const warning of change.warnings) output.warn(warning)
-    // An event that comes first may take a grant away, which this one must not give back.
-    const event = await operator.submit(() =>
-      Promise.resolve({ type: 'setGrants', client, grants: (grants = grantsNow()) }),
-    )
-    const { surplus } = change
     const names = surplus.flatMap(({ namespaces }) => namespaces).join(', ')
     if (surplus.length > 0) output.note(`${name} still opens all that was written until now in ${names}.`)
-    const replaces = surplus.length > 0 && (yes || (await confirm(context, `Replace the keys of ${names}?`)))
-    const rotated = replaces ? await change.takeKeys(operator) : []
-    const given = await change.giveKeys(operator)
-    for (const { advice } of given) if (advice !== undefined) output.warn(advice)
-    return { client, grants, ...event, rotated, given, left: replaces ? surplus.length - rotated.length : 0 }
+    const takeKeys = yes || (surplus.length > 0 && (await confirm(context, `Replace the keys of ${names}?`)))
+    const changed = await operator.setGrants(client, named, { add, read, takeKeys, force: yes || beyond !== '' })
+    const rotated = surplus.filter(({ keyset }) => changed.rotated.some((each) => equalBytes(each.keyset, keyset)))
+    return { client, ...changed, rotated }
   })
-  const namesIn = (keysets: typeof done.rotated) => keysets.flatMap(({ namespaces }) => namespaces).join(', ')
+  const namesIn = (keysets: Readonly<typeof done.rotated>) => keysets.flatMap(({ namespaces }) => namespaces).join(', ')
   const lines = [
     `From leaf ${done.leaf} on ${name} may do this only: ${done.grants.map(formatGrant).join('; ')}.`,
     ...(done.rotated.length === 0 ? [] : [`It opens no new value of ${namesIn(done.rotated)}.`]),
     ...(done.given.length === 0 ? [] : [`It opens new values of ${namesIn(done.given)}.`]),
-    ...done.given.flatMap((each) =>
-      each.advice === undefined ? [`No older value of ${namesIn([each])} needs a rewrap.`] : [],
-    ),
+    ...done.given.flatMap((each) => (each.opensOlder ? [`No older value of ${namesIn([each])} needs a rewrap.`] : [])),
   ]
-  output.result({ ...done, given: done.given.map(({ advice: _, ...rest }) => rest) }, lines.join('\n'))
-  if (left === 0) return
+  output.result(done, lines.join('\n'))
+  if (lacking.length === 0) return
   output.warn(`The grants are changed, but ${name} keeps a key that this keyring cannot take away.`)
   throw new CommandEnded(exitCodes.refused)
-}
-
-function joined(present: readonly Grant[], others: readonly Grant[]): Grant[] {
-  return [...new Map([...present, ...others].map((each) => [toHex(encode(grantCodec, each)), each])).values()]
 }

@@ -3,13 +3,7 @@ import { resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import { foldLabel } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
-import {
-  checkGrants,
-  collectGrants,
-  warnOfIndexes,
-  warnOfResets,
-  warnOfUnknownNamespaces,
-} from '../../arguments/grants.ts'
+import { checkGrants, collectGrants } from '../../arguments/grants.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { openStream } from '../../files.ts'
@@ -62,19 +56,18 @@ async function importClients(context: Context, source: string, options: ImportOp
   const { grant: grants, requestField } = options
   const list = await readList(context, source, options)
   await checkGrants(context, grants)
-  const remedy = 'Imported clients get no keys, so add those that must write there with `cipherlog clients add --read`.'
-  await warnOfIndexes(context, grants, remedy)
   const out = resolve(options.out)
   const { addByRequests, addWithSecrets } = await import('./issued-clients.ts')
   const add = requestField === undefined ? addWithSecrets : addByRequests
-  const results = await changeAccess(context, async (operator, log) => {
-    await warnOfUnknownNamespaces(context, grants, log)
+  const results = await changeAccess(context, async (operator, log, warn) => {
+    // A person can still interrupt the command while it makes the keys of a long list.
+    const { grantWarnings } = await import('@cipherlog/client/access')
+    grantWarnings(log.view.current.registry, grants).forEach(warn)
     return add({ operator, log, directory: context.directory, out, output }, list, {
       grants,
       onProgress: showSteps(output),
     })
   })
-  await warnOfResets(context, grants)
   const counts = { added: 0, present: 0, revoked: 0 }
   for (const { outcome } of results) counts[outcome]++
   output.result({ ...counts, out }, `Added ${counts.added} clients; ${counts.present} were already there.`)

@@ -1,8 +1,9 @@
 /** `cipherlog clients list`: the clients with their grants, and who can open new values. */
+import { logTimeOf } from '@cipherlog/client/access'
 import { toHex } from '@cipherlog/core'
+import { formatGrant } from '@cipherlog/format/grant-operations'
 import { accessOf, describeReason, differencesOf, type Opener } from '@cipherlog/registry/access'
-import { accessWarnings, logTimeOf } from '../../admin/access-findings.ts'
-import { formatGrant } from '../../arguments/grants.ts'
+import { accessWarnings } from '../../admin/access-findings.ts'
 import type { Context } from '../../context.ts'
 import { withAnonymousClient } from '../../session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'

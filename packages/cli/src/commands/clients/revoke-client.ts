@@ -1,5 +1,4 @@
 /** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
-import type { Cipherlog } from '@cipherlog/client'
 import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
 import { counted, toHex } from '@cipherlog/core'
 import { clientNamed } from '../../arguments/lookups.ts'
@@ -27,16 +26,14 @@ export function addRevokeClient(clients: CliCommand): void {
       const { output } = context
       const client = await clientNamed(context, name, true)
       const { event, groups, opens, rotated, shares } = await changeAccess(context, async (operator, log) => {
-        const { openedBy, warnOfEarlierRotations } = await import('./opened-keysets.ts')
-        warnOfEarlierRotations(context, log, client)
+        const { openedBy, sharesOf } = await import('@cipherlog/client/access')
         const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
           output.note(groupText(group, log.view.current.registry.groups?.registryAgeMsMax ?? 0))
         }
-        // An earlier call may have ended between the revocation and the rotations.
-        const isRevoked = log.view.current.registry.client(client)?.revoked !== undefined
-        const event = isRevoked ? undefined : await operator.revokeClient(client, reason, { onGroup })
+        // The revocation does not wait for the answer to the question about keys.
+        const { event } = await operator.removeClient(client, reason, { onGroup, takeKeys: false })
         const opens = openedBy(log, client)
         if (opens.length > 0) {
           const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
@@ -53,8 +50,8 @@ export function addRevokeClient(clients: CliCommand): void {
           event,
           groups,
           opens,
-          shares: await sharesOf(log, client),
-          rotated: replace ? (await operator.removeReader(client)).rotated : [],
+          shares: sharesOf(registry, client),
+          rotated: replace ? (await operator.removeClient(client, reason)).rotated : [],
         }
       })
       const replaced = rotated.length === 0 ? '' : ` It opens nothing that is written from now on.`
@@ -74,17 +71,6 @@ export function addRevokeClient(clients: CliCommand): void {
         },
         `${done}${left.length === 0 ? replaced : ''}`,
       )
-      for (const { keyset, label = toHex(keyset), polls } of shares) {
-        const used = polls.length === 0 ? '' : `, which seals the ballots of ${polls.join(', ')}`
-        output.warn(
-          `${name} is a trustee of the key ${label}${used}. Its share cannot be withdrawn, so make a new key for new polls.`,
-        )
-      }
-      if (opens.length === 0 && shares.length === 0 && event !== undefined) {
-        output.note(
-          'If it was given keys, they still open what is sealed for them. `cipherlog keys rotate KEYSET` gives new values another key.',
-        )
-      }
     })
 }
 
@@ -100,16 +86,4 @@ function whereEnded({ leaf }: AppliedEvent, groups: readonly FollowingGroup[]): 
   return open === 0
     ? `any more, in any of ${counted(groups.length, 'group')}`
     : `any more in ${groups.length - open} of ${counted(groups.length, 'group')}`
-}
-
-/** The keys of which the client is a trustee, with their polls. */
-async function sharesOf({ view }: Cipherlog, client: Uint8Array) {
-  const { trusteesOf } = await import('@cipherlog/registry')
-  const { namespacesOf } = await import('../../arguments/keysets.ts')
-  const { registry } = view.current
-  return registry
-    .keysets()
-    .filter(({ current }) => current.version.trustees !== undefined)
-    .filter(({ id }) => trusteesOf(registry, { keyset: id }).includes(registry.client(client)))
-    .map(({ id, label }) => ({ keyset: id, label, polls: namespacesOf(registry, id) }))
 }

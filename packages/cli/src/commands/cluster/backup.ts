@@ -335,7 +335,8 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       const { requireEarlierPoint, submitBackupBarrier } = await import('../../admin/backup/backup-barrier.ts')
       context.output.progress('Waiting for all groups …')
       const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.note(gapNotes[gap]))
-      const byOperator = async (): Promise<void> => noteGap(await withOperator(context, submitBackupBarrier))
+      const byOperator = async (): Promise<void> =>
+        noteGap(await withOperator(context, (operator, log) => submitBackupBarrier(operator, log)))
       if (node === undefined) return byOperator()
       const log = await logBy(node)
       const { threshold } = log.view.current.registry.operators

@@ -71,8 +71,7 @@ async function examineLog(context: Context, profile: Profile, probes: readonly P
   context.output.progress('Verifying the log …')
   const { judgeKits } = await import('../../admin/kit/key-findings.ts')
   const { judgeAccess } = await import('../../admin/access-findings.ts')
-  const { judgeCircuits } = await import('../../admin/doctor/circuit-findings.ts')
-  const { judgeIndexes } = await import('../../admin/doctor/index-findings.ts')
+  const { judgeCircuits, judgeIndexes } = await import('@cipherlog/client/access')
   const { connectWithMemory, judgeGroupHistories, judgeHistory } =
     await import('../../admin/doctor/history-findings.ts')
   try {

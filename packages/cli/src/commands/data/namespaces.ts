@@ -7,13 +7,11 @@ import {
   readPolicies,
   suiteNames,
   suites,
-  type KeysetMember,
   type NamespaceDefinition,
   type Retention,
   type Suite,
 } from '@cipherlog/format'
 import type { LoadedMachine } from '@cipherlog/server'
-import { judgeCircuits } from '../../admin/doctor/circuit-findings.ts'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
@@ -146,11 +144,6 @@ export function addNamespaces(program: CliCommand): void {
         before: view.current.registry.namespace(name),
         ...(await operator.setRetention(name, keepMs)),
       }))
-      if (before?.machine === 'log' && (keepMs ?? Infinity) < (before.retention?.keepMs ?? Infinity)) {
-        context.output.warn(
-          `If an application replicates a machine in ${name}, that machine now needs a snapshot of all older commands. Unless it runs with snapshots, or its last instance was closed by release 0.4.0 or later, undo this at once, and start an instance with snapshots first.`,
-        )
-      }
       const kept = keptText(before?.machine, { keepMs })
       context.output.result({ name, keepMs, number, leaf }, `${name} keeps ${kept} from now on.`)
     })
@@ -226,9 +219,6 @@ async function create(context: Context, name: string, options: CreateOptions): P
         await endIfExists(context, log, operator, wanted)
       throw error
     })
-    const { warningOf } = await import('../../admin/access-findings.ts')
-    for (const finding of judgeCircuits(log.view.current.registry, [definition]))
-      context.output.warn(warningOf(finding))
     return { ...definition, number, leaf }
   })
   context.output.result(
@@ -324,7 +314,7 @@ async function grantToOwnClient(
   if (operations.length === 0) return
   const grants = [...own.grants]
   while (operations.length > 0) grants.push({ namespaces: name, operations: operations.splice(0, grantOperationsMax) })
-  await operator.setGrants(own.id, grants)
+  await operator.submit({ type: 'setGrants', client: own.id, grants })
 }
 
 function partsFor(machine: Machine, options: CreateOptions): Pick<NamespaceDefinition, 'vector'> {
@@ -420,20 +410,6 @@ async function circuitOfCounter({ view }: Cipherlog, given: string | undefined):
   throw new CipherlogError('ERR_REGISTRY_UNKNOWN', message)
 }
 
-/** Colleagues whose grants let them read the new namespace (`clients add --read`). */
-async function otherReaders(log: Cipherlog, name: string, suite: Suite): Promise<KeysetMember[]> {
-  const { readersFor, readersMax } = await import('@cipherlog/client/operator')
-  const { logTimeOf } = await import('../../admin/access-findings.ts')
-  const own = (await import('../../arguments/keysets.ts')).ownReaders(log)
-  const others = readersFor(log.view.current.registry, name, logTimeOf(log)).filter(
-    ({ signingKey }) => !own.includes(toHex(signingKey)),
-  )
-  if (others.length < readersMax[suite]) return others
-  throw new UsageError(
-    `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} supports ${readersMax[suite] - 1} readers besides you; narrow their grants first.`,
-  )
-}
-
 /** The named keyset, whose suite decides, or a new one with this keyring as its reader. */
 async function chooseKeyset(
   log: Cipherlog,
@@ -450,7 +426,7 @@ async function chooseKeyset(
     const { checkVector } = await import('@cipherlog/registry')
     // The log would refuse the namespace but keep the keyset.
     checkVector(suite, vector)
-    const members = await otherReaders(log, name, suite)
+    const members = (await import('@cipherlog/client/access')).otherReadersFor(log, name, suite)
     return { keyset: (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset, suite }
   }
   const entry = log.view.current.registry.keyset(keyset)

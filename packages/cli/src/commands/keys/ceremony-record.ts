@@ -4,6 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { requireContributions } from '@cipherlog/format/own-circuit'
 import type { CeremonyState } from '@cipherlog/prover'
 import { readText, replaceContent } from '../../files.ts'
 
@@ -71,13 +72,14 @@ export class CeremonyRecord {
       ({ name, part }) =>
         !this.#recorded.some((each) => each.name === name && each.part === part && present.has(each.hash)),
     )
-    const lacking = replaced?.hash ?? given.map((hash) => toHex(hash)).find((hash) => !present.has(hash))
-    if (lacking === undefined) return
-    const whose = replaced === undefined ? '' : `, which ${replaced.name} added to the ${replaced.part} (${this.path})`
-    throw new CipherlogError(
-      'ERR_CEREMONY_FILE',
-      `The ceremony lacks the contribution ${lacking}${whose}. Somebody has replaced it, or this is another ceremony. Do not use these keys.`,
-    )
+    if (replaced !== undefined) {
+      requireContributions(
+        state,
+        [fromHex(replaced.hash)],
+        `, which ${replaced.name} added to the ${replaced.part} (${this.path})`,
+      )
+    }
+    requireContributions(state, given)
   }
 }
 

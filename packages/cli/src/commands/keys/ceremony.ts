@@ -252,7 +252,13 @@ async function register(context: Context, file: string, options: TrustOptions): 
 }
 
 /** Reads and verifies a complete ceremony. `listing` is the table of its contributions. */
-export async function verifiedCeremony(
+async function verifiedCeremony(context: Context, file: string, given: CeremonyOptions) {
+  const { content, options, listing } = await readCeremony(context, file, given)
+  return { content, listing, result: await (await loadProver('A ceremony')).verifyCeremony(content, options) }
+}
+
+/** Reads a ceremony, and compares it with this machine's record. The caller verifies it with `options`. */
+export async function readCeremony(
   context: Context,
   file: string,
   given: CeremonyOptions,
@@ -267,15 +273,15 @@ export async function verifiedCeremony(
     onProgress: progressOf(context),
   }
   const record = await CeremonyRecord.open(file)
-  record.check(prover.ceremonyState(content, options.circuits), hash)
+  const state = prover.ceremonyState(content, options.circuits)
+  record.check(state, hash)
   if (record.isEmpty && hash.length === 0) {
     context.output.note(
       `There is no ${record.path}, so nothing shows who really contributed. Compare the hashes with those that the people have published, or give them with --hash.`,
     )
   }
-  const result = await prover.verifyCeremony(content, options)
-  warnOfOwnPowers(context, result, given)
-  return { content, result, listing: tableOf(result) }
+  warnOfOwnPowers(context, state, given)
+  return { content, options, listing: tableOf(state) }
 }
 
 const progressOf =

@@ -82,10 +82,8 @@ export function addKeyLife(keys: CliCommand): void {
         ...byUse,
       }
       if ((Object.keys(rules).length === 0) !== none) throw new UsageError('Give either --rotate-after… or --none.')
-      const [keyset, event] = await changeKeyset(context, text, async (operator, id, { view }) => {
-        const { scheduleWarnings } = await import('../../admin/kit/key-findings.ts')
+      const [keyset, event] = await changeKeyset(context, text, (operator, id, { view }) => {
         const { registry } = view.current
-        for (const warning of none ? [] : scheduleWarnings(registry, id)) context.output.warn(warning)
         if (!none && registry.operators.threshold > 1) context.output.note(needsRequest)
         return operator.setKeyRules(id, rules)
       })
@@ -154,10 +152,12 @@ function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): 
       await rotateDue(context, graceMs)
       for (const key of found) done.add(key)
     }
-    const { scheduleWarnings } = await import('../../admin/kit/key-findings.ts')
+    const { scheduleWarnings } = await import('@cipherlog/client/recovery-kit')
     const { registry } = log.view.current
     const scheduled = registry.keysets().filter(({ rules }) => rules !== undefined)
-    for (const warning of new Set(scheduled.flatMap(({ id }) => scheduleWarnings(registry, id))))
+    for (const warning of new Set(
+      scheduled.flatMap(({ id }) => scheduleWarnings(registry, id)).map(({ message }) => message),
+    ))
       context.output.warn(warning)
     context.output.note('Each key is replaced when it is due, until Ctrl-C.')
     while (!signal.aborted) {
@@ -186,11 +186,6 @@ function addDestroy(keys: CliCommand): void {
         !(await confirm(context, `Destroy version ${keyEpoch}? This cannot be undone, and older backups may need it.`))
       ) {
         throw new UsageError('Nothing was destroyed. To do it without a question, add --yes.')
-      }
-      if (context.requestFile !== undefined) {
-        context.output.warn(
-          'The secret stays in this keyring. Run this command again, without --request, once the request is submitted.',
-        )
       }
       const [keyset, event] = await changeKeyset(context, text, (operator, keyset, { view, keyring }) =>
         operator.destroyKeyVersion({ keyset, keyEpoch, readers: [keyring] }).catch((error: unknown) => {

@@ -100,7 +100,7 @@ export function addKeys(program: CliCommand): void {
       const list = await withAnonymousClient(context, async (log) => {
         const { registry, batchRecord } = log.view.current
         const { activeVersionOf, keyStateAt } = await import('@cipherlog/registry')
-        const { namespacesOf } = await import('../../arguments/keysets.ts')
+        const { namespacesOf } = await import('@cipherlog/client/recovery-kit')
         const { keyAges, keyUses } = await import('@cipherlog/client/operator')
         const [useOf, ages] = [await keyUses(log), await keyAges(log)]
         const writtenUnder = (keyset: Uint8Array, keyEpoch: number): KeyUse => {

@@ -1,6 +1,5 @@
 /** `cipherlog kit`: creates and checks a recovery kit, and makes a cluster directory from kits. */
 import { join } from 'node:path'
-import type { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
 import type { KitGap } from '@cipherlog/client/recovery-kit'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -81,7 +80,6 @@ async function create(context: Context, file: string, options: KitOptions): Prom
   const { client, gaps, threshold } = await changeAccess(context, async (operator, log) => {
     const { cluster, trustPolicy, view } = log
     if (earlier !== undefined) requireCluster(earlier, file, cluster)
-    if (!force) await requireOneVote(log)
     const save = (keyring: Uint8Array): Promise<void> => {
       const isInToken = keys.operators(cluster).some(({ secretKey }) => isExternalKey(secretKey))
       const token = profile.token ?? context.env['CIPHERLOG_TOKEN'] ?? earlier?.token
@@ -97,9 +95,10 @@ async function create(context: Context, file: string, options: KitOptions): Prom
     }
     const keys =
       earlier === undefined ? new Keyring([], { label: 'kit', save }) : Keyring.fromBytes(earlier.keyring, save)
-    const added = await operator.addRecoveryKit(keys)
-    for (const { message } of context.requestFile === undefined ? [] : added.gaps)
-      context.output.warn(sentence(message))
+    const { severalVotes } = await import('@cipherlog/client/recovery-kit')
+    const [votes] = force ? [] : severalVotes(view.current.registry, keys, log.keyring.operators(cluster))
+    if (votes !== undefined) throw new UsageError(`${votes.message} To write this kit anyway, add --force.`)
+    const added = await operator.addRecoveryKit(keys, { force })
     if (context.requestFile !== undefined)
       context.output.warn(`${file} is no valid kit until the request is submitted.`)
     return { ...added, threshold: view.current.registry.operators.threshold }
@@ -110,17 +109,6 @@ async function create(context: Context, file: string, options: KitOptions): Prom
   context.output.note('Make a new backup now. After a restore from an older one, the kit reads but cannot rotate keys.')
   if (threshold > 1) context.output.note(`${threshold} operators must sign a restore, so as many need a kit.`)
   report(context, { file, client, gaps }, `Wrote the recovery kit ${file}.`)
-}
-
-/** After a recovery from several kits, one keyring has the keys of several operators. */
-async function requireOneVote({ keyring, cluster, view }: Cipherlog): Promise<void> {
-  const { signersOf } = await import('@cipherlog/registry')
-  const { operators } = view.current.registry
-  const votes = signersOf(operators, keyring.operators(cluster)).length
-  if (operators.threshold === 1 || votes < 2) return
-  throw new UsageError(
-    `This keyring has the keys of ${votes} operators, and the kit would give all their votes to one person. Replace the operators with \`cipherlog operators change\` first, or add --force.`,
-  )
 }
 
 async function identitiesIn(file: string): Promise<string[]> {

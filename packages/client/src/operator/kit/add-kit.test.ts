@@ -165,7 +165,7 @@ test('a kit regains the grants that a restore has lost, and can rotate a key to 
   const world = await testWorld()
   const { operator, keyset, connect } = world
   const kit = new Keyring()
-  await operator.setGrants((await operator.addRecoveryKit(kit)).client, [])
+  await operator.setGrants((await operator.addRecoveryKit(kit)).client, [], { takeKeys: false })
   expect((await operator.addRecoveryKit(kit)).gaps).toEqual([])
   const rotated = await new Operator(await connect({ keyring: kit })).rotateKey({ keyset, readers: [kit], graceMs: 0 })
   expect(rotated.keyEpoch).toBe(2)

@@ -4,7 +4,7 @@
  * Invariants: the kit is saved before an event says that it holds something. It holds copies of operator keys and no new
  * one, so nobody gains a vote.
  */
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex, type Warning } from '@cipherlog/core'
 import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import type { Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
@@ -14,6 +14,7 @@ import type { Cipherlog } from '../../cipherlog.ts'
 import { findSecret } from '../../keys/key-shares.ts'
 import { freeOperatorIndex, type Keyring } from '../../keys/keyring.ts'
 import { checkOfNameKey, learnNameKeys } from '../../keys/name-keys.ts'
+import { sentence } from '../access/findings.ts'
 import type { EventSender } from '../event-sender.ts'
 import { openRequest, requestToJoin } from '../invitation.ts'
 import type { Operator } from '../operator.ts'
@@ -42,7 +43,12 @@ const rights: Grant = { namespaces: '*', operations: ['read', 'envelope'] }
 const grantsMax = 64
 
 /** {@link Operator.addRecoveryKit} describes it. */
-export async function addRecoveryKit(operator: Operator, events: EventSender, kit: Keyring): Promise<AddedKit> {
+export async function addRecoveryKit(
+  operator: Operator,
+  events: EventSender,
+  kit: Keyring,
+  force = false,
+): Promise<AddedKit> {
   const { log } = events
   const { cluster, view, random } = log
   const { registry } = await view.refresh()
@@ -59,10 +65,12 @@ export async function addRecoveryKit(operator: Operator, events: EventSender, ki
       'these keys belong to a client that is revoked or is no recovery kit; make a kit with new keys',
     )
   }
+  if (!force) events.warn(...severalVotes(events.registry, kit, events.signers))
   copyOperatorKeys(kit, cluster, events.signers)
   await copySecrets(kit, log, registry)
   const first = [rights, kitGrant(), ...operatorGrants(kit, cluster)]
-  if (isBare) await operator.setGrants(client, first)
+  const record = (grants: Grant[]) => operator.submit({ type: 'setGrants', client, grants })
+  if (isBare) await record(first)
   if (known === undefined) {
     const label = `kit-${toHex(client).slice(0, 8)}`
     await operator.submit(
@@ -86,8 +94,24 @@ export async function addRecoveryKit(operator: Operator, events: EventSender, ki
   const { grants } = own()
   const added = records.filter(({ namespaces }) => !grants.some((grant) => grant.namespaces === namespaces))
   // A keyset whose record has no room is still reported as missing, until a new kit joins it.
-  if (added.length > 0) await operator.setGrants(client, [...grants, ...added].slice(0, grantsMax))
-  return { client, gaps: await checkRecoveryKit(kit, events.registry) }
+  if (added.length > 0) await record([...grants, ...added].slice(0, grantsMax))
+  const gaps = await checkRecoveryKit(kit, events.registry)
+  for (const { message } of gaps)
+    events.warn({ code: 'kit-incomplete', severity: 'warning', message: sentence(message) })
+  return { client, gaps }
+}
+
+/** Warns if a kit would hold several votes once it has these keys too, as after a recovery from several kits. */
+export function severalVotes(
+  { operators, cluster }: Registry,
+  kit: Keyring,
+  signers: readonly OperatorSigner[],
+): Warning[] {
+  const held = [...kit.operators(cluster), ...signers].map(({ secretKey }) => toHex(publicKeyOf(secretKey)))
+  const votes = operators.keys.filter((key) => held.includes(toHex(key))).length
+  if (operators.threshold === 1 || votes < 2) return []
+  const message = `A kit that has the keys of ${votes} operators gives all their votes to one person. Have each operator make a kit of their own. If one keyring has several keys, replace them with \`cipherlog operators change\`.`
+  return [{ code: 'kit-with-several-votes', severity: 'warning', message }]
 }
 
 const operatorGrants = (kit: Keyring, cluster: Uint8Array): Grant[] =>

@@ -147,9 +147,14 @@ export function gapOfKeyset(registry: Registry, entry: KeysetEntry, keyEpochs: r
   return [{ kind: 'keyset', isOutOfDate: true, keyset, keyEpochs, message }]
 }
 
+/** Names of the namespaces that are sealed for a keyset. */
+export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
+  return registry.namespaces().flatMap((each) => (equalBytes(each.keyset, keyset) ? [each.name] : []))
+}
+
 /** A keyset for people: by its namespaces, or else by its label or id. */
 export function describeKeyset(registry: Registry, keyset: Uint8Array): string {
-  const names = registry.namespaces().flatMap((each) => (equalBytes(each.keyset, keyset) ? [each.name] : []))
+  const names = namespacesOf(registry, keyset)
   return `the key of ${names.length > 0 ? names.join(', ') : (registry.keyset(keyset)?.label ?? toHex(keyset))}`
 }
 

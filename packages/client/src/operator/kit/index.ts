@@ -1,11 +1,12 @@
 /** The parts of recovery kits that the command line needs. */
-export { checkRecoveryKit, copyOperatorKeys } from './add-kit.ts'
+export { checkRecoveryKit, copyOperatorKeys, severalVotes } from './add-kit.ts'
 export {
   describeKeyset,
   describeVersions,
   gapsOfKits,
-  kitsBeside,
   kitsOf,
   lostVersions,
+  namespacesOf,
   type KitGap,
 } from './coverage.ts'
+export { scheduleWarnings } from './only-copies.ts'

@@ -1,5 +1,6 @@
 import { beforeAll, expect, test, vi } from 'vitest'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
+import { Operator } from '../operator.ts'
 
 let world: TestWorld
 beforeAll(async () => {
@@ -19,7 +20,7 @@ test.each([
   expect(first.created).toBe(true)
   expect((await registry()).namespace(wanted.name)).toMatchObject({ ...wanted, keyset: first.keyset })
   const count = await eventCount()
-  expect(await world.operator.ensureNamespace(wanted)).toEqual({ created: false, keyset: first.keyset })
+  expect(await world.operator.ensureNamespace(wanted)).toEqual({ warnings: [], created: false, keyset: first.keyset })
   expect(await eventCount()).toBe(count)
 })
 
@@ -70,11 +71,12 @@ test('a call succeeds if another program creates the namespace first', async () 
   const wanted = { name: 'raced', machine: 'kv' }
   const create = world.operator.createNamespace.bind(world.operator)
   const { keyset: first } = (await registry()).namespace('orders')!
-  vi.spyOn(world.operator, 'createNamespace').mockImplementationOnce(async (definition) => {
+  const spy = vi.spyOn(Operator.prototype, 'createNamespace').mockImplementationOnce(async (definition) => {
     await create({ ...definition, keyset: first })
     return create(definition)
   })
-  expect(await world.operator.ensureNamespace(wanted)).toEqual({ created: false, keyset: first })
+  expect(await world.operator.ensureNamespace(wanted)).toMatchObject({ created: false, keyset: first })
+  spy.mockRestore()
 })
 
 test.each([

@@ -3,13 +3,23 @@
  *
  * Invariant: the call succeeds only if the proven registry has the wanted definition, and it never changes an existing one.
  */
-import { RefusedError, Semaphore, encode, equalBytes, errorCode, formatDuration, toHex } from '@cipherlog/core'
-import { namespaceDefinition, readPolicies, suites, type NamespaceDefinition, type Suite } from '@cipherlog/format'
+import { RefusedError, Semaphore, encode, errorCode, formatDuration, toHex } from '@cipherlog/core'
+import {
+  namespaceDefinition,
+  readPolicies,
+  suiteNames,
+  suites,
+  type KeysetMember,
+  type NamespaceDefinition,
+  type Suite,
+} from '@cipherlog/format'
 import { checkDefinition } from '@cipherlog/registry'
+import type { Cipherlog } from '../../cipherlog.ts'
 import { defaultCircuit } from '../../verify/namespaces.ts'
+import { logTimeOf } from '../access/findings.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
-import { memberOf } from '../reader-keys.ts'
+import { localReaders, readersMax } from '../reader-keys.ts'
 import { readersFor } from '../readers.ts'
 
 /** A definition of which only the name and the machine are required. */
@@ -83,7 +93,7 @@ async function findOrCreate(
 }
 
 async function newKeyset(operator: Operator, events: EventSender, wanted: WantedNamespace): Promise<Uint8Array> {
-  const { keyring, cluster, random, clock, view } = events.log
+  const { keyring, view } = events.log
   const usual = wanted.application === undefined ? suiteOfMachine.get(wanted.machine) : suites.hpkeXwing
   if (usual === undefined) {
     const known = [...suiteOfMachine.keys()].join(', ')
@@ -98,12 +108,24 @@ async function newKeyset(operator: Operator, events: EventSender, wanted: Wanted
   // The log would refuse these mistakes too, but keep the keyset.
   encode(namespaceDefinition, definition)
   checkDefinition(events.registry, definition)
-  const own = await memberOf(keyring, cluster, random)
-  const logTime = Math.max(clock.now(), view.current.batchRecord.logTime)
-  const members = readersFor(events.registry, wanted.name, logTime).filter(
-    ({ signingKey }) => !equalBytes(signingKey, own.signingKey),
-  )
+  const members = otherReadersFor(events.log, wanted.name, suite, events.registry)
   return (await operator.createKeyset({ suite, readers: [keyring], members })).keyset
+}
+
+/** The readers of a new namespace besides the log's keyring. @throws RangeError if its key has no room for them. */
+export function otherReadersFor(
+  log: Cipherlog,
+  name: string,
+  suite: Suite,
+  registry = log.view.current.registry,
+): KeysetMember[] {
+  const others = readersFor(registry, name, logTimeOf(log)).filter(
+    (reader) => localReaders([log.keyring], log.cluster, [reader]).length === 0,
+  )
+  if (others.length < readersMax[suite]) return others
+  throw new RangeError(
+    `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} supports ${readersMax[suite] - 1} readers besides you; narrow their grants first`,
+  )
 }
 
 function requireSame(existing: NamespaceDefinition, wanted: WantedNamespace): void {

@@ -435,7 +435,7 @@ export class SimulatedClient {
     while (busy()) {
       await this.sleep(500 - Math.log(1 - this.#prng.float()) * 3000)
       if (!busy()) return
-      const operator = new Operator(await this.log(), { signers: [blueprint.operator] })
+      const operator = new Operator(await this.log(), { signers: [blueprint.operator], onWarning: () => undefined })
       if (manyLogs) await this.awaitLocks()
       try {
         const roll = this.#prng.float()

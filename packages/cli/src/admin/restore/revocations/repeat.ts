@@ -6,11 +6,12 @@
  */
 import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'
 import { Operator, secretOfVersion } from '@cipherlog/client/operator'
+import { logTimeOf } from '@cipherlog/client/access'
 import { CipherlogError, equalBytes, errorCode, pollUntil, RefusedError, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
 import { activeVersionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
-import { accessWarnings, logTimeOf } from '../../access-findings.ts'
+import { accessWarnings } from '../../access-findings.ts'
 import { policyOf } from '../../backup/rebuild-backup.ts'
 import type { NodeFiles } from '../../cluster/layout.ts'
 import { setUnlessSet } from '../../cluster/node-files.ts'
@@ -135,7 +136,8 @@ async function repeatOnNodes(
 }
 
 async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<Outcome> {
-  const operator = new Operator(log)
+  // The report of the restore names the new keys, and the differences that are left at the end.
+  const operator = new Operator(log, { onWarning: () => undefined })
   const repeated: Revocation[] = []
   const notRepeated = [...plan.notRepeated]
   const rotated: string[] = []

@@ -1,0 +1,228 @@
+/**
+ * The rotations that bring the keys of one client in line with its new grants.
+ *
+ * A new reader gets its key as a share of the next version, because a service that runs from a secret can accept no invitation.
+ * No rotation has a grace period, in which a writer could still use the key that the client has lost, or never had.
+ */
+import { CipherlogError, equalBytes, PolicyError, toHex, type Warning } from '@cipherlog/core'
+import { readPolicies, suites, type Grant, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
+import { decodeKeyEvent, findGrant, readersOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { nameOfClient } from '@cipherlog/registry/access'
+import type { Cipherlog } from '../../cipherlog.ts'
+import { namespacesOf } from '../kit/coverage.ts'
+import type { Operator } from '../operator.ts'
+import { localReaders, readersMax } from '../reader-keys.ts'
+import { joinGrants } from '../readers.ts'
+import { logTimeOf } from './findings.ts'
+import { openedBy, type NamedKeyset } from './held-keys.ts'
+
+interface Wish {
+  readonly client: Uint8Array
+  /** The grants that the caller has named. */
+  readonly named: readonly Grant[]
+  /** Whether the client keeps its present grants too. */
+  readonly add: boolean
+  /** Whether it gets the keys for the named ones. */
+  readonly read: boolean
+}
+
+/** A keyset whose new values a client opens. */
+export interface GivenKeyset {
+  readonly keyset: Uint8Array
+  readonly namespaces: readonly string[]
+  /** Whether it also opens all older data. */
+  readonly opensOlder: boolean
+  /** The command that lets it open older data; undefined if none is needed, or none would help. */
+  readonly older: string | undefined
+}
+
+type Warn = (warning: Warning) => void
+
+/** Creating one changes nothing, so a caller can show it and ask first. */
+export class KeyChange {
+  /** All grants of the client afterwards. */
+  readonly grants: Grant[]
+  /** The keysets that the client opens, and of which it may read no namespace. */
+  readonly surplus: readonly NamedKeyset[]
+  readonly #log: Cipherlog
+  readonly #registry: Registry
+  readonly #wish: Wish
+  readonly #name: string
+  readonly #reader: KeysetMember | undefined
+  /** The keysets of the namespaces that the named grants allow it to read. */
+  readonly #wanted: readonly KeysetEntry[]
+
+  /** @throws RangeError, CipherlogError `ERR_KEY_MISSING` if keys are to be given and cannot be. */
+  constructor(log: Cipherlog, wish: Wish, registry = log.view.current.registry) {
+    const known = registry.client(wish.client)
+    this.#log = log
+    this.#registry = registry
+    this.#wish = wish
+    this.#name = known === undefined ? toHex(wish.client) : nameOfClient(known)
+    this.#reader = known?.reader
+    this.grants = wish.add ? joinGrants(known?.grants ?? [], wish.named) : [...wish.named]
+    this.surplus = openedBy(log, wish.client, registry).filter(
+      ({ namespaces }) => namespaces.length > 0 && !namespaces.some((name) => this.#allows(this.grants, name)),
+    )
+    this.#wanted = this.#keysetsOf((name) => this.#allows(wish.named, name))
+    // The registry refuses the grants of an unknown or revoked client, and says why.
+    if (wish.read && known !== undefined && known.revoked === undefined) this.#requireGivable()
+  }
+
+  /** The surplus keysets that the client was once allowed to read. A reader of public ciphertext may never have had a grant. */
+  lost(before: readonly Grant[]): NamedKeyset[] {
+    const under = (grants: readonly Grant[]) =>
+      this.surplus.filter(({ namespaces }) => namespaces.some((name) => this.#allows(grants, name, 0)))
+    const lost = under(before)
+    if (lost.length === this.surplus.length) return lost
+    return under([...before, ...grantsEverGiven(this.#log.view.current.registry, this.#wish.client)])
+  }
+
+  /** The keysets of the namespaces that only the earlier grants allow the client to read. */
+  closedSince(before: readonly Grant[]): KeysetEntry[] {
+    return this.#keysetsOf((name) => this.#allows(before, name, 0) && !this.#allows(this.grants, name))
+  }
+
+  /** The namespaces that the given keys would open although no grant allows it, because they share a keyset. */
+  get openedBeyond(): string[] {
+    const given = this.#wish.read ? this.#wanted.filter((each) => !this.#isReaderOf(each)) : []
+    return given.flatMap(({ id }) => this.#named(id).namespaces).filter((name) => !this.#allows(this.grants, name))
+  }
+
+  /** Whether the client can read a namespace once its keys follow its grants. */
+  willRead({ name, keyset, readPolicy }: NamespaceDefinition): boolean {
+    if (readPolicy !== readPolicies.public && !this.#allows(this.grants, name)) return false
+    if (this.surplus.some((each) => equalBytes(each.keyset, keyset))) return false
+    const entry = this.#registry.keyset(keyset)!
+    return this.#isReaderOf(entry) || (this.#wish.read && this.#wanted.some(({ id }) => equalBytes(id, keyset)))
+  }
+
+  /** With `read`, rotates the wanted keysets that the client lacks. @returns all wanted keysets. */
+  async giveKeys(operator: Operator, warn: Warn): Promise<GivenKeyset[]> {
+    // The comparison of keys and grants reports only clients with reader keys.
+    if (this.#reader === undefined && this.#wanted.length > 0) {
+      const names = this.#wanted
+        .flatMap(({ id }) => this.#named(id).namespaces)
+        .filter((name) => this.#allows(this.#wish.named, name))
+      const message = `${this.#name} gets no key, so its grants to read ${names.join(', ')} let it fetch only ciphertext. ${becomingReader}.`
+      warn({ code: 'grant-without-key', severity: 'info', message })
+    }
+    const members = (staying: readonly KeysetMember[]) => [
+      ...staying.filter((each) => !this.#isIt(each)),
+      this.#reader!,
+    ]
+    const wanted = this.#wish.read ? this.#wanted : []
+    for (const entry of wanted.filter((each) => !this.#isReaderOf(each))) {
+      await operator.rotateKey({ keyset: entry.id, readers: [this.#log.keyring], members, graceMs: 0 })
+    }
+    const given: GivenKeyset[] = []
+    for (const entry of wanted) given.push({ ...this.#named(entry.id), ...(await this.#olderData(entry, warn)) })
+    return given
+  }
+
+  /** @param entry - the keyset before the rotation. */
+  async #olderData(entry: KeysetEntry, warn: Warn): Promise<Pick<GivenKeyset, 'older' | 'opensOlder'>> {
+    if (!(await this.#lacksData(entry))) return { opensOlder: true, older: undefined }
+    const { id, suite } = entry
+    const { namespaces } = this.#named(id)
+    const isOfValues = suite === suites.hpkeXwing
+    const advise = (message: string, older?: string) => {
+      warn({ code: 'older-data-closed', severity: 'info', message })
+      return { opensOlder: false, older }
+    }
+    const cannot = `${this.#name} cannot open ${isOfValues ? 'older values' : 'sums with older amounts'} of ${namespaces.join(', ')}.`
+    if (suite === suites.bfv2048) return advise(`${cannot} Only an invitation can give it their keys.`)
+    const older = `cipherlog keys ${isOfValues ? 'rewrap' : 'rekey'} ${namespaces[0]}`
+    const hasIndexes = namespaces.some((name) => this.#registry.indexesOf(name)?.definitions !== undefined)
+    const until = hasIndexes ? ' Until then it can neither write nor look up where there are indexes.' : ''
+    const second = isOfValues
+      ? `, and have a second reader confirm that by the same command. ${this.#name} can do so if it has the grant envelope there: in its folder, or in an empty one with its CIPHERLOG_SECRET`
+      : ''
+    return advise(`${cannot} If it should, run \`${older}\`${second}.${until}`, older)
+  }
+
+  async #lacksData(entry: KeysetEntry): Promise<boolean> {
+    const log = this.#log
+    const lacking = this.#lackingEpochs(entry)
+    // A keyset that exists only in a draft has no data.
+    if (lacking.length === 0 || log.view.current.registry.keyset(entry.id) === undefined) return false
+    try {
+      if (entry.suite === suites.hpkeXwing) {
+        return [...(await log.envelopesUnder(entry.id)).keys()].some((keyEpoch) => lacking.includes(keyEpoch))
+      }
+      for (const keyEpoch of lacking) if ((await log.sumsUnder(entry.id, keyEpoch)).length > 0) return true
+      return false
+    } catch (error) {
+      // An operator needs no grant, and may then be unable to look.
+      if (error instanceof PolicyError) return true
+      throw error
+    }
+  }
+
+  /** The versions whose secret the client did not get. An invitation has all versions up to the one that it joins. */
+  #lackingEpochs({ suite, versions }: KeysetEntry): number[] {
+    const all = [...versions.values()]
+    const invited = all.findLast(({ joined, members }) => joined?.members.some((index) => this.#isIt(members[index]!)))
+    return all
+      .filter(({ keyEpoch, activatedBy }) => activatedBy !== undefined && keyEpoch > (invited?.keyEpoch ?? 0))
+      .filter(({ version, members }) => !readersOf(suite, version).some((index) => this.#isIt(members[index]!)))
+      .map(({ keyEpoch }) => keyEpoch)
+  }
+
+  #requireGivable(): void {
+    if (this.#reader === undefined) {
+      throw new RangeError(
+        `the client ${this.#name} has no reader's key, so it cannot be given keys. Nothing was changed. ${becomingReader}`,
+      )
+    }
+    for (const entry of this.#wanted.filter((each) => !this.#isReaderOf(each))) {
+      const names = this.#named(entry.id).namespaces.join(', ')
+      if (entry.readers.size >= readersMax[entry.suite]) {
+        throw new RangeError(
+          `the key of ${names} has no room for another reader. Nothing was changed. Remove one with \`cipherlog keys rotate --without\`, or add only the grants of other namespaces`,
+        )
+      }
+      if (localReaders([this.#log.keyring], this.#log.cluster, [...entry.readers.values()]).length > 0) continue
+      throw new CipherlogError(
+        'ERR_KEY_MISSING',
+        `This keyring is no reader of ${names}, so it cannot give that key. Nothing was changed. Have a reader make this change, or add only the grants of other namespaces.`,
+      )
+    }
+  }
+
+  /** @param logTime - 0 counts expired grants too. */
+  #allows(grants: readonly Grant[], name: string, logTime = logTimeOf(this.#log)): boolean {
+    const namespace = this.#registry.indexesOf(name)?.namespace ?? name
+    return findGrant(grants, namespace, 'read', logTime) !== undefined
+  }
+
+  #named(keyset: Uint8Array): NamedKeyset {
+    return { keyset, namespaces: namespacesOf(this.#registry, keyset) }
+  }
+
+  #isIt({ signingKey }: KeysetMember): boolean {
+    return this.#reader !== undefined && equalBytes(signingKey, this.#reader.signingKey)
+  }
+
+  #isReaderOf({ readers }: KeysetEntry): boolean {
+    return [...readers.values()].some((member) => this.#isIt(member))
+  }
+
+  /** A poll has no readers. */
+  #keysetsOf(isChosen: (namespace: string) => boolean): KeysetEntry[] {
+    const chosen = this.#registry.namespaces().filter(({ name, poll }) => !poll && isChosen(name))
+    return [...new Set(chosen.map(({ keyset }) => this.#registry.keyset(keyset)!))]
+  }
+}
+
+function grantsEverGiven(registry: Registry, client: Uint8Array): Grant[] {
+  const grants: Grant[] = []
+  for (let number = 1; number <= registry.head.number; number++) {
+    const { operation } = decodeKeyEvent(registry.signedEvent(number)).event
+    if ('grants' in operation && equalBytes(operation.client, client)) grants.push(...operation.grants)
+  }
+  return grants
+}
+
+const becomingReader =
+  'To make it a reader, have it run `cipherlog join` in its folder, and pass that request to `cipherlog clients add --read`. Replace a client that runs from a secret'

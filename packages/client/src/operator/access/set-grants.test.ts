@@ -1,0 +1,208 @@
+/** Changes of access through the library. A client's keyring decides whether it can still decrypt, and not a result. */
+import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
+import type { Grant } from '@cipherlog/format'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { Cipherlog } from '../../cipherlog.ts'
+import { testWorld } from '../../fixtures/test-world.fixture.ts'
+import { secretOfVersion } from '../../keys/key-shares.ts'
+import { Keyring } from '../../keys/keyring.ts'
+import { acceptInvitation, requestToJoin } from '../invitation.ts'
+import { Operator } from '../operator.ts'
+import { requestToOperate } from '../operators.ts'
+import { memberOf } from '../reader-keys.ts'
+import { signRequest } from '../signing-requests.ts'
+import type { Warned } from './report.ts'
+
+const reading = (...names: string[]): Grant[] => names.map((namespaces) => ({ namespaces, operations: ['read'] }))
+const codesOf = ({ warnings }: Warned): string[] => warnings.map(({ code }) => code)
+
+/** `orders` and `audit` share a keyset, and `pay` has its own. */
+async function scene(grants: Grant[]) {
+  const world = await testWorld()
+  const { operator, testLog } = world
+  const { cluster } = testLog.trustPolicy
+  const { keyset: pay } = await operator.ensureNamespace({ name: 'pay', machine: 'kv' })
+  const own = new Keyring()
+  const { client, invitation } = await operator.invite(await requestToJoin(own, cluster), { label: 'ann', grants })
+  await acceptInvitation(own, invitation)
+  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
+  onTestFinished(() => emit.mockRestore())
+  return {
+    ...world,
+    cluster,
+    client,
+    own,
+    pay,
+    emitted: () => emit.mock.calls.map(([, options]) => (options as { code: string }).code),
+    operatorWith: async (keyring: Keyring) =>
+      new Operator(await world.connect({ keyring }), { signers: [testLog.genesis.operator] }),
+    async opened(): Promise<string[]> {
+      const { registry } = testLog.ledger
+      const names = []
+      for (const { name, keyset } of registry.namespaces()) {
+        const secret = await secretOfVersion(own, registry, keyset, registry.activeEpoch(keyset)!).catch(errorCode)
+        if (secret !== 'ERR_KEY_MISSING') names.push(name)
+      }
+      return names
+    },
+  }
+}
+
+test('setGrants() takes the key of a lost grant, and names a key that another grant still needs', async () => {
+  const { operator, client, opened, pay } = await scene(reading('*'))
+  const changed = await operator.setGrants(client, reading('audit'))
+  expect(await opened()).toEqual(['orders', 'audit'])
+  expect(changed).toMatchObject({ rotated: [{ keyset: pay, keyEpoch: 2 }], lacking: [] })
+  expect(codesOf(changed)).toEqual(expect.arrayContaining(['only-copy', 'keyset-shared']))
+  const again = await operator.setGrants(client, reading('audit'))
+  expect([again.rotated, codesOf(again)]).toEqual([[], expect.arrayContaining(['only-copy'])])
+})
+
+test('setGrants() takes a key for which the client never had a grant only with takeKeys', async () => {
+  const { operator, client, opened, pay, keyring, own, cluster, connect } = await scene([])
+  const reader = await memberOf(own, cluster, (await connect()).random)
+  await operator.rotateKey({ keyset: pay, readers: [keyring], members: (staying) => [...staying, reader], graceMs: 0 })
+  expect(codesOf(await operator.setGrants(client, []))).toContain('reader-without-grant')
+  expect(await opened()).toEqual(['pay'])
+  await operator.setGrants(client, [], { takeKeys: true })
+  expect(await opened()).toEqual([])
+})
+
+const refusal = () => Promise.reject(new CipherlogError('ERR_SECRET', 'No room.'))
+test.each([
+  ['is no reader', () => new Keyring()],
+  ['cannot save a key', ({ entries }: Keyring) => new Keyring(entries, { save: refusal })],
+])('an operator who %s is warned unasked, and a reader finishes the job with the same call', async (_, keyringOf) => {
+  const { operator, operatorWith, keyring, client, opened, pay, emitted } = await scene(reading('pay'))
+  const { lacking } = await (await operatorWith(keyringOf(keyring))).setGrants(client, [])
+  expect([lacking, await opened(), emitted()]).toEqual([[pay], ['pay'], ['keys-not-taken', 'reader-without-grant']])
+  expect(codesOf(await operator.checkAccess())).toContain('reader-without-grant')
+  await operator.setGrants(client, [])
+  expect([await opened(), await operator.checkAccess()]).toEqual([[], { warnings: [] }])
+})
+
+test('setGrants() gives a key only with read, and one that opens more only with force', async () => {
+  const { operator, client, opened, testLog } = await scene([])
+  // The log of this test cannot list envelopes.
+  const listing = vi.spyOn(Cipherlog.prototype, 'envelopesUnder').mockResolvedValue(new Map([[1, 1]]))
+  onTestFinished(() => listing.mockRestore())
+  expect(codesOf(await operator.setGrants(client, reading('pay')))).toEqual(['grant-without-key'])
+  const { head } = testLog.ledger.registry
+  await expect(operator.setGrants(client, reading('orders'), { read: true })).rejects.toThrow('also opens audit')
+  await expect(operator.setGrants(client, reading('pay'), { read: 'false' as never })).rejects.toThrow(TypeError)
+  expect([await opened(), testLog.ledger.registry.head]).toEqual([[], head])
+  await operator.setGrants(client, reading('orders'), { add: true, read: true, force: true })
+  expect(await opened()).toEqual(['orders', 'audit'])
+  const { given } = await operator.setGrants(client, reading('pay'), { read: true })
+  expect([await opened(), given]).toMatchObject([['pay'], [{ opensOlder: false, older: 'cipherlog keys rewrap pay' }]])
+})
+
+test('a draft takes the keys that its earlier calls have given', async () => {
+  const { operator, client, opened, cluster, testLog } = await scene(reading('*'))
+  const request = await operator.draft(async (draft) => {
+    await draft.ensureNamespace({ name: 'plans', machine: 'kv' })
+    await draft.setGrants(client, reading('pay'))
+  })
+  await operator.submitSigned([
+    signRequest(request, new Keyring([{ type: 'operator', cluster, ...testLog.genesis.operator }])),
+  ])
+  expect(await opened()).toEqual(['pay'])
+})
+
+test('revokeClient() says that the keys stay, and removeClient() takes them, however often it is called', async () => {
+  const { operator, client, opened } = await scene(reading('pay'))
+  expect(codesOf(await operator.revokeClient(client, 'left', { published: false }))).toContain('keys-not-taken')
+  for (const count of [1, 0]) {
+    const { event, rotated } = await operator.removeClient(client, 'left')
+    expect([event, rotated.length, await opened()]).toEqual([undefined, count, []])
+  }
+})
+
+test('an event that was built by hand warns of the key that it leaves, and a lasting difference is emitted once', async () => {
+  const { operatorWith, keyring, client, emitted } = await scene(reading('pay'))
+  const operator = await operatorWith(keyring)
+  await operator.submit({ type: 'revokeClient', client, reason: 'left' })
+  expect(emitted()).toEqual(['revoked-client-reads'])
+  expect(codesOf(await operator.addClient({ grants: [] }))).toEqual(['revoked-client-reads'])
+  expect(emitted()).toHaveLength(1)
+})
+
+test('removeReader() refuses an id that names nobody, and warns of a grant that brings new keys', async () => {
+  const { operator, client } = await scene(reading('eu/*'))
+  await expect(operator.removeReader(toHex(client) as never)).rejects.toThrow(TypeError)
+  expect(await operator.removeReader(new Uint8Array(16)).catch(errorCode)).toBe('ERR_REGISTRY_UNKNOWN')
+  expect(codesOf(await operator.removeReader(client))).toEqual(['reader-keeps-grant'])
+})
+
+test('each call that ends a right says so if the log does not know which reader the client is', async () => {
+  const { operator, keyring } = await scene([])
+  const other = new Keyring()
+  const { client } = await operator.addClient({ grants: reading('crew'), keyring: other })
+  const keyset = await operator.createKeyset({ suite: 1, readers: [keyring, other] })
+  await operator.createNamespace({ name: 'crew', machine: 'kv', suite: 1, ...keyset })
+  const results = [
+    await operator.setGrants(client, []),
+    await operator.removeReader(client),
+    await operator.removeClient(client, 'left'),
+  ]
+  for (const { warnings } of results) expect(warnings[0]).toMatchObject({ code: 'keys-unknown', severity: 'warning' })
+})
+
+test('calls warn of an only copy until there is a kit, of an unknown operation, and of a shorter retention', async () => {
+  const { operator, keyring, pay: keyset } = await scene([])
+  const rotate = () => operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  const schedule = () => operator.setKeyRules(keyset, { rotateAfterEntries: 9 })
+  const results = [
+    await operator.addClient({ grants: [{ namespaces: 'pay', operations: ['write'] }] }),
+    await operator.setRetention('audit', 60_000),
+    await operator.setRetention('audit', 90_000),
+    await rotate(),
+    await schedule(),
+  ]
+  expect(results.map(codesOf)).toEqual([
+    ['unknown-operation'],
+    ['machine-needs-snapshot'],
+    [],
+    ['only-copy'],
+    ['only-copy'],
+  ])
+  await operator.addRecoveryKit(new Keyring())
+  expect([await rotate(), await schedule()].flatMap(codesOf)).toEqual([])
+})
+
+test("addRecoveryKit() warns if another operator's vote is in the kit already, unless it is forced", async () => {
+  const { operator, cluster } = await scene([])
+  const kit = new Keyring()
+  const warned: boolean[] = []
+  // The log of this test cannot publish a change of operators.
+  for (const force of [false, true]) {
+    await operator.draft(async (draft) => {
+      await draft.setOperators({ threshold: 2, add: [requestToOperate(kit, cluster)] })
+      warned.push(codesOf(await draft.addRecoveryKit(kit, { force })).includes('kit-with-several-votes'))
+    })
+  }
+  expect(warned).toEqual([true, false])
+})
+
+test('an unknown limit at any depth is refused before anything is sent, and a remark gets a warning', async () => {
+  const { operator, client, keyset, testLog } = await scene([])
+  const grants = [{ ...reading('pay')[0]!, hours: 8 }]
+  const extra = (fields: object) => fields as never
+  const { head } = testLog.ledger.registry
+  const calls = [
+    () => operator.setGrants(client, grants),
+    () => operator.invite('', { grants }),
+    () => operator.addClients([], { grants }),
+    () => operator.addClients([extra({ request: '', notAfter: 1 })], { grants: [] }),
+    () => operator.submit({ type: 'setGrants', client, grants }),
+    () => operator.build({ type: 'setRetention', namespace: 'pay', retention: extra({ days: 3 }) }),
+    () => operator.createNamespace({ name: 'a', machine: 'kv', suite: 1, keyset, retention: extra({ ms: 1 }) }),
+    () => operator.revokeClient(client, 'left', extra({ dryRun: true })),
+    () => operator.recoverOperators(extra({ treshold: 2 })),
+    () => operator.setPlacement(extra({ maxMoves: 1 })),
+    () => operator.removeClient(client, 'left', extra({ comment: 'x' })),
+  ]
+  for (const call of calls) await expect(call()).rejects.toThrow('has no option')
+  expect(testLog.ledger.registry.head).toEqual(head)
+  expect(codesOf(await operator.setGrants(client, [], extra({ comment: 'x' })))).toEqual(['unknown-option'])
+})

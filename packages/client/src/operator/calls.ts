@@ -1,0 +1,71 @@
+/** What every call of an operator has in common: the search for unknown options, the deadline, and the warnings. */
+import { screenUnknownOptions, type KnownOptions } from '@cipherlog/core'
+import type { KeyOperation } from '@cipherlog/format'
+import { hasLimits, type CallOptions } from '../model/deadline.ts'
+import { Report, type Warned } from './access/report.ts'
+import type { AppliedEvent, OperatorOptions, SubmitOptions } from './call-types.ts'
+import { fieldsOf } from './definition-fields.ts'
+import type { EventSender } from './event-sender.ts'
+import type { Operator } from './operator.ts'
+
+type Work<T> = (operator: Operator, events: EventSender) => Promise<T>
+
+/** The name of a method, and those of its arguments that may have unknown fields. */
+type Screened = readonly [method: string, ...(readonly [argument: unknown, known: KnownOptions])[]]
+
+export class Calls {
+  readonly #events: EventSender
+  readonly #onWarning: OperatorOptions['onWarning']
+  readonly #using: (events: EventSender) => Operator
+
+  /** @param using - makes an operator that sends its events through a sender. */
+  constructor(events: EventSender, onWarning: OperatorOptions['onWarning'], using: (events: EventSender) => Operator) {
+    this.#events = events
+    this.#onWarning = onWarning
+    this.#using = using
+  }
+
+  /** As {@link EventSender.within}. */
+  #within<T>(options: CallOptions, report: Report, work: Work<T>): Promise<T> {
+    return this.#events.within(options, (events) => {
+      events.report = report
+      return work(this.#using(events), events)
+    })
+  }
+
+  /** Runs a call. One that is part of another adds to that call's warnings, and keeps its deadline unless it has its own. */
+  async run<T>([method, ...screened]: Screened, options: CallOptions, work: Work<T>): Promise<T> {
+    const outer = this.#events.report
+    const report = outer ?? new Report(this.#events.log, this.#onWarning)
+    for (const [argument, known] of screened) screenUnknownOptions(method, argument, known, (each) => report.add(each))
+    if (outer === undefined) return this.#within(options, report, work).finally(() => report.end())
+    return hasLimits(options) ? this.#within(options, report, work) : work(this.#using(this.#events), this.#events)
+  }
+
+  /** Runs a call whose result carries its warnings. */
+  async warned<T extends object>(screened: Screened, options: CallOptions, work: Work<T>): Promise<T & Warned> {
+    const { result, report } = await this.run(screened, options, async (operator, events) => ({
+      result: await work(operator, events),
+      report: events.report!,
+    }))
+    // A list must keep its keys, and the result of an inner call becomes a part of the outer one's.
+    const enumerable = !Array.isArray(result) && this.#events.report === undefined
+    return Object.defineProperty(result, 'warnings', { value: report.warnings, enumerable }) as T & Warned
+  }
+
+  /** Runs a call that is one event. */
+  event(method: string, operation: KeyOperation, options: SubmitOptions): Promise<AppliedEvent & Warned> {
+    return this.warned([method, [options, fieldsOf.submit]], options, (_, events) => events.submit(operation, options))
+  }
+
+  /** As {@link Operator.asOneCall}. */
+  async together<T>(keyringName: string, work: Work<T>): Promise<T> {
+    const report = new Report(this.#events.log, this.#onWarning)
+    try {
+      return await this.#within({}, report, work)
+    } finally {
+      report.checksAccess = false
+      report.end(keyringName)
+    }
+  }
+}

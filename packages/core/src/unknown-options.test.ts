@@ -1,0 +1,52 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { array, choice, record, uint } from './codec.ts'
+import { refuseUnknownOptions, screenUnknownOptions } from './unknown-options.ts'
+
+const grants = array(record('grant', {}, { notAfter: [1, uint()] }), 4)
+const known = {
+  requireSignature: ['boolean'],
+  data: true,
+  retry: { times: true },
+  event: choice('event', { give: [1, record('give', { grants: [1, grants] })] }),
+} as const
+const withGrant = (grant: object) => ({ event: { type: 'give', grants: [{}, grant] } })
+
+function screen(options: object): string[] {
+  const messages: string[] = []
+  screenUnknownOptions('call', options, known, ({ message }) => messages.push(message))
+  return messages
+}
+
+test('known options, undefined ones and the fields of data pass both checks', () => {
+  const options = { data: { maxAge: 1 }, retry: { times: 1, until: undefined }, ...withGrant({ notAfter: 1 }) }
+  expect(screen(options)).toEqual([])
+  expect(() => refuseUnknownOptions('call', options, known)).not.toThrow()
+})
+
+test.each([
+  ['dry_run', { dry_run: true }],
+  ['reqireSignatur; did you mean requireSignature?', { reqireSignatur: true }],
+  ['retry.delayMsMax', { retry: { delayMsMax: 1 } }],
+  ['event.grants.weekdays', withGrant({ weekdays: [1] })],
+])('a released call refuses the demand %s', (text, options) => {
+  expect(() => screen(options)).toThrow(TypeError)
+  expect(() => screen(options)).toThrow(`call() has no option ${text}`)
+})
+
+test.each([
+  ['constructor', { constructor: 1 }],
+  ['retry.colour', { retry: { colour: 'red' } }],
+  ['event.grants.comment', withGrant({ comment: 'for Ada' })],
+])('a released call warns of %s, and a new call refuses it', (path, options) => {
+  expect(screen(options)).toEqual([expect.stringContaining(`has no option ${path};`)])
+  expect(() => refuseUnknownOptions('call', options, known)).toThrow(`has no option ${path};`)
+})
+
+test('without a callback, an unknown option becomes one process warning', () => {
+  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
+  onTestFinished(() => emit.mockRestore())
+  for (const flavour of [1, 2]) screenUnknownOptions('call', { flavour }, known)
+  expect(emit.mock.calls).toEqual([
+    [expect.stringContaining('flavour'), { type: 'CipherlogWarning', code: 'unknown-option' }],
+  ])
+})

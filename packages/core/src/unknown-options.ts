@@ -1,0 +1,86 @@
+/**
+ * Finds unknown options at any depth (docs/reference/warnings.md "Unknown options").
+ *
+ * Invariant: each one is refused or reported. Its name decides only which of the two happens.
+ */
+import type { Codec } from './codec.ts'
+import { describeUnknownOption, nearest } from './nearest.ts'
+import { emitWarning, type Warning } from './warning.ts'
+
+/**
+ * The fields that an object, or each object of a list, may have: a table by name, or the codec that will store it. `true` and a
+ * list of types stand for a value that is not searched.
+ */
+export type KnownOptions = true | readonly string[] | Pick<Codec<unknown>, 'name' | 'shape'> | OptionTable
+
+interface OptionTable {
+  readonly [name: string]: KnownOptions
+}
+
+/** The compiler demands an entry for every option of `T`. */
+export type OptionsOf<T> = { readonly [Name in keyof NonNullable<T>]-?: KnownOptions }
+
+/** The words in the name of an option that restricts or demands something. */
+const demands =
+  /\b(after|age|allow\w*|before|ca|cert\w*|chain|check\w*|deny|dry|earlier|except|exclude|expect\w*|expir\w*|if|isolated|keep|least|limits?|max\w*|min|minimum|most|no|not|only|partitions?|pin\w*|policy|quorum|requir\w*|sign(ers?|ature|ed)|since|strict|tenants?|threshold|trust\w*|ttl|unique|until|valid\w*|verify|without|witness\w*|writer)\b/
+/** Every field of these formats is a limit, so an unknown one is too, unless it only describes its object. */
+const limitFormats = ['grant', 'retention']
+const descriptions = /^([$_].*|comment|description|id|label|name|notes?|reason|title)$/
+
+/** For a new call. @throws TypeError that names the first unknown option. Undefined ones are ignored. */
+export function refuseUnknownOptions(method: string, options: unknown, known: KnownOptions): void {
+  search(options, known, '', (path, name, names) => {
+    throw new TypeError(describeUnknownOption(method, name, names, path))
+  })
+}
+
+/**
+ * For a call that was released without a check, so that its programs keep running unless they rely on what it ignores.
+ * @param warn - gets each unknown option that is not refused. Default: a process warning, once for each text.
+ * @throws TypeError if an unknown option would restrict or demand something.
+ */
+export function screenUnknownOptions(
+  method: string,
+  options: unknown,
+  known: KnownOptions,
+  warn: (warning: Warning) => void = emitOnce,
+): void {
+  search(options, known, '', (path, name, names, format = '') => {
+    const message = describeUnknownOption(method, name, names, path)
+    const words = `${name} ${nearest(name, names)}`.replace(/_|(?<=[a-z])(?=[A-Z])/g, ' ').toLowerCase()
+    if (!descriptions.test(name) && (limitFormats.includes(format) || demands.test(words))) throw new TypeError(message)
+    warn({ code: 'unknown-option', severity: 'warning', message: `An option was ignored: ${message}` })
+  })
+}
+
+const emitted = new Set<string>()
+/** The names may come from a program's input. */
+const emittedMax = 1000
+
+function emitOnce(warning: Warning): void {
+  if (!emitted.has(warning.message)) emitWarning(warning)
+  if (emitted.size < emittedMax) emitted.add(warning.message)
+}
+
+type OnUnknown = (path: string, name: string, names: readonly string[], format: string | undefined) => void
+
+function search(value: unknown, known: KnownOptions, path: string, onUnknown: OnUnknown): void {
+  if (known === true || Array.isArray(known) || typeof value !== 'object' || value === null) return
+  const { shape, name: format } = 'shape' in known ? (known as Codec<unknown>) : {}
+  if (Array.isArray(value)) {
+    for (const item of value) search(item, shape?.kind === 'array' ? shape.item : known, path, onUnknown)
+    return
+  }
+  if (shape?.kind === 'choice') {
+    const { type, ...fields } = value as { readonly type: string }
+    return search(fields, shape.cases.find(({ name }) => name === type)?.codec ?? true, path, onUnknown)
+  }
+  if (ArrayBuffer.isView(value) || (shape !== undefined && shape.kind !== 'record')) return
+  const table = shape
+    ? Object.fromEntries(shape.fields.map(({ name, codec }) => [name, codec]))
+    : (known as OptionTable)
+  for (const [name, inner] of Object.entries(value)) {
+    if (Object.hasOwn(table, name)) search(inner, table[name]!, `${path}${name}.`, onUnknown)
+    else if (inner !== undefined) onUnknown(path, name, Object.keys(table), format)
+  }
+}
