@@ -1,4 +1,4 @@
-/** Promise to those who deploy: a start is cheap, a standby takes over, and instances of release 0.3.0 run beside new ones. */
+/** Promise to those who deploy: a start is cheap, a standby takes over, and instances of earlier releases run beside new ones. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -31,8 +31,8 @@ afterAll(async () => {
   await rm(folder, { recursive: true })
 })
 
-async function connectReleased(): Promise<Cipherlog> {
-  const { Cipherlog, Keyring } = released.client
+async function connectReleased({ client } = released): Promise<Cipherlog> {
+  const { Cipherlog, Keyring } = client
   const { endpoints, trustPolicy } = world.cluster
   const keyring = new Keyring(world.keyring.entries)
   releasedLogs.push(await Cipherlog.connect({ endpoints, trustPolicy, keyring }))
@@ -209,21 +209,40 @@ describe.concurrent('a standby', () => {
     await expect.poll(() => standby.seen, wait).toEqual([1, 3])
   })
 
-  test('leaves a busy consumer of 0.3.0 alone, and repeats nothing when it replaces an idle one', async ({
+  test('leaves a busy consumer of 0.3.0 alone, and repeats nothing when it starts beside an idle one', async ({
     expect,
   }) => {
     const old = await begin('mixed', await connectReleased())
-    const standby = await standBy('mixed')
+    const early = await standBy('mixed')
     const values = Array.from({ length: 24 }, (_, i) => i + 2)
     for (const value of values) await append('mixed', value).then(() => sleep(500))
     await expect.poll(() => old.seen, wait).toEqual([1, ...values])
     const owner = async () => (await world.log.kv<{ process: string }>('orders').get('mixed'))!.value.process
     const first = await owner()
+    await early.log.close()
+    const standby = await standBy('mixed')
     await expect.poll(owner, wait).not.toBe(first)
     await append('mixed', 99)
     expect(await old.ended).toMatchObject({ code: 'ERR_CONSUMER_TAKEN' })
     await expect.poll(() => standby.seen, wait).toEqual([99])
     expect(old.seen).toEqual([1, ...values])
+  })
+
+  test('of 0.4.0 waits beside a new consumer, and each takes over from the other', async ({ expect }) => {
+    const release = releases.find(({ name }) => name === '153edda4')!
+    const software = await unpackSoftware(release, await mkdtemp(join(folder, 'release-')))
+    const first = await begin('both', await world.connect(), { standby: true })
+    const old = consume(await connectReleased(software), 'both', { standby: true })
+    await sleep(12_000)
+    await append('both', 2)
+    await expect.poll(() => first.seen, wait).toEqual([1, 2])
+    await first.log.close()
+    await append('both', 3)
+    await expect.poll(() => old.seen, wait).toEqual([3])
+    const last = await standBy('both')
+    await old.log.close()
+    await append('both', 4)
+    await expect.poll(() => last.seen, wait).toEqual([4])
   })
 
   test('fails at once for a namespace that does not exist', async ({ expect }) => {

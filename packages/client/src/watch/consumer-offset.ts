@@ -11,7 +11,10 @@ import { isTransient } from '../transport/read-retries.ts'
 import type { Kv } from '../values/kv.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
-import type { LogContext } from './log-entry.ts'
+import type { Consumer } from './consumer-entries.ts'
+import { joinPositions } from './cursor.ts'
+import { millisecondsOf } from './log-time.ts'
+import { follow, requireNamespace } from './watch.ts'
 
 /** Where a consumer continues. Until an entry is processed, this is the start that its first process was given. */
 export interface ConsumerStart {
@@ -25,29 +28,25 @@ export interface ConsumerStart {
 export interface StoredOffset extends ConsumerStart {
   /** A random id of the process, so that processes write different values. */
   readonly process: string
+  /** The namespace that the consumer reads, or `*` for all. Releases up to 0.4.0 leave it out whenever they write. */
+  readonly namespace?: string | undefined
   /** A standby has written the value again, and takes over unless the owner replaces it. */
   readonly knocked?: true | undefined
   /** The owner has ended, so a standby need not knock. */
   readonly ended?: true | undefined
 }
 
-export interface TakeOptions {
-  readonly signal: AbortSignal
-  /** Returns the start to store if there is no offset yet. */
-  readonly firstStart: () => Promise<ConsumerStart>
-  /** For a standby: returns the stored offset once the name is free. */
-  readonly whenFree?: () => Promise<Read<StoredOffset> | undefined>
-}
-
+const allNamespaces = '*'
 /** The interval between saves, during which a consumer assumes that it still owns its name. */
 const savedMsMax = 1_000
 /** The interval at which an owner that stores nothing looks for a knock. */
-export const listeningMs = 2_000
+const listeningMs = 2_000
 
 export class ConsumerOffset {
   readonly #clock: TimedClock
   readonly #offsets: Kv<StoredOffset>
   readonly #name: string
+  readonly #namespace: string
   readonly #process = toHex(systemRandom.bytes(8))
   #start: ConsumerStart = {}
   /** The value that this process replaces next. */
@@ -57,34 +56,43 @@ export class ConsumerOffset {
   /** Settles when the last save has. Saves must not overlap, because each names the position of the one before. */
   #saving: Promise<unknown> = Promise.resolve()
   #cancelTimer: (() => void) | undefined
-  #taken: CipherlogError | undefined
+  readonly #lost = new AbortController()
   #hasEnded = false
   /** Whether a standby may be waiting for the end of this process. */
   #isAwaited = false
   #stopListening: (() => void) | undefined
+  #listenedAt = Infinity
+  #silentMsMax = 0
 
-  private constructor(clock: TimedClock, offsets: Kv<StoredOffset>, name: string) {
-    this.#clock = clock
+  private constructor({ context, offsets, name, options }: Consumer) {
+    this.#clock = context.clock
     this.#offsets = offsets
     this.#name = name
+    this.#namespace = options.namespace ?? allNamespaces
   }
 
-  /** Takes the name over from the process that owns it, unless `signal` aborts first. It answers knocks until then. */
+  /**
+   * Takes the name over from the process that owns it, unless `signal` aborts first. It answers knocks until its end.
+   * @param whenFree - for a standby: returns the stored offset once the name is free.
+   */
   static async take(
-    context: LogContext,
-    offsets: Kv<StoredOffset>,
-    name: string,
-    { signal, firstStart, whenFree }: TakeOptions,
+    consumer: Consumer,
+    signal: AbortSignal,
+    whenFree?: () => Promise<Read<StoredOffset> | undefined>,
   ): Promise<ConsumerOffset> {
-    const offset = new ConsumerOffset(context.clock, offsets, name)
+    const { context, offsets, name, options } = consumer
+    const { namespace, waitForNamespace } = options
+    // A misspelt name must neither be stored, nor wait for a takeover to show.
+    if (namespace !== undefined && waitForNamespace !== true) await requireNamespace(context.view, namespace)
+    const offset = new ConsumerOffset(consumer)
     offset.#isAwaited = whenFree !== undefined
     for (;;) {
       const stored = await (whenFree?.() ?? offsets.get(name, { signal }))
-      offset.#start = startOf(context, stored) ?? (await firstStart())
+      offset.#start = startOf(consumer, stored) ?? (await checkedStart(consumer, signal))
       offset.#last = stored
       try {
         await offset.#put(signal)
-        offset.#listen(signal)
+        offset.#listen()
         return offset
       } catch (error) {
         // The other process has just stored its offset.
@@ -96,6 +104,16 @@ export class ConsumerOffset {
 
   get start(): ConsumerStart {
     return this.#start
+  }
+
+  /** Aborts with `ERR_CONSUMER_TAKEN` once a save has shown that another process has the name. */
+  get lost(): AbortSignal {
+    return this.#lost.signal
+  }
+
+  /** The longest time for which this process has not looked for a knock. */
+  get silentMsMax(): number {
+    return Math.max(this.#silentMsMax, this.#clock.monotonic() - this.#listenedAt)
   }
 
   /**
@@ -114,10 +132,15 @@ export class ConsumerOffset {
     return this.#saveIf(() => !this.#hasEnded && this.#clock.monotonic() >= this.#savedAt + savedMsMax)
   }
 
+  /** Stores the offset now, if it has advanced. */
+  flush(): Promise<void> {
+    return this.#saveIf(() => this.#isUnsaved)
+  }
+
   /** Stores the last offset. Nothing is stored afterwards. */
   async end(): Promise<void> {
     this.#stopListening?.()
-    if (this.#hasEnded || this.#taken !== undefined) return void (await this.#saving)
+    if (this.#hasEnded || this.lost.aborted) return void (await this.#saving)
     this.#hasEnded = true
     this.#cancelTimer?.()
     try {
@@ -128,9 +151,11 @@ export class ConsumerOffset {
     }
   }
 
-  #listen(signal: AbortSignal): void {
+  #listen(): void {
+    this.#silentMsMax = this.silentMsMax
+    this.#listenedAt = this.#clock.monotonic()
     const answer = async (): Promise<void> => {
-      const stored = await this.#offsets.get(this.#name, { signal })
+      const stored = await this.#offsets.get(this.#name)
       if (stored?.value.knocked !== true) return
       this.#isAwaited = true
       await this.#saveIf(() => !this.#hasEnded)
@@ -140,7 +165,7 @@ export class ConsumerOffset {
       void answer()
         .catch(errorCode)
         .then((code) => {
-          if (!(this.#hasEnded || this.#taken || signal.aborted || code === 'ERR_CLOSED')) this.#listen(signal)
+          if (!(this.#hasEnded || this.lost.aborted || code === 'ERR_CLOSED')) this.#listen()
         })
     })
   }
@@ -154,7 +179,7 @@ export class ConsumerOffset {
     this.#cancelTimer = this.#clock.after(Math.max(1, ms), () => {
       this.#cancelTimer = undefined
       // Nobody awaits this save. The save before the next entry meets any lasting error again, and reports it.
-      this.#saveIf(() => this.#isUnsaved).catch((error: unknown) => {
+      this.flush().catch((error: unknown) => {
         if (isTransient(error)) this.#saveSoon(savedMsMax)
       })
     })
@@ -162,7 +187,7 @@ export class ConsumerOffset {
 
   #saveIf(isDue: () => boolean): Promise<void> {
     const saved = this.#saving.then(async () => {
-      if (this.#taken !== undefined) throw this.#taken
+      this.lost.throwIfAborted()
       if (isDue()) await this.#save()
     })
     // The caller gets the error. The next save is not affected by it.
@@ -183,7 +208,8 @@ export class ConsumerOffset {
         return this.#save()
       }
       const message = `Another process has taken over as consumer ${this.#name}, so this one has ended. Give each of them a name of its own, or pass standby: true.`
-      throw (this.#taken = new CipherlogError('ERR_CONSUMER_TAKEN', message, { cause: error }))
+      this.#lost.abort(new CipherlogError('ERR_CONSUMER_TAKEN', message, { cause: error }))
+      this.lost.throwIfAborted()
     }
   }
 
@@ -191,7 +217,7 @@ export class ConsumerOffset {
     const [start, last] = [this.#start, this.#last]
     const { position } = await this.#offsets.put(
       this.#name,
-      { ...start, process: this.#process, ended: this.#hasEnded || undefined },
+      { ...start, process: this.#process, namespace: this.#namespace, ended: this.#hasEnded || undefined },
       { signal, ...subjectAndExpiryAfter(last), ifPosition: last?.position },
     )
     this.#last = { ...last, position }
@@ -214,13 +240,41 @@ export async function readSuccessor(
   return stored?.position === outdated?.position ? offsets.get(name, { signal, replicas: 'quorum' }) : stored
 }
 
-/** Undefined if no start is stored. */
-export function startOf({ view }: LogContext, stored: Read<StoredOffset> | undefined): ConsumerStart | undefined {
-  const { after, from, since } = stored?.value ?? {}
+/**
+ * Undefined if no start is stored.
+ * @throws CipherlogError `ERR_CONSUMER_NAMESPACE` if the offset is that of another namespace, and so would skip entries.
+ */
+export function startOf(
+  { context: { view }, offsets, name, options }: Consumer,
+  stored: Read<StoredOffset> | undefined,
+): ConsumerStart | undefined {
+  const wanted = options.namespace ?? allNamespaces
+  const { after, from, since, namespace = wanted } = stored?.value ?? {}
+  if (namespace !== wanted) {
+    const describe = (each: string): string => (each === allNamespaces ? 'all namespaces' : `the namespace ${each}`)
+    const message = `The consumer ${name} reads ${describe(namespace)}, so its offset does not apply to ${describe(wanted)}. Use another name, or delete ${name} in ${offsets.namespace} to start over.`
+    throw new CipherlogError('ERR_CONSUMER_NAMESPACE', message, { details: { namespace } })
+  }
   if (after === undefined && from !== undefined && from > 0) {
     // Up to 0.3.0 a start was stored as a leaf number. With one log, it counts in the generation that stored it.
     const { origin } = parsePosition(stored!.position)
     if (view.logs.root.view.logAt(origin) !== undefined) return { after: `${origin}#${from - 1}` }
   }
   return (after ?? from ?? since) === undefined ? undefined : { after, from, since }
+}
+
+/** Validates the start that the options name. It is stored permanently, so an invalid one must fail first. */
+async function checkedStart(
+  { context, options: { namespace, waitForNamespace, after, from, since } }: Consumer,
+  signal: AbortSignal,
+): Promise<ConsumerStart> {
+  if (after === undefined && from === undefined) {
+    return since === undefined ? { from: 0 } : { since: millisecondsOf('since', since) }
+  }
+  const range = { namespace, waitForNamespace, after, from, since }
+  for await (const _first of follow(context, { ...range, caughtUp: true }, signal)) break
+  if (from === undefined || from === 0) return { after, from }
+  // After a restore or a split, the same number is a leaf of another log.
+  const logs = await context.view.logs.newestOf(namespace)
+  return { after: joinPositions(logs.map(({ view }) => ({ position: `${view.trusted.origin}#${from - 1}` }))) }
 }
