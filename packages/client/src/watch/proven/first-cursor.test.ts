@@ -1,4 +1,4 @@
-import { suites } from '@cipherlog/format'
+import { suites, type AppendSelection } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../../cipherlog.ts'
@@ -13,7 +13,7 @@ let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
   world = await testWorld()
-  log = await world.connect()
+  log = await world.connect({ readMsMax: 60_000 })
 })
 afterEach(() => log.close())
 
@@ -27,10 +27,10 @@ async function writeOthers(): Promise<string> {
 }
 
 /** The cursor, and the values that a reader finds after it. */
-async function start(handle: Cipherlog, namespace: string, skipsExpired = false) {
+async function start(handle: Cipherlog, namespace: string, skipsExpired = false, selection?: AppendSelection) {
   await handle.view.refresh()
   const context = { view: handle.view, replicas: handle.replicas, reader: { of: () => ({}) } } as unknown as LogContext
-  const after = await firstCursorOf(context, { namespaces: [namespace] }, { skipsExpired })
+  const after = await firstCursorOf(context, { namespaces: [namespace], selection }, { skipsExpired })
   const { entries } = await log.read({ namespace, after })
   return { after, values: entries.map(({ value }) => value) }
 }
@@ -101,4 +101,41 @@ test('a replica that proves leaves of the log before a restore cannot make a fol
   }
   await using misled = await restored.connect({ keyring: world.keyring, dial })
   expect((await start(misled, 'visits')).values).toEqual(['first'])
+})
+
+const startPartition = (handle = log) => start(handle, 'audit', false, { partition: new Uint8Array(0), tags: [] })
+
+test('the follower of a partition skips all writes before its first record, through a split and a merge', async () => {
+  await world.operator.enableGroups()
+  const { groups } = world.testLog
+  const inFirstGroup = await writeOthers()
+  expectPast((await startPartition()).after, inFirstGroup)
+  await groups[0]!.split(routingKeyOf('orders'))
+  await groups[0]!.record()
+  await log.log('audit').append('before the merge')
+  const inRightGroup = await writeOthers()
+  await groups[1]!.merge(groups[2]!)
+  await groups[1]!.record()
+  await log.log('audit').append('after it')
+  const { after, values } = await startPartition()
+  expectPast(after!.split(',')[1], inRightGroup)
+  expect(values).toEqual(['before the merge', 'after it'])
+})
+
+test.each([0, 1, 2])('replica %i cannot hide the first record of a partition', async (faulty) => {
+  const earlier = await writeOthers()
+  const { leaf } = await log.log('audit').append('first')
+  await writeOthers()
+  const dial: Dial = (address, ...rest) => {
+    const connection = world.testLog.dial(address, ...rest)
+    if (address !== world.testLog.endpoints[faulty]) return connection
+    return {
+      ...connection,
+      readLeaves: (query, signal) => connection.readLeaves!({ ...query, fromLeaf: leaf + 1 }, signal),
+    }
+  }
+  await using misled = await world.connect({ dial, readMsMax: 60_000 })
+  const { after, values } = await startPartition(misled)
+  expectPast(after, earlier)
+  expect(values).toEqual(['first'])
 })

@@ -3,7 +3,7 @@
  *
  * A batch record has the log time and the number of the newest key event, and neither ever decreases in a log or its successors.
  * Invariant: a cursor is not later than a proven batch record which shows that no wanted command precedes it. So a replica can
- * make a follower begin too early, but never too late.
+ * make a follower begin too early, but never too late. The follower of a partition [asks a quorum](./partition-start.ts) first.
  */
 import { CipherlogError } from '@cipherlog/core'
 import type { BatchRecord } from '@cipherlog/format'
@@ -13,6 +13,7 @@ import { joinPositions } from '../cursor.ts'
 import type { LogContext } from '../log-entry.ts'
 import { batchOf } from './batch-records.ts'
 import { leafReading, type FollowedScope } from './leaf-reading.ts'
+import { partitionStart } from './partition-start.ts'
 
 export interface FirstCursorOptions {
   /** Also skips the records that are past the present retention time, by proven log time. */
@@ -21,7 +22,7 @@ export interface FirstCursorOptions {
 }
 
 /**
- * A cursor shortly before the creation of the namespaces, for the argument `after` of a follower.
+ * A cursor shortly before the creation of the namespaces, or before the first record of a partition, for the argument `after` of a follower.
  * @returns undefined if the follower must read from the beginning.
  */
 export async function firstCursorOf(
@@ -54,6 +55,15 @@ export async function firstCursorOf(
     return (await Promise.all(lineage.before(generation).map((each) => positionsIn(context, each)))).flat()
   }
   const newest = await leafReading(whole, scope).contexts()
+  if (scope.selection !== undefined) {
+    const context = newest[0]!
+    const predates = async (generation: number) => isTooEarly((await batchOf(context, generation, 0)).record)
+    try {
+      return await partitionStart(context, scope, predates, signal)
+    } catch (error) {
+      if (!allowsEarlierStart(error)) throw error
+    }
+  }
   const positions = (await Promise.all(newest.map((each) => positionsIn(each, each.view.lineage.generation)))).flat()
   return positions.length === 0 ? undefined : joinPositions(positions)
 }
@@ -78,10 +88,13 @@ async function countSkipped(
       if (isTooEarly(record)) low = Math.min(leaf + 1, size)
       else high = record.firstLeaf
     } catch (error) {
-      // An earlier start is right too. If the follower needs these leaves and no replica has them, it reports that.
-      if (error instanceof CipherlogError && error.code !== 'ERR_VERIFY_SPLIT_VIEW') break
+      if (allowsEarlierStart(error)) break
       throw error
     }
   }
   return low
 }
+
+/** An earlier start is right too. If the follower needs leaves that no replica has, it reports that. */
+const allowsEarlierStart = (error: unknown): boolean =>
+  error instanceof CipherlogError && error.code !== 'ERR_VERIFY_SPLIT_VIEW'
