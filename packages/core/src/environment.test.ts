@@ -55,3 +55,17 @@ test('without setImmediate, a wait of 0 ms needs no timer, ends after pending pr
     vi.useRealTimers()
   }
 })
+
+test('under fake timers, a wait of 0 ms ends once, whether or not they advance', async () => {
+  vi.useFakeTimers()
+  try {
+    const events: string[] = []
+    systemClock.after(0, () => events.push('advanced'))
+    vi.runAllTimers()
+    systemClock.after(0, () => events.push('cancelled'))()
+    await sleep(systemClock, 0)
+    expect([events, vi.getTimerCount()]).toEqual([['advanced'], 0])
+  } finally {
+    vi.useRealTimers()
+  }
+})

@@ -19,6 +19,8 @@ export const watchesMax: typeof node.watchesMax = 96
 
 export const environmentVariable: typeof node.environmentVariable = () => undefined
 
+export const isDisturbed: typeof node.isDisturbed = () => false
+
 export const fileMemory: typeof node.fileMemory = () => {
   throw needsNode('fileMemory()', 'use openBrowserStore()')
 }

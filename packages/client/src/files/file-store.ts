@@ -12,19 +12,13 @@ import type { Kv } from '../values/kv.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
 import { download, faultyFile } from './download.ts'
-import {
-  usedSources,
-  type FileDone,
-  type FileGetOptions,
-  type FileListOptions,
-  type FilePutOptions,
-  type ListedFile,
-  type StoredFile,
-} from './files.ts'
+import type { FileDone, FileGetOptions, FileListOptions, FilePutOptions, ListedFile, StoredFile } from './files.ts'
 import { housekeeping, isManifest, Layout, type FileHost, type Manifest } from './layout.ts'
 import { deleteParts, eraseFile, releaseParts, sweep } from './removal.ts'
 import { checkSource } from './source.ts'
 import { readManifest, Uploader, type StartedSource } from './upload.ts'
+import { usedSources } from './unread-source.ts'
+import { refuseAsText } from '../model/response-body.ts'
 
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
@@ -171,7 +165,7 @@ export class FileStore {
       ...(expiresAt !== undefined && { expiresAt }),
       ...(subjectId !== undefined && { subjectId }),
       receipt: (options) => read.receipt(options),
-      stream: (options = {}) => {
+      stream: (options: CallOptions = {}) => {
         checkOptions('stream', options, callOptionKinds)
         const parts = this.#layout.partsOf({ file: this.#layout.fileOf(name), id })
         async function* noted(): AsyncGenerator<Uint8Array> {
@@ -179,15 +173,10 @@ export class FileStore {
           yield* download(parts, manifest, options)
         }
         const chunks = noted()
-        return Object.defineProperty(chunks, 'toString', { value: refuseAsText })
+        return refuseAsText('file.stream()', chunks)
       },
     }
   }
-}
-
-/** In a browser, `new Response(chunks)` would silently hold the text "[object AsyncGenerator]". */
-function refuseAsText(): never {
-  throw new TypeError('stream() returns an async iterable; pass new Blob(await Array.fromAsync(file.stream())) instead')
 }
 
 function malformed({ position }: Read): VerificationError {

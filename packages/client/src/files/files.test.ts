@@ -1,9 +1,9 @@
 /** Files on a log in memory. The model test adds groups, key changes, retention and restores. */
 import { hash, randomBytes } from 'node:crypto'
-import { createReadStream } from 'node:fs'
+import { createReadStream, statSync } from 'node:fs'
 import { EventEmitter, on, once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { Readable } from 'node:stream'
+import { PassThrough, Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -229,6 +229,41 @@ test('a stream that the application has read, in whole or in part, is refused be
   const huge = Object.defineProperty(new Blob([small]), 'size', { value: fileBytesMax + 1 })
   await expect(files.put('scan', huge)).rejects.toThrow('at most')
   expect(testLog.size).toBe(size)
+})
+
+test('a paused stream that lacks its first bytes is refused, or else reported', async () => {
+  const { files } = await started()
+  const ofFile = createReadStream(import.meta.filename)
+  onTestFinished(() => void ofFile.destroy())
+  await once(ofFile, 'readable')
+  const head = ofFile.read(12) as Buffer
+  const [emptied, uncounted] = [new PassThrough(), new PassThrough().end(small)]
+  emptied.write(small)
+  emptied.read()
+  for (const source of [ofFile, emptied])
+    await expect(files.put('scan', source)).rejects.toThrow('has been read before')
+  ofFile.unshift(head)
+  expect(await files.put('scan', ofFile)).toMatchObject({ size: statSync(import.meta.filename).size })
+  using warn = vi.spyOn(process, 'emitWarning').mockReturnValue()
+  uncounted.read(2)
+  await files.put('scan', uncounted)
+  expect(warn).toHaveBeenCalledWith(expect.any(String), { code: 'CIPHERLOG_SOURCE_READ' })
+})
+
+test('a used web stream is refused although the host has replaced Response', async () => {
+  const { files } = await started()
+  const [cancelled, locked] = [new Blob([small]).stream(), new Blob([small]).stream()]
+  await cancelled.cancel()
+  locked.getReader()
+  vi.stubGlobal('Response', Object)
+  onTestFinished(() => void vi.unstubAllGlobals())
+  for (const source of [cancelled, locked])
+    await expect(files.put('scan', source)).rejects.toThrow('has been read before')
+})
+
+test('an export refuses to become a text, as the Response of a browser would make it', async () => {
+  const lines: unknown = (await started()).log.log('audit').exportWithProof({ allPartitions: true })
+  expect(() => String(lines)).toThrow('new Blob')
 })
 
 test('put takes the types of browsers, and a stream of Node.js that has got its first bytes back', async () => {

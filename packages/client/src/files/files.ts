@@ -5,6 +5,7 @@
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import type { Value } from '../model/content.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import type { ResponseBody } from '../model/response-body.ts'
 import type { ListOptions } from '../read/listing.ts'
 import type { Read } from '../read/reader.ts'
 import type { ValueOptions } from '../values/condition.ts'
@@ -14,6 +15,7 @@ import type { Done } from '../write/done.ts'
 import { chunksOf } from './chunks.ts'
 import type { FileStore } from './file-store.ts'
 import type { FileHost } from './layout.ts'
+import { requireUnread } from './unread-source.ts'
 
 /** The bytes of a file, at once or in chunks of any size. A `File` is a `Blob`, and a stream of Node.js is an iterable. */
 export type FileSource =
@@ -63,6 +65,7 @@ export interface StoredFile extends FileDone, Pick<Read, 'client' | 'newest' | '
    * @throws CipherlogError `ERR_FILE_GONE` if the file is replaced, deleted or erased meanwhile, or expires;
    *   VerificationError `ERR_VERIFY_FILE`; otherwise as {@link Kv.get}.
    */
+  stream<Expected = never>(options?: CallOptions): ResponseBody<Uint8Array, Expected>
   stream(options?: CallOptions): AsyncGenerator<Uint8Array>
 }
 
@@ -149,35 +152,5 @@ export class Files {
 
   async #store(): Promise<FileStore> {
     return new (await import('./file-store.ts')).FileStore(this.#host, this)
-  }
-}
-
-interface NodeStream {
-  readonly readableEnded?: boolean
-  readonly readableDidRead?: boolean
-  readonly readableFlowing?: boolean | null
-  listenerCount(event: string): number
-}
-
-/** Nothing shows that a generator has been read, so `put` and `stream` note those that they know of. */
-export const usedSources = new WeakSet<object>()
-
-/** A stream that has been read looks empty or short, so a repeated `put` would replace the file with a part of it. */
-function requireUnread(source: FileSource): void {
-  const stream = Object(source) as NodeStream
-  // A stream of Node.js that is only paused may have got its bytes back through `unshift`.
-  const isFlowing = stream.readableDidRead && (stream.readableFlowing || stream.listenerCount('data') > 0)
-  if (usedSources.has(stream) || stream.readableEnded || isFlowing || isDisturbed(source))
-    throw new TypeError('the source of put() has been read before; open a new stream')
-  if (['next', 'pipe', 'getReader'].some((method) => method in stream)) usedSources.add(stream)
-}
-
-/** A web stream does not show that it has been read or locked, but `Response` refuses it then (Fetch, "extract a body"). */
-function isDisturbed(source: FileSource): boolean {
-  try {
-    if (source instanceof ReadableStream) void new Response(source)
-    return false
-  } catch {
-    return true
   }
 }

@@ -1,4 +1,5 @@
 /** The parts of the SDK that need Node, under the import `#runtime`. Its twin for browsers is ../browser/runtime.ts. */
+import { Readable } from 'node:stream'
 import type { ProverPackage } from '../sums/prover.ts'
 import type { Dial } from '../transport/connection.ts'
 import type { DialOptions } from '../transport/rpc-connection.ts'
@@ -16,6 +17,9 @@ export function defaultDial(tls: TlsTrust | undefined, options: DialOptions): Di
 export const watchesMax: number = 4096
 
 export const environmentVariable = (name: string): string | undefined => process.env[name]
+
+/** Whether the runtime knows that a web stream has been read. Node's function takes those too, although its type does not. */
+export const isDisturbed = (stream: object): boolean => Readable.isDisturbed(stream as Readable)
 
 // These are loaded on first use, because most programs need none of them.
 export const importClusterFolder = () => import('./cluster-folder.ts')

@@ -31,8 +31,12 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
   readonly keyLifeMs?: number | undefined
   /** Returns a new state, as it is before the first command. */
   initial(): State
-  /** Changes the state in place, and returns the result of `propose`. If it throws, every instance stops. */
-  apply(state: State, command: Command, facts: CommandFacts): Result
+  /**
+   * Changes the state in place, and returns the result of `propose`. If it throws, every instance stops.
+   * @typeParam Facts - lets a unit test pass only the facts that its machine reads. An instance always passes all of them.
+   */
+  // oxlint-disable-next-line typescript/no-explicit-any -- No other default satisfies the constraint and accepts fewer facts.
+  apply<Facts extends CommandFacts = any>(state: State, command: Command, facts: NoInfer<Facts>): Result
   /** The positions of records to leave out, after one has stopped the machine. Every instance needs the same list. */
   readonly skip?: readonly string[] | undefined
   /** Turns a state with instances of classes, functions or cycles into plain data. Requires `load`. */

@@ -26,6 +26,7 @@ import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from './subject.ts'
+import { refuseAsText, type ResponseBody } from '../model/response-body.ts'
 
 interface TagOptions {
   /**
@@ -160,16 +161,19 @@ export class AppendLog<T = Value> {
    *   client lacks the key or the grant for a record; `ERR_EXPORT_UNREADABLE` if nobody can open one; `ERR_IDENTITY_MISSING`;
    *   as {@link AppendLog.watch}.
    */
+  exportWithProof<Expected = never>(options?: ExportOptions): ResponseBody<string, Expected>
+  exportWithProof(options?: ExportOptions): AsyncGenerator<string>
   exportWithProof(options: ExportOptions = {}): AsyncGenerator<string> {
     checkOptions('exportWithProof', options, exportOptionKinds)
     if ((this.partition === undefined) !== (options.allPartitions === true)) {
       throw new TypeError('export either the handle of a partition, or a handle without one with allPartitions: true')
     }
     const [context, scope] = [this.#context, { namespace: this.namespace, partition: this.partition }]
-    return eachWithDeadline(context.log.clock, options, async function* (left) {
+    const lines = eachWithDeadline(context.log.clock, options, async function* (left) {
       const { provenExport } = await import('../watch/proven-export.ts')
       yield* provenExport(context, scope, options, left)
     })
+    return refuseAsText('exportWithProof()', lines)
   }
 
   /**
