@@ -11,6 +11,8 @@ import { openSessions, session, type StoredAnswer } from './state/sessions.ts'
 import { pairsInRange } from './logs/served-pairs.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { decodeStored, readStored } from './state/state.ts'
+import type { EnvelopeUse } from './state/envelope-hints.ts'
+import { storedEnvelopeOf } from './state/envelopes.ts'
 
 export class LedgerReads {
   readonly #context: PlanContext
@@ -107,6 +109,15 @@ export class LedgerReads {
   envelope(id: Uint8Array): StoredEnvelope | undefined {
     checkServes(this.#context.log)
     return readableEnvelope(this.#context.state, id)
+  }
+
+  /** The leaf of this log with the newest envelope for a use, if this ledger remembers one that is not erased. */
+  newestEnvelopeLeaf(use: EnvelopeUse): number | undefined {
+    const { log, state, envelopeHints } = this.#context
+    checkServes(log)
+    const id = envelopeHints.newest(use)
+    const stored = id && storedEnvelopeOf(state, id)
+    return stored?.erased === undefined ? stored?.leaf : undefined
   }
 
   /** The key envelopes in order of id. @param after - starts after this id, which need not exist. */

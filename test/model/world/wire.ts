@@ -20,6 +20,7 @@ export const failingCalls = [
   'tile',
   'session',
   'keyEvents',
+  'findEnvelope',
   'findCommand',
   'cell',
   'confirm',

@@ -36,6 +36,7 @@ const methodsOf: Record<keyof typeof CipherlogService.method, readonly Method[]>
   listEnvelopes: ['envelopes'],
   getErasures: ['erasures'],
   getSession: ['session'],
+  findEnvelope: ['findEnvelope'],
   findCommand: ['findCommand'],
   watch: ['watch'],
   readLeaves: ['readLeaves'],

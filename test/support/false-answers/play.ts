@@ -98,6 +98,7 @@ export class Stage {
         await using handle = await this.world.connect(
           dialThrough((call, send) => (isReady ? around(call, send) : send(call))),
           rotated,
+          uses[use]!.isFromSecret,
         )
         // An old answer can be noticed only by a handle that has verified a newer checkpoint.
         if (mayOmit) for (const { view } of await handle.view.logs.newestOf(undefined)) await view.refresh()

@@ -16,6 +16,8 @@ export interface Turn {
 export interface Use {
   /** Even beside silence or a misleading answer, it must neither fail nor wait without end. */
   readonly mustSucceed?: true
+  /** Its handle is connected from a secret, and so looks for the envelope of an earlier one. */
+  readonly isFromSecret?: true
   /** @returns a check of what it has seen, which is left out while the earlier answers are recorded. */
   run(handle: Cipherlog, turn: Turn): Promise<() => void>
 }
@@ -67,6 +69,15 @@ export const uses: Record<string, Use> = {
       const read = await desks.get(name, { early: 'quorum', ...mayWait(turn) })
       const again = await desks.put('once', 0, { idempotencyKey: 'once', ...mayWait(turn) })
       return () => expect([read?.value, again.duplicate]).toEqual([turn.number, true])
+    },
+  },
+  'a write from a secret': {
+    isFromSecret: true,
+    async run(handle, turn) {
+      const [desks, name] = [handle.kv('desks'), `own ${turn.lane}`]
+      await desks.put(name, turn.number, mayWait(turn))
+      const read = await desks.get(name, mayWait(turn))
+      return () => expect(read?.value).toBe(turn.number)
     },
   },
   sums: {

@@ -1,5 +1,5 @@
 /** Three nodes whose records lie in an ended log and in two groups, and a recording of their answers from before the last writes. */
-import { Cipherlog, type Dial } from '@cipherlog/client'
+import { Cipherlog, Keyring, type Dial } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
@@ -7,6 +7,7 @@ import { connectCluster, cosignerMemberOf, readNodeKeys } from '@cipherlog/serve
 import { connectToNewCluster, startTestCluster } from '@cipherlog/testkit/cluster'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect } from 'vitest'
+import { encodeSecret } from '../../../packages/client/src/keys/client-secret.ts'
 
 export type World = Awaited<ReturnType<typeof startWorld>>
 
@@ -65,8 +66,12 @@ export async function startWorld() {
     since,
     erased: erased.position,
     groups: (await serving()).map(({ group }) => fromHex(group)),
-    connect: (dial: Dial, endpoints = cluster.endpoints) =>
-      Cipherlog.connect({ endpoints, trustPolicy: cluster.trustPolicy, keyring: log.keyring, dial }),
+    connect(dial: Dial, endpoints = cluster.endpoints, isFromSecret = false) {
+      const { trustPolicy } = cluster
+      if (!isFromSecret) return Cipherlog.connect({ endpoints, trustPolicy, keyring: log.keyring, dial })
+      const keyring = new Keyring(log.keyring.entries.filter(({ type }) => type !== 'contentKey'))
+      return Cipherlog.fromSecret(encodeSecret({ endpoints, trustPolicy, keyring }), { dial })
+    },
     /** Changes every record that a test reads. */
     async moveOn() {
       await accounts.put('ada', 2, { subject: 'ada' })

@@ -12,6 +12,9 @@ import { Keyring, keyringBytesMax } from './keyring.ts'
 
 const prefix = 'cipherlog-secret:'
 
+/** These keyrings cannot keep a content key for the next connection. */
+export const keyringsOfSecrets = new WeakSet<Keyring>()
+
 /** The options of `Cipherlog.connect` that a secret holds. */
 export interface SecretParts {
   readonly endpoints: readonly string[]
@@ -42,7 +45,9 @@ export function decodeSecret(line = ''): SecretParts {
   // A new key that only this instance knows would lock out all others, and be lost when it ends.
   const save = () => Promise.reject(unusable('cannot store new keys; use a client with a folder for this call'))
   const tls: TlsTrust | undefined = ca && { kind: 'ca', ca: ca.length === 0 ? undefined : ca }
-  return { endpoints, trustPolicy, keyring: new Keyring(keys, { save }), tls }
+  const keyring = new Keyring(keys, { save })
+  keyringsOfSecrets.add(keyring)
+  return { endpoints, trustPolicy, keyring, tls }
 }
 
 function parse(line: string): ClientSecret {

@@ -35,7 +35,9 @@ import {
   type Wrap,
 } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { keyMissing } from '../model/errors.ts'
+import { withDeadline } from '../model/deadline.ts'
+import { keyMissing, noResult } from '../model/errors.ts'
+import { keyringsOfSecrets } from './client-secret.ts'
 import { EnvelopeFetcher, envelopeIdOf, type FetchedEnvelope } from './envelope-fetcher.ts'
 import { secretOfVersion } from './key-shares.ts'
 import type { Keyring } from './keyring.ts'
@@ -53,6 +55,10 @@ const openedMax = 65_536
 const sealingMax = 65_536
 /** Envelopes that are opened in one turn of the event loop. Without native ML-KEM, each takes about 6 ms. */
 const unwrapsPerTurnMax = 32
+/** Writes wait in order behind each search for an envelope. A handle that writes more subjects than this makes new envelopes. */
+const subjectSearchesMax = 32
+/** After this time, a write makes a new envelope instead. */
+const searchMsMax = 5_000
 
 /** A content key to seal under. */
 export interface ContentKey {
@@ -63,6 +69,8 @@ export interface ContentKey {
   readonly subject: Uint8Array | undefined
   /** With a subject: the only log that gets the envelope. */
   readonly log?: OpenLog | undefined
+  /** With groups: another connection has put the envelope on this log. The other logs may still need the command. */
+  foundOn?: { readonly log: OpenLog; readonly command: SealedCommand } | undefined
   /** Set when the envelope may not be on the log. Nothing more is sealed under the key then. */
   isForgotten?: boolean
   /**
@@ -105,6 +113,9 @@ export class Envelopes {
   readonly #fetchers = new WeakMap<Replicas, EnvelopeFetcher>()
   /** One envelope is unwrapped at a time, so that only the first of a page has to find the secret of its version. */
   readonly #unwrapping = new Semaphore(1)
+  /** The keys of `#sealing` whose envelopes were searched for. A second search could find the one that has just failed. */
+  readonly #searched = new Set<string>()
+  #subjectSearches = 0
   #unwrapCount = 0
   #destroyedCount = 0
   /** The subjects of envelopes that were not opened, by hex of the envelope id. */
@@ -117,22 +128,27 @@ export class Envelopes {
   }
 
   /**
-   * The content key of this client for an active version: from the keyring, or a new one that is encrypted for its
-   * readers.
+   * The content key of this client for an active version: from the keyring, from another connection of the same secret, or a
+   * new one that is encrypted for its readers.
    * @param of - a subject has a content key of its own in each log.
+   * @param findLog - finds the log of the write. Without it, no envelope of another connection is used.
    */
   forSealing(
     client: Uint8Array,
     namespace: NamespaceDefinition,
     active: ActiveVersion,
     of?: SubjectInLog,
+    findLog?: () => Promise<OpenLog>,
   ): Promise<ContentKey> {
     const subject = of?.subject
     const cacheKey = cacheKeyOf(active.keyset, active.keyEpoch, of)
     let current = this.#sealing.get(cacheKey)
     if (current === undefined) {
       const known = subject === undefined ? this.#fromKeyring(client, active) : undefined
-      current = known === undefined ? this.#create(client, namespace, active, of) : Promise.resolve(known)
+      const create = () => this.#create(client, namespace, active, of)
+      if (known !== undefined) current = Promise.resolve(known)
+      else if (findLog === undefined || !this.#takeSearch(cacheKey, subject)) current = create()
+      else current = this.#fromLog(client, namespace, active, of, findLog).then((found) => found ?? create())
       this.#sealing.set(cacheKey, current)
       current.catch(() => this.#sealing.delete(cacheKey))
     }
@@ -306,15 +322,53 @@ export class Envelopes {
     return { envelope: found.envelope, key: found.key, subject: undefined, takeCommand: () => undefined }
   }
 
+  #takeSearch(cacheKey: string, subject: Uint8Array | undefined): boolean {
+    if (!keyringsOfSecrets.has(this.#options.keyring) || this.#searched.has(cacheKey)) return false
+    if (subject !== undefined && ++this.#subjectSearches > subjectSearchesMax) return false
+    this.#searched.add(cacheKey)
+    return true
+  }
+
+  /** Each value is encrypted under a key that is derived with a salt of its own, so connections that share a content key repeat no nonce. */
+  #fromLog(
+    client: Uint8Array,
+    namespace: NamespaceDefinition,
+    active: ActiveVersion,
+    of: SubjectInLog | undefined,
+    findLog: () => Promise<OpenLog>,
+  ): Promise<ContentKey | undefined> {
+    const { keyring, replicas, view } = this.#options
+    const [{ keyset, keyEpoch }, subject] = [active, of?.subject]
+    const search = async (): Promise<ContentKey | undefined> => {
+      // This fails for a client that may only write, before any request.
+      await secretOfVersion(keyring, view.current.registry, keyset, keyEpoch)
+      const { findOwnEnvelope } = await import('./shared-envelope.ts')
+      const log = of?.log ?? (await findLog())
+      const envelope = await findOwnEnvelope(log, namespace.name, { client, keyset, keyEpoch, subject })
+      if (envelope === undefined) return undefined
+      const key = await this.open(envelope, log)
+      const found = { envelope, key, subject, log: of?.log, takeCommand: () => undefined }
+      if (subject !== undefined || !view.logs.areMany) return found
+      const command = (await this.#create(client, namespace, active, undefined, key)).takeCommand()!
+      return { ...found, foundOn: { log, command } }
+    }
+    return withDeadline(replicas.clock, { timeoutMs: searchMsMax }, search).catch((error: unknown) => {
+      // A new envelope is always right, but a fork is evidence.
+      if (errorCode(error) === 'ERR_VERIFY_SPLIT_VIEW') throw error
+      return noResult(error)
+    })
+  }
+
   async #create(
     client: Uint8Array,
     namespace: NamespaceDefinition,
     { keyset, keyEpoch, version }: ActiveVersion,
     { subject, log }: Partial<SubjectInLog> = {},
+    knownKey?: Uint8Array,
   ): Promise<ContentKey> {
     const { cluster, random, view } = this.#options
     const commandNamespace = await envelopeNamespace(client, namespace, view)
-    const key = random.bytes(32)
+    const key = knownKey ?? random.bytes(32)
     const fixed = fixedPart(cluster, client, keyset, keyEpoch, key, subject)
     const id = envelopeIdOf(fixed)
     const list: Wrap[] = []

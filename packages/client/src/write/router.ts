@@ -75,6 +75,11 @@ export class Router {
     else this.#findLog(queued, this.#unrouted)
   }
 
+  /** Takes the command of an envelope that one log has already, for the other logs. */
+  noteEnvelope(log: OpenLog, command: SealedCommand): void {
+    this.#giveEnvelopes(this.#bundlerOf(log), [command])
+  }
+
   /** Commands that were not sent reject with `ERR_CLOSED`. */
   close(): void {
     for (const bundlers of [this.#ofLog, this.#forPrepares, this.#forBulk])

@@ -535,6 +535,7 @@ function applyCommand(
     if (rewrap !== undefined) return applyRewrap(state, context.registry, rewrap, { head, bodies, leaf: of.leaf })
     const verdict = applyEnvelope(state, head, bodies, of.leaf)
     if (verdict === verdicts.applied && knowsErasures) indexSubject(state, head)
+    if (verdict === verdicts.applied) context.envelopeHints.note(head.args!)
     return verdict
   }
   if (isErasure(head, route.namespace, rulesVersion)) {

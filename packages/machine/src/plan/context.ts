@@ -8,6 +8,7 @@ import type { KeyRange, Registry } from '@cipherlog/registry'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Cells } from '../cells/cells.ts'
 import type { Admission, Effect, LeafContent, NeededProof, Proposal } from '../state/entry.ts'
+import type { EnvelopeHints } from '../state/envelope-hints.ts'
 import type { EnvelopeOwners } from '../state/envelopes.ts'
 import type { Erasures } from '../state/erasures.ts'
 import type { GroupLog } from '../logs/group-log.ts'
@@ -33,6 +34,8 @@ export interface PlanContext {
   readonly machines: Machines
   readonly quarantines: Quarantines
   readonly envelopes: EnvelopeOwners
+  /** Not replicated. */
+  readonly envelopeHints: EnvelopeHints
   readonly erasures: Erasures
   readonly idempotencyKeys: IdempotencyKeys
   readonly versionUses: VersionUses
