@@ -3,16 +3,17 @@
  * describe browsers, which do not.
  */
 
-type WebStream = { readonly getReader: unknown }
+/** A streamed body in the types of browsers, and in those of Node.js. */
+type Streamed = { readonly getReader: unknown } | AsyncIterable<Uint8Array>
 
 /**
  * An `AsyncGenerator<Chunk>`. Where the body of a `Response` is expected, it also passes for one. A method with this result has a
  * second, plain signature, so that an application's test can still replace it with a generator.
  */
 export type ResponseBody<Chunk, Expected> = string extends Expected
-  ? [Extract<Expected, WebStream>] extends [never]
+  ? [Extract<Expected, Streamed>] extends [never]
     ? AsyncGenerator<Chunk>
-    : AsyncGenerator<Chunk> & Extract<Expected, WebStream>
+    : AsyncGenerator<Chunk> & Extract<Expected, Streamed>
   : AsyncGenerator<Chunk>
 
 /** In a browser, `new Response(chunks)` would silently hold the text "[object AsyncGenerator]". */
