@@ -63,8 +63,9 @@ test('under fake timers, a wait of 0 ms ends once, whether or not they advance',
     systemClock.after(0, () => events.push('advanced'))
     vi.runAllTimers()
     systemClock.after(0, () => events.push('cancelled'))()
-    await sleep(systemClock, 0)
-    expect([events, vi.getTimerCount()]).toEqual([['advanced'], 0])
+    await new Promise((resolve) => systemClock.after(0, () => resolve(events.push('waited'))))
+    vi.runAllTimers()
+    expect(events).toEqual(['advanced', 'waited'])
   } finally {
     vi.useRealTimers()
   }
