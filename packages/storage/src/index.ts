@@ -93,6 +93,7 @@ export {
 export { copyFolderWithHoles, syncFolder, writeFileWithHoles } from './disk/copy-files.ts'
 export { blockBytes, filledBytes, isZero } from './disk/holes.ts'
 export { createMemoryDisk, type DiskFault, type DiskOperation, type MemoryDisk } from './disk/memory-disk.ts'
+export { spaceOfDisk } from './disk/disk-space.ts'
 export { createFileDisk } from './disk/file-disk.ts'
 export { replaceFile, type DirectoryEntry, type Disk, type DiskFile } from './disk/disk.ts'
 export {

@@ -18,7 +18,7 @@ const [sizeBytes, freeBytes] = [40_000_000, 9_000_000]
 /** Runs `work` while the disks below a path report little space, and gives the nodes time to notice both changes. */
 async function withSmallDisks(prefix: string, bavail: number, work: () => Promise<void>): Promise<void> {
   const { statfs } = fs.promises
-  const small = async (path: string) => ({ ...(await statfs(path)), bsize: 1, blocks: sizeBytes, bavail })
+  const small = async (path: string) => ({ ...(await statfs(path)), bsize: 1, frsize: 1, blocks: sizeBytes, bavail })
   Object.assign(fs.promises, { statfs: (path: string) => (path.startsWith(prefix) ? small(path) : statfs(path)) })
   syncBuiltinESMExports()
   try {

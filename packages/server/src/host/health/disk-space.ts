@@ -1,10 +1,10 @@
 /**
  * Monitors the space on the disk of a node's data, for the pipeline, findings, metrics and the placement driver.
  */
-import { lstat, readdir, statfs } from 'node:fs/promises'
+import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Clock } from '@cipherlog/core'
-import { groupFolders } from '@cipherlog/storage'
+import { groupFolders, spaceOfDisk } from '@cipherlog/storage'
 import type { Registry } from 'prom-client'
 import type { DiskStatus } from '../../node-api.ts'
 import type { DiskUse } from '../../pipeline/placement/own-report.ts'
@@ -158,11 +158,6 @@ export class DiskSpaceMonitor implements DiskUse {
       },
     )
   }
-}
-
-async function spaceOfDisk(path: string): Promise<DiskSpace> {
-  const { bsize, blocks, bavail } = await statfs(path)
-  return { sizeBytes: bsize * blocks, freeBytes: bsize * bavail }
 }
 
 /**
