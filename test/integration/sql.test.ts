@@ -200,6 +200,51 @@ test('a record of the wrong type fails queries until it is replaced, and the vie
   await view.close()
 })
 
+test('a misfit fails only the queries that read its table, and onMisfit keeps its row', async () => {
+  await Promise.all([(await create('scales')).put('a', { grams: 'heavy', label: 'flour' }), create('shelves')])
+  const schema = `create view weights as select grams from scales; create table copies (id);
+    create trigger a after insert on scales begin insert into copies values (new.id); end;
+    create trigger r after delete on scales begin delete from copies where id = old.id; end`
+  const options = {
+    file: join(folder, 'scales.db'),
+    schema,
+    columns: { scales: { grams: 'real' } },
+    search: { scales: ['label'] },
+  } as const
+  const strict = await world.log.sql(['scales', 'shelves'], options)
+  expect(await strict.query('select name as scales from shelves')).toEqual([])
+  for (const source of ['SCALES', 'weights', 'copies', '"search scales"', 'shelves where id in weights'])
+    await expect(strict.query(`select count(*) from ${source}`)).rejects.toThrow('onMisfit')
+  await strict.close()
+  const [onMisfit, onProblem] = [vi.fn(), vi.fn()]
+  await using view = await world.log.sql(['scales', 'shelves'], { ...options, onMisfit, onProblem })
+  await world.log.kv('scales', { partition: 'Köln' }).put('b', { grams: [], label: 'flour' })
+  expect(await view.search('scales', 'flour', { partition: 'Köln'.normalize('NFD') })).toMatchObject([
+    { name: 'b', grams: null },
+  ])
+  expect([onMisfit.mock.calls.length, onProblem.mock.calls.length]).toEqual([2, 0])
+  await world.log.kv('scales').erase('a')
+  expect(await view.search('scales', 'flour')).toMatchObject([{ name: 'b' }])
+})
+
+test('each view warns once of a field that no record has, also if it continues a file', async () => {
+  const [kv, onWarning] = [await create('parcels'), vi.fn()]
+  const options = {
+    file: join(folder, 'parcels.db'),
+    columns: { parcels: { sent_at: 'date', wieght: 'real' } },
+    onWarning,
+  } as const
+  const view = await world.log.sql(['parcels'], options)
+  expect(onWarning).not.toHaveBeenCalled()
+  await kv.put('a', { 'Sent At': null, weight: 2 })
+  for (const _ of [1, 2]) await view.query('select 1')
+  await view.close()
+  await (await world.log.sql(['parcels'], options)).close()
+  expect(onWarning.mock.calls.flat()).toMatchObject(
+    new Array(2).fill({ message: expect.stringContaining('"wieght"') as string }),
+  )
+})
+
 test('the column id has the order of a log, whose load skips the leaves before its creation', async () => {
   await create('steps', { machine: 'log' })
   const append = (from: number) =>

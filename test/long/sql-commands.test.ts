@@ -83,7 +83,7 @@ test('the command and the agent take columns and searches', async () => {
   const query = ['select 7 / ? part from cars where sold = ?', '2.0', '2031-05-06T02:00+02:00', '--json']
   expect((await sql([...flags('--'), ...query])).out).toBe('{"part":3.5}\n')
   expect((await sql(['select 1', '--column', 'cars.name=text'])).err).toContain('cars.my_name=text:name')
-  expect(await sql(['select 1', '--column', 'cars.km=date'])).toMatchObject({
+  expect(await sql(['select 1 from cars', '--column', 'cars.km=date'])).toMatchObject({
     code: 1,
     err: expect.stringContaining('"=a,b"') as string,
   })
@@ -92,6 +92,30 @@ test('the command and the agent take columns and searches', async () => {
   const search = (table: string) => agent.call('POST', '/v1/sql/search', { body: { table, words: "L'ÉTÉ" } })
   expect((await search('cars')).json).toMatchObject({ rows: [row] })
   expect((await search('vans')).status).toBe(400)
+})
+
+test('the command and the agent keep misfits, warn of absent fields, and search one partition', async () => {
+  const north = cluster.log.kv('cars', { partition: 'north' })
+  await north.put('van', { km: 'far', name: 'Été' })
+  onTestFinished(async () => void (await north.delete('van')))
+  const flags = (prefix: string) =>
+    [
+      'column=cars.km=integer',
+      'column=cars.model=text:name',
+      'column=cars.hue=text',
+      'search=cars.model',
+      'keep-misfits',
+    ].map((flag) => prefix + flag)
+  const [rows, warnings] = [[{ name: 'van', km: null }], /cars\.km.*"hue"/s]
+  const { out, err } = await sql([...flags('--'), '--words', 'ete', '--partition', 'north', '--format', 'json'])
+  expect(JSON.parse(out)).toMatchObject(rows)
+  expect(err).toMatch(warnings)
+  expect((await sql(['select ? - 1', '2031-05-06'])).err).toContain('The query is refused')
+  const agent = await startAgent(cluster.directory, '--sql', 'cars', ...flags('--sql-'))
+  onTestFinished(async () => void (await agent.stop()))
+  const body = { table: 'cars', words: 'ete', partition: 'north' }
+  expect((await agent.call('POST', '/v1/sql/search', { body })).json).toMatchObject({ rows })
+  expect(agent.printed()).toMatch(/cars\.km.*hue/s)
 })
 
 test('with --sql-expiry-rewrite, an expired value leaves the queries at once, and the file when the agent stops', async () => {

@@ -14,6 +14,7 @@ const functionLinesMax = 150
 /** A folder of the SDK imports values only from the folders before it. */
 const sdkFolders = [
   'model',
+  'fields',
   'transport',
   'verify',
   'keys',

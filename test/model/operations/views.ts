@@ -14,6 +14,8 @@ const columns = { n: 'integer', team: 'text', share: { type: 'real', field: 'n' 
 const declared = {
   columns: Object.fromEntries(namespaces.map((name) => [name, columns])),
   search: Object.fromEntries(namespaces.map((name) => [name, ['team']])),
+  // Many values of the model have none of these fields.
+  onWarning() {},
 }
 const everyRow = [
   ...kvNamespaces.map(
@@ -134,6 +136,13 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
         .map(({ position }) => position)
         .sort()
     assert.deepEqual(positionsOf(found), positionsOf(red), `a search in ${namespace}`)
+    const partition = red[0]?.partition ?? 'nobody'
+    const own = await view.search<Row>(namespace, 'red', { partition, linearizable: false })
+    assert.deepEqual(
+      positionsOf(own),
+      positionsOf(red.filter((row) => row.partition === partition)),
+      `a search in ${partition}`,
+    )
   }
 }
 

@@ -39,7 +39,15 @@ const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicor
 export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {
   agent: [
     {
-      refuse: ['--sql-column', '--sql-search', '--sql-file', '--sql-schema', '--sql-timeout', '--sql-skip-unreadable'],
+      refuse: [
+        '--sql-column',
+        '--sql-search',
+        '--sql-file',
+        '--sql-schema',
+        '--sql-timeout',
+        '--sql-skip-unreadable',
+        '--sql-keep-misfits',
+      ],
       without: ['--sql'],
     },
     { refuse: ['--sql-expiry-rewrite'], without: ['--sql-file'] },
@@ -61,12 +69,17 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   ],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
-    { refuse: ['--number-field', '--date-field'], with: ['--amount-field'], advice: 'A counter stores only amounts.' },
+    {
+      refuse: ['--number-field', '--date-field', '--null'],
+      with: ['--amount-field'],
+      advice: 'A counter stores only amounts.',
+    },
     { refuse: ['--decimal-mark'], without: ['--number-field'] },
     { refuse: ['--date-order', '--time-zone'], without: ['--date-field'] },
     { warn: ['--drop-subjects'], with: ['--amount-field'] },
     { warn: ['--idempotency-key'], with: ['--key-field'], advice: 'The fields alone identify each record.' },
   ],
+  sql: [{ refuse: ['--partition'], without: ['--words'], advice: 'In a query, write `where partition = ?`.' }],
   resume: [{ refuse: ['--receipt'], with: ['--look-up'], advice: 'Give one of the two.' }],
   restore: [
     {

@@ -3,10 +3,10 @@
  * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
  */
 import type { Value } from '@cipherlog/client'
+import { isFields, nameAmong, readTime } from '@cipherlog/client/fields'
 import { nearest } from '@cipherlog/core'
 import { parseExactJson } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
-import { isFields, nameAmong } from '../import/fields.ts'
 
 export type ExportedFields = { readonly [name: string]: Value }
 
@@ -128,16 +128,25 @@ export function importedAttributes(value: Value, where: string): Attributes {
     if (typeof text === 'string' && isValid(text)) return text
     throw new UsageError(`${where}: the field ${field} must be ${form}.`)
   }
-  // Date.parse() alone takes 1/2/2026, and a time without a zone as local time.
-  const isTime = (text: string): boolean =>
-    /^\+?\d{4,6}-\d\d-\d\d[T ][\d:.]+(?:Z|[+-]\d\d:?\d\d)$/.test(text) && Date.parse(text) >= 0
-  const expiry = textOf(expiryField, isTime, 'a time with its zone, such as 2026-11-02T08:00:00Z')
+  const expiry = textOf(
+    expiryField,
+    (text) => expiryOf(text) >= 0,
+    'a time with its zone, such as 2026-11-02T08:00:00Z',
+  )
   return {
     partition: textOf(partitionField, () => true, 'the name of a partition'),
     tags: tagsIn(value[tagsField] ?? '', where),
-    expiresAt: expiry === undefined ? undefined : Date.parse(expiry),
+    expiresAt: expiry === undefined ? undefined : expiryOf(expiry),
     subjectId: textOf(subjectField, (text) => /^[0-9a-f]+\.[0-9a-f]+$/.test(text), 'as the export has written it'),
   }
+}
+
+/** NaN unless the text has a time of day and a zone. */
+function expiryOf(text: string): number {
+  const time = readTime(text)
+  if (time !== undefined) return time.lacksZone || !text.includes(':') ? NaN : time.ms
+  // An export can have a year after 9999.
+  return new Date(text).toJSON() === text ? Date.parse(text) : NaN
 }
 
 /** @param field - a table has the tags as JSON text in one cell. */

@@ -2,24 +2,26 @@
  * Reads a table in CSV (RFC 4180) that may be larger than memory, as people and spreadsheets save it: separated by commas,
  * semicolons or tabs, with a title above the names of its columns, and with empty rows and columns.
  *
- * Every field stays text. Spaces around a field are dropped unless it is in quotes.
+ * Every field stays text, unless it stands for null. Spaces around a field are dropped unless it is in quotes.
  */
+import { nameAmong } from '@cipherlog/client/fields'
 import { CsvError, parse } from 'csv-parse'
 import { UsageError } from '../exit-codes.ts'
 import { withFormulas } from '../export/csv-cells.ts'
 import { headerRowsMax, separatorOf } from './csv-separator.ts'
-import { nameAmong } from './fields.ts'
 
 export interface CsvRow {
   /** Where the row begins, from 1. */
   readonly line: number
-  readonly fields: Readonly<Record<string, string>>
+  readonly fields: Readonly<Record<string, string | null>>
 }
 
 interface Row {
   readonly line: number
   /** Undefined: nothing was exported for this field. */
   readonly cells: readonly (string | undefined)[]
+  /** For each cell, whether it stands for null. Empty if no text does. */
+  readonly nulls: readonly boolean[]
 }
 
 /** The separator is detected from this many characters. */
@@ -33,6 +35,7 @@ const rowBytesMax = 32 * 1024 * 1024
  * @param needed - columns that must be there. They tell the row with the names from a title above it.
  * @param separator - by default it is detected from the text.
  * @param rowLengthMax - in UTF-16 units. The parser's own limit does not count separators, and keeps a cell for each.
+ * @param nullTexts - stand for null outside of quotes. PostgreSQL and R put a real text of that spelling in quotes.
  * @returns the rows, in batches.
  * @throws UsageError, with the line, if the text is not a table with a name for each column.
  */
@@ -42,6 +45,7 @@ export async function* csvRows(
   needed: readonly string[],
   separator?: string,
   rowLengthMax: number = Infinity,
+  nullTexts: readonly string[] = [],
 ): AsyncGenerator<CsvRow[]> {
   let parser: RowParser | undefined
   let begin = ''
@@ -52,7 +56,7 @@ export async function* csvRows(
     const isExported = exported.test(begin)
     if (isExported) table.takeNamesAsTheyAre()
     const delimiter = separator ?? told ?? separatorOf(begin, name, needed)
-    return new RowParser(name, { delimiter, firstLine: told === undefined ? 1 : 2, isExported })
+    return new RowParser(name, { delimiter, firstLine: told === undefined ? 1 : 2, isExported, nullTexts })
   }
   for await (const piece of pieces) {
     if (parser === undefined) {
@@ -94,6 +98,7 @@ interface Dialect {
   readonly delimiter: string
   readonly firstLine: number
   readonly isExported: boolean
+  readonly nullTexts: readonly string[]
 }
 
 class RowParser {
@@ -103,7 +108,12 @@ class RowParser {
   #surplus = 0
   #lastLine = 0
 
-  constructor(name: string, { delimiter, firstLine, isExported }: Dialect) {
+  constructor(name: string, { delimiter, firstLine, isExported, nullTexts }: Dialect) {
+    const nulls: boolean[] = []
+    const cast = (cell: string, field: { readonly quoting: boolean; readonly index: number }): string | undefined => {
+      nulls[field.index] = !field.quoting && nullTexts.includes(cell)
+      return isExported ? exportedCell(cell, field) : cell
+    }
     this.#name = name
     this.#parser = parse({
       delimiter,
@@ -114,12 +124,12 @@ class RowParser {
       skip_records_with_empty_values: true,
       trim: true,
       max_record_size: rowBytesMax,
-      ...(isExported ? { cast: exportedCell } : {}),
+      ...(isExported || nullTexts.length > 0 ? { cast } : {}),
       on_record: (cells: string[], { lines }) => {
         // In quotes the parser counts \r\n as two lines.
         const text = cells.join('')
         const within = text.split(/[\r\n]/).length - 1
-        this.#rows.push({ line: lines - this.#surplus - within, cells })
+        this.#rows.push({ line: lines - this.#surplus - within, cells, nulls: nulls.splice(0) })
         this.#surplus += text.split('\r\n').length - 1
         this.#lastLine = lines - this.#surplus
         return null
@@ -226,7 +236,7 @@ class Table {
     )
   }
 
-  #fieldsOf({ line, cells }: Row, { line: headerLine, names }: Header): Record<string, string> {
+  #fieldsOf({ line, cells, nulls }: Row, { line: headerLine, names }: Header): CsvRow['fields'] {
     const where = `${this.#name}, line ${line}`
     const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
@@ -240,9 +250,9 @@ class Table {
         `${where} ends before the column ${JSON.stringify(names[missing])}. Is the file complete? Remove lines that are not records.`,
       )
     }
-    const fields = names.map((name, i) => [name, cells[i]] as const)
+    const fields = names.map((name, i) => [name, nulls[i] === true ? null : cells[i]] as const)
     return Object.fromEntries(
-      fields.filter((field): field is [string, string] => field[0] !== undefined && field[1] !== undefined),
+      fields.filter((field): field is [string, string | null] => field[0] !== undefined && field[1] !== undefined),
     )
   }
 }

@@ -1,4 +1,5 @@
 /** Dates and times as people and spreadsheets write them. Neither the order of day and month nor a zone is guessed. */
+import { readTime, type WrittenTime } from '@cipherlog/client/fields'
 import { UsageError } from '../exit-codes.ts'
 
 export const dateOrders = ['dmy', 'mdy'] as const
@@ -19,10 +20,11 @@ type Day = readonly [year: number, month: number, day: number]
 
 const lengthMax = 100
 const dayMs = 86_400_000
-const notADate = 'is not a date; write it like 2026-11-02 or 2026-11-02T08:00:00Z, or leave it empty'
+const notADate =
+  'is not a date; write it like 2026-11-02 or 2026-11-02T08:00:00Z, or name it with --null if it stands for a missing value'
 const months = 'january february march april may june july august september october november december'.split(' ')
 const timePattern =
-  /^(.*?)(?:t|,? )(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:([ap])m)? ?(z|utc|gmt)? ?(?:([-+])(\d\d)(?::?([0-5]\d))?)?$/
+  /^(.*?)(?:t|,? )(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:([ap])m)? ?(z|utc|gmt)? ?([-+]\d\d(?::?[0-5]\d)?)?$/
 
 /** @throws UsageError unless the text names a zone or an offset. */
 export function parseTimeZone(text: string): string {
@@ -40,25 +42,28 @@ export function parseTimeZone(text: string): string {
 export function readDate(text: string, { dateOrder, timeZone }: DateRules): ReadDate | string {
   if (text.length > lengthMax) return notADate
   const plain = text.trim().replaceAll(/\s+/g, ' ').toLowerCase()
-  const [, date = plain, hours, minutes = '0', seconds = '0', fraction = '', half, utc, sign, ...offset] =
-    timePattern.exec(plain) ?? []
-  const day = dayOf(date, dateOrder)
-  if (typeof day === 'string') return day
-  const [hour, minute, second] = [Number(hours ?? 0), Number(minutes), Number(seconds)]
-  if (hour > (half === undefined ? 23 : 12) || minute > 59 || second > 59 || Number(offset[0]) > 23)
-    return 'has a time that does not exist'
-  const hourOfDay = half === undefined ? hour : (hour % 12) + (half === 'p' ? 12 : 0)
-  const wall =
-    midnightOf(day) + ((hourOfDay * 60 + minute) * 60 + second) * 1000 + Number(fraction.padEnd(3, '0').slice(0, 3))
-  const at = (ms: number): ReadDate => ({ value: new Date(ms), isCut: /[1-9]/.test(fraction.slice(3)) })
-  if (sign !== undefined) return at(wall - offsetMs(sign, ...offset))
-  // A day is the same day everywhere, so it does not move with the zone.
-  if (utc !== undefined || hours === undefined) return at(wall)
+  const time = readTime(plain) ?? readRegional(plain, dateOrder)
+  if (typeof time === 'string') return time
+  const at = (ms: number): ReadDate => ({ value: new Date(ms), isCut: time.cutDigits !== '' })
+  if (!time.lacksZone) return at(time.ms)
+  const wall = time.ms
   if (timeZone === undefined) return 'has no time zone; give --time-zone, such as UTC or Europe/Berlin'
   const offsets = new Set([wall - dayMs, wall + dayMs].map((ms) => offsetAt(ms, timeZone)))
   const fitting = [...offsets].filter((each) => offsetAt(wall - each, timeZone) === each)
   if (fitting.length === 1) return at(wall - fitting[0]!)
   return `${fitting.length === 0 ? 'does not exist' : 'occurs twice'} in ${timeZone}, because the clocks change; add its offset, such as +01:00`
+}
+
+/** Spells the time as a program would, and reads that. */
+function readRegional(text: string, order: DateRules['dateOrder']): WrittenTime | string {
+  const [, date = text, hours, minutes, seconds = '00', fraction = '0', half, utc, offset] =
+    timePattern.exec(text) ?? []
+  const day = dayOf(date, order)
+  if (typeof day === 'string') return day
+  const hour = half === undefined ? Number(hours) : (Number(hours) % 12) + (half === 'p' ? 12 : 0)
+  const clock = hours === undefined ? '' : ` ${padded(hour)}:${minutes}:${seconds}.${fraction}${offset ?? utc ?? ''}`
+  const time = half !== undefined && Number(hours) > 12 ? undefined : readTime(isoOf(day) + clock)
+  return time ?? 'has a time that does not exist'
 }
 
 function dayOf(text: string, order: DateRules['dateOrder']): Day | string {
@@ -84,13 +89,11 @@ function dayOf(text: string, order: DateRules['dateOrder']): Day | string {
   return days[0] ?? `is a day that does not exist${order === undefined || isYearFirst ? '' : ` in the order ${order}`}`
 }
 
-/** `Date.UTC` would move the years below 100. */
-const midnightOf = ([year, month, day]: Day): number => new Date(0).setUTCFullYear(year, month - 1, day)
+const padded = (number: number, length = 2): string => String(number).padStart(length, '0')
 
-function exists(day: Day): boolean {
-  const date = new Date(midnightOf(day))
-  return date.getUTCMonth() + 1 === day[1] && date.getUTCDate() === day[2]
-}
+const isoOf = ([year, month, day]: Day): string => `${padded(year, 4)}-${padded(month)}-${padded(day)}`
+
+const exists = (day: Day): boolean => readTime(isoOf(day)) !== undefined
 
 const offsetMs = (sign = '+', hours = '0', minutes = '0', seconds = '0'): number =>
   Number(`${sign}1000`) * (Number(hours) * 3600 + Number(minutes) * 60 + Number(seconds))

@@ -22,6 +22,10 @@ test.each<[string, number | bigint, DecimalMark?]>([
   ['1,234', 1.234, 'comma'],
   ['0.125', 0.125],
   ['.5', 0.5],
+  ['2.6749999999999998', 2.675],
+  ['1.0000076293945312', 1 + 2 ** -17],
+  ['3e+05', 300_000],
+  ['-Inf', -Infinity],
   ['12,34,567', 1_234_567],
   ['CHF 1’234.05', 1234.05],
   ['\u22121\u202f234,5\u00a0€', -1234.5],
@@ -51,7 +55,7 @@ test.each<[string, string, DecimalMark?]>([
   ['18446744073709551617', 'more digits'],
   ['0.12345678901234567891', 'more digits'],
   ['1e999', 'more digits'],
-  ...['N/A', '-', '0x10', 'Infinity', '(-5)', '5 PCS', '$5 €'].map((text): [string, string] => [text, 'not a number']),
+  ...['N/A', '-', '0x10', 'NaN', '(-5)', '5 PCS', '$5 €'].map((text): [string, string] => [text, 'not a number']),
 ])('readNumber() refuses %s', (text, words, mark) => {
   expect(readNumber(text, mark)).toContain(words)
 })
@@ -73,6 +77,9 @@ const berlin = { timeZone: 'Europe/Berlin' }
 
 test.each<[string, string, DateRules?]>([
   ['2026-11-02', '2026-11-02', berlin],
+  ['2026-11-02 08:00:00.123999999 +0100 CET m=+0.000012', '2026-11-02T07:00:00.123Z'],
+  ['1890-01-01 00:53:28+00:53:28', '1890-01-01'],
+  ['2026-11-02 08:00:00 UTC', '2026-11-02T08:00Z'],
   ['20261102', '2026-11-02'],
   ['0001-01-01', '0001-01-01'],
   ['13/1/2026', '2026-01-13'],
@@ -146,3 +153,21 @@ test.each(['files/', 'parts/ab/cd', 'uploads/ab', 'loose'])(
     expect((await imported(lines, { ...plan, skipFiles: true })).values).toEqual([{}])
   },
 )
+
+test('the texts of --null become null, except for a quoted one in a field without a type', async () => {
+  const plan = { null: ['NULL', '\\N'], numberField: ['n'] }
+  expect((await imported('n,NULL\n\\N,NULL\n"NULL","NULL"\n', plan)).values).toEqual([
+    { n: null, NULL: null },
+    { n: null, NULL: 'NULL' },
+  ])
+  expect((await imported('{"n":["NULL","NULL"]}', { ...plan, format: 'jsonl', numberField: ['n.1'] })).values).toEqual([
+    { n: ['NULL', null] },
+  ])
+  await expect(imported('id,n\nNULL,1\n', { ...plan, nameField: 'id' })).rejects.toThrow('no text or number')
+})
+
+test('an expiry is read as other times are', async () => {
+  const expiring = (time: string) => imported(`id,cipherlog.expiresAt\na,${time}\n`, { nameField: 'id' })
+  expect((await expiring('2040-02-03 10:00:00+02')).values).toHaveLength(1)
+  await expect(expiring('2040-02-30T10:00:00Z')).rejects.toThrow('a time with its zone')
+})

@@ -1,15 +1,18 @@
 /** Stores the fields that the command line names as numbers and dates, and notices other fields that hold numbers as text. */
 import type { Value } from '@cipherlog/client'
+import { isFields, nameAmong } from '@cipherlog/client/fields'
 import { UsageError } from '../exit-codes.ts'
 import { isAdded, valueField } from '../export/exported-fields.ts'
 import { readDate, type DateRules } from './date-text.ts'
-import { isFields, nameAmong, withChangedField } from './fields.ts'
+import { withChangedField } from './fields.ts'
 import { readNumber, type DecimalMark } from './number-text.ts'
 
 export interface TypePlan extends DateRules {
   readonly numberField?: readonly string[] | undefined
   readonly dateField?: readonly string[] | undefined
   readonly decimalMark?: DecimalMark | undefined
+  /** The texts that stand for a missing value. */
+  readonly null?: readonly string[] | undefined
 }
 
 /** These bound the work for the note about numbers: JSON can have new fields in every record. */
@@ -24,6 +27,7 @@ export function typeOptionsOf({
   decimalMark,
   dateOrder,
   timeZone,
+  null: nullTexts,
 }: TypePlan): string | undefined {
   const options = Object.entries({
     '--number-field': numberField?.toSorted().join(),
@@ -31,6 +35,10 @@ export function typeOptionsOf({
     '--decimal-mark': decimalMark,
     '--date-order': dateOrder,
     '--time-zone': timeZone,
+    '--null': nullTexts
+      ?.map((text) => JSON.stringify(text))
+      .sort()
+      .join(' --null '),
   })
   return options.flatMap(([flag, value]) => (value === undefined ? [] : [flag, value])).join(' ') || undefined
 }
@@ -73,7 +81,8 @@ export class FieldTypes {
     for (const field of typedFields(this.#plan)) {
       typed = withChangedField(typed, field, (value) => {
         this.#unseen.delete(field)
-        if (value === null || (typeof value === 'string' && value.trim() === '')) return null
+        if (value === null || (typeof value === 'string' && ['', ...(this.#plan.null ?? [])].includes(value.trim())))
+          return null
         const read = this.#plan.numberField?.includes(field) ? this.#number(value, field) : this.#date(value, field)
         if (typeof read !== 'string') return read
         const shown = typeof value === 'object' ? 'the value' : JSON.stringify(String(value).slice(0, 60))

@@ -1,5 +1,6 @@
+import { nameAmong } from '@cipherlog/client/fields'
 import { expect, test } from 'vitest'
-import { fieldOf, nameAmong, textOfField, withoutField } from './fields.ts'
+import { fieldOf, textOfField, withoutField } from './fields.ts'
 
 test('nameAmong() prefers an exact match, and guesses only if exactly one name is similar', () => {
   expect(nameAmong(['ID', 'id'], 'id')).toBe('id')

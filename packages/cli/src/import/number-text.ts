@@ -1,6 +1,5 @@
-/** Numbers as people and spreadsheets write them. Nothing is rounded or guessed. */
-import { parseExactJson } from '../arguments/exact-json.ts'
-import { UsageError } from '../exit-codes.ts'
+/** Brings numbers as people and spreadsheets write them into the form that programs write. Nothing is rounded or guessed. */
+import { isShortenedBySpreadsheet, readDouble, readInteger } from '@cipherlog/client/fields'
 
 export const decimalMarks = ['point', 'comma'] as const
 export type DecimalMark = (typeof decimalMarks)[number]
@@ -34,12 +33,14 @@ export function readNumber(text: string, mark?: DecimalMark): ReadNumber | strin
     .replace(/(?<=\d[.,])--?/, '00')
     // Accountants put a negative amount in parentheses, with its currency inside or outside.
     .replace(/^([^\d()]*)\(([^()]+)\)([^\d()]*)$/, '-$1$2$3')
+  const infinity = /\d/.test(plain) ? undefined : readDouble(plain)
+  if (infinity !== undefined) return { value: infinity, currency: '', hasLeadingZeros: false }
   if (plain.endsWith('%')) return 'is a percentage, which may mean the number or a hundredth of it; remove the sign'
   const [, sign1 = '', before = '', sign2 = '', body, exponent = '', sign3 = '', after = ''] = pattern.exec(plain) ?? []
   const [sign, unit] = [sign1 + sign2 + sign3, before + after]
   const isUnknown = /^[A-Z]{3}$/.test(unit) && !currencyCodes.has(unit)
   if (body === undefined || sign.length > 1 || (before !== '' && after !== '') || isUnknown)
-    return 'is not a number; correct it, or leave it empty'
+    return 'is not a number; correct it, or name it with --null if it stands for a missing value'
   const marks = mark === undefined ? decimalMarks : [mark]
   const readings = new Set(marks.flatMap((each) => withPoint(body, each, exponent === '') ?? []))
   const [decimal] = readings
@@ -47,17 +48,13 @@ export function readNumber(text: string, mark?: DecimalMark): ReadNumber | strin
     return `is not a number${mark === undefined ? '' : ` with a decimal ${mark}`}; check its separators`
   if (readings.size > 1)
     return `may be ${[...readings].join(' or ')}; give --decimal-mark point or --decimal-mark comma`
-  // A spreadsheet shows 123456789012 as 1.23457E+11, and saves what it shows.
-  if (/^E\+1[1-9]$/.test(exponent) && Number(exponent.slice(1)) > (decimal.split('.')[1] ?? '').length)
-    return 'may have lost its last digits in a spreadsheet; write it out'
-  const json = decimal.replace(/^0+(?=\d)/, '').replace(/\.0+$/, '')
-  try {
-    const value = parseExactJson(`${sign === '-' && json !== '0' ? '-' : ''}${json}${exponent}`) as number | bigint
-    return { value, currency: unit, hasLeadingZeros: /^0\d/.test(decimal) }
-  } catch (error) {
-    if (!(error instanceof UsageError)) throw error
-    return 'has more digits than a number can keep; round it, or leave the field as text'
-  }
+  const written = `${sign === '-' && /[1-9]/.test(decimal) ? '-' : ''}${decimal}${exponent}`
+  if (isShortenedBySpreadsheet(written)) return 'may have lost its last digits in a spreadsheet; write it out'
+  const whole = readInteger(written) ?? 0n
+  // The SDK seals integers of 64 bits and a sign.
+  const value = !Number.isSafeInteger(Number(whole)) && BigInt.asIntN(65, whole) === whole ? whole : readDouble(written)
+  if (value === undefined) return 'has more digits than a number can keep; round it, or leave the field as text'
+  return { value, currency: unit, hasLeadingZeros: /^0\d/.test(decimal) }
 }
 
 /** The digits without groups, and with a decimal point. Undefined if they are no number under this mark. */

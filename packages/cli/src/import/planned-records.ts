@@ -100,7 +100,7 @@ export async function* plannedRecords(
   let overridden = 0
   const names = new RepeatedNames(name, onNote)
   const sums = new Map<string, bigint>()
-  for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote })) {
+  for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote, nullTexts: plan.null })) {
     const records = values.flatMap(({ value, text, location }): PlannedRecord | [] => {
       const where = `${name}, ${location}`
       chain = nextChain(chain, text)

@@ -1,9 +1,10 @@
 /** The idempotency key of a record: the values of its identifying fields, such as the id of an event. */
 import type { Value } from '@cipherlog/client'
+import { isFields } from '@cipherlog/client/fields'
 import { utf8 } from '@cipherlog/core'
 import { idempotencyKeyBytesMax } from '@cipherlog/format'
 import { UsageError } from '../exit-codes.ts'
-import { isFields, textOfField } from './fields.ts'
+import { textOfField } from './fields.ts'
 
 /**
  * For one field the key is its text, so that `--idempotency-key` names the same record. For several it is a list.

@@ -30,6 +30,8 @@ export interface SourceOptions {
   readonly format?: SourceFormat | undefined
   /** Separates the fields of a table. It implies the format `csv`. */
   readonly separator?: string | undefined
+  /** In a table, a field with one of these texts is null, unless it is in quotes. */
+  readonly nullTexts?: readonly string[] | undefined
   /** Columns that a table must have. */
   readonly columns: readonly string[]
   /** Receives notes about content of the source that is not a record. */
@@ -51,13 +53,13 @@ export function formatOfFile(name: string): SourceFormat | undefined {
 export async function* sourceValues(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { format, separator, columns, onNote, recordLengthMax }: SourceOptions,
+  { format, separator, columns, onNote, recordLengthMax, nullTexts }: SourceOptions,
 ): AsyncGenerator<SourceValue[]> {
   const known = format ?? (separator === undefined ? formatOfFile(name) : 'csv')
   const { opening, pieces } = await withOpening(textPieces(chunks, name), name, recordLengthMax)
   // JSON is often saved as `.json`, one record a line. jsonValues() takes both.
   if (known === 'csv' || (known === undefined && !/[[{]/.test(opening))) {
-    for await (const rows of csvRows(pieces, name, columns, separator, recordLengthMax)) {
+    for await (const rows of csvRows(pieces, name, columns, separator, recordLengthMax, nullTexts)) {
       yield rows.map(({ line, fields }) => ({
         value: fields,
         text: JSON.stringify(Object.entries(fields)),
@@ -66,6 +68,8 @@ export async function* sourceValues(
     }
     return
   }
+  if (nullTexts !== undefined)
+    onNote?.('In JSON, --null applies only to the fields of --number-field and --date-field.')
   const form = known === 'jsonl' ? 'lines' : known === 'json' ? 'document' : 'unknown'
   for await (const values of jsonValues(pieces, name, form, onNote, recordLengthMax)) {
     yield values.map(({ text, begin }) => ({

@@ -22,7 +22,7 @@ export const erasesSubject = ({ op, key }: StoredEntry): boolean => op === 'eras
 export interface Effect {
   /** The value cannot be opened. Its name has no row. */
   readonly unopened?: UnreadableValue
-  /** The value does not fit the table, which keeps the problem in place of a row. */
+  /** The value does not fit the table, which keeps the problem. */
   readonly misfit?: UnreadableValue | undefined
   /** The file may have bytes of erased values. */
   readonly leavesRemains?: boolean

@@ -2,20 +2,26 @@ import { DatabaseSync } from 'node:sqlite'
 import { systemClock, toHex, utf8 } from '@cipherlog/core'
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { FieldFinder } from '../fields/field-finder.ts'
 import type { Value } from '../model/content.ts'
 import { cellOf } from './column-types.ts'
-import { declaredColumns, fieldOf } from './columns.ts'
+import { cellsOf, declaredColumns } from './columns.ts'
 import { Database } from './database.ts'
 import { checkQuery, realParameter, searchQueryOf } from './query.ts'
 import type { ColumnType, SqlOptions, SqlParameter, SqlValue } from './sql-view.ts'
 import { Store } from './store.ts'
 
-function open(records: readonly Value[], options: Pick<SqlOptions, 'columns' | 'search' | 'schema'>, cutsText = false) {
+function open(
+  records: readonly Value[],
+  options: Pick<SqlOptions, 'columns' | 'search' | 'schema'>,
+  cutsText = false,
+  keepsMisfits = false,
+) {
   const database = Object.assign(new Database(undefined), cutsText && { cutsText })
   onTestFinished(() => database.close())
   const store = new Store(database, systemClock)
   const columns = declaredColumns(['cars'], options)
-  const layouts = [{ namespace: 'cars', isLog: false, columns: columns.get('cars')! }]
+  const layouts = [{ namespace: 'cars', isLog: false, columns: columns.get('cars')!, keepsMisfits }]
   store.reset(layouts, options.schema ?? '', 'basis')
   const table = store.tables.get('cars')!
   const rows = records.map((value, i) => ({
@@ -31,7 +37,11 @@ function open(records: readonly Value[], options: Pick<SqlOptions, 'columns' | '
     database.select(checkQuery(text, parameters, columns), (row) => found.push(row))
     return found
   }
-  return { store, table, select }
+  const search = (words: string) => {
+    const [text, parameters] = searchQueryOf('cars', words)
+    return select(text, ...parameters).map(([, name]) => name)
+  }
+  return { store, table, select, search }
 }
 
 /** A cell of a plain table, and the forms in which writers store it. */
@@ -116,11 +126,29 @@ test('queries on declared columns equal those on a plain table with the same typ
 })
 
 test.each<[ColumnType, Value[]]>([
-  ['integer', [1.5, '1.000', '1,000', ' 7', '0x10', '1e3', 2n ** 63n, '9223372036854775808', 1e19, true, [7], NaN]],
-  ['real', ['1,5', '9007199254740993', 2n ** 53n + 1n, '1e999', '1e-999', 'Infinity', '.', NaN, false, '$5']],
+  [
+    'integer',
+    [
+      1.5,
+      '1.000',
+      '1,000',
+      ' 7',
+      '0x10',
+      '1e-3',
+      '1.23457E+11',
+      '1e+17',
+      2n ** 63n,
+      '9223372036854775808',
+      1e19,
+      true,
+      [7],
+      NaN,
+    ],
+  ],
+  ['real', ['1,5', '9007199254740993', 2n ** 53n + 1n, '1e999', '1e-999', 'NaN', '.', NaN, false, '$5']],
   ['boolean', ['yes', 2, 'tru', [true], {}]],
   ['date', ['2026-02-30', '01/02/2026', '2026-03-01T10:00', '2026-03-01T24:00Z', '2026-03-01T10:00+25:00', 1.7e12]],
-  ['date', ['2026-03-01T10:00:00.0001Z', '2026-3-1', new Date(8e15), '9999-12-31T23:00-02:00']],
+  ['date', ['2026-03-01T10:00:00+01 BC', '2026-3-1', new Date(8e15), '9999-12-31T23:00-02:00']],
   ['text', [5, true, new Date(0), Uint8Array.of(1), ['a']]],
   ['bytes', ['abc', 'zz', [1], 12]],
 ])('a column of the type %s neither guesses nor rounds', (type, fields) => {
@@ -183,7 +211,7 @@ test('any name can be a column, and a field is never inherited', () => {
 })
 
 test('a field is found in another case and by a dotted path, unless one has exactly its name', () => {
-  const find = (value: Value, ...path: string[]) => fieldOf(value, path)
+  const find = (value: Value, ...path: string[]) => new FieldFinder(value).find(path)?.value
   expect([
     find({ Größe: 1 }, 'größe'),
     find({ Total: 1, total: 2 }, 'total'),
@@ -205,20 +233,25 @@ test('a parameter that is compared with a column of dates can be a Date, or any 
   expect(count('sold between ? and ?', day, '2031-05-06 14:00+02:00')).toBe(2)
   expect(count("sold not in ('x', ?, ?)", day, noon)).toBe(0)
   expect(count("sold is not null and value->>'sold' = ?", day.toISOString())).toBe(1)
-  expect(() => count('sold < ? and ? < time', day, day)).toThrow('parameter 2')
+  expect(count('sold > ? and ? > time', day, day)).toBe(1)
   for (const other of [noon.getTime(), '2031-05-06 13:00', '06/05/2031'])
     expect(() => count('sold < ?', other)).toThrow('compared with a column of dates')
   for (const condition of ['sold > ? - 1000', '1000 + ? < sold', 'time - c.sold < ?', '? < sold + 1'])
-    expect(() => count(condition, day)).toThrow('is a Date')
+    expect(() => count(condition, day)).toThrow('meets a number')
   expect([count("sold >= ? || '-05'", 2031), count('sold is not ?', null)]).toEqual([2, 2])
   const seconds = 'select count(*) from (select unixepoch(sold) as sold from cars) where sold > ?'
   expect(select(seconds, day.getTime() / 1000)).toEqual([[1]])
 })
 
 test('a column has the type that it has in the tables of the query', () => {
-  const columns = declaredColumns(['cars', 'vans'], { columns: { cars: { sold: 'date' }, vans: { sold: 'text' } } })
-  const bound = (table: string) => checkQuery(`select 1 from ${table} where sold = ?`, ['2031-05-06T00:00Z'], columns)
-  expect(['cars', 'vans'].flatMap((table) => bound(table).values)).toEqual(['2031-05-06', '2031-05-06T00:00Z'])
+  const schema = 'create view vans as select label as sold from cars'
+  const { select } = open([{ sold: '2031-05-06', label: '2031-05-06' }], {
+    columns: { cars: { sold: 'date', label: 'text' } },
+    schema,
+  })
+  expect(select('select c.sold = ?, v.sold = ? from cars c, vans v', '2031-05-06T00:00Z', '2031-05-06T00:00Z')).toEqual(
+    [[1, 0]],
+  )
 })
 
 test('a parameter can spell bytes and booleans as a field can', () => {
@@ -245,8 +278,8 @@ test('a long run of marks, which takes quadratic time to normalize, is never nor
   const normalize = vi.spyOn(String.prototype, 'normalize')
   onTestFinished(() => normalize.mockRestore())
   const note = `a${'\u0301\xad'.repeat(2000)}${'\u0316'.repeat(2000)} van`
-  const { select } = open([{ note }], { search: { cars: ['note'] } })
-  expect(select(searchQueryOf('cars'), note, -1)).toHaveLength(1)
+  const { select, search } = open([{ note }], { search: { cars: ['note'] } })
+  expect(search(`${note.slice(0, 1000)} van`)).toHaveLength(1)
   expect(select('select nfc(note) = note from cars')).toEqual([[1]])
   expect(Math.max(...normalize.mock.contexts.map((text) => String(text).length))).toBeLessThan(100)
 })
@@ -287,9 +320,64 @@ test.each([
   ['tes*', []],
   [' ', []],
 ])('a search for %j takes the words as text', (words, names) => {
-  const { select } = open(
+  const { search } = open(
     notes.map(([a, b]) => ({ a: a!, b: b! })),
     { search: { cars: ['a', 'b'] } },
   )
-  expect(select(searchQueryOf('cars'), words, -1).map(([, name]) => name)).toEqual(names)
+  expect(search(words)).toEqual(names)
+})
+
+test.each([
+  ['late🥲again 90₿ Acme™', 'late again 90 acme 🥲'],
+  ['サーバーOS2台', 'サーバー os2'],
+  ['Işık Bodø Đắk Łódź Straße', 'IŞIK bodo dak lodz STRASSE'],
+  ['４２ ｶﾞｽ ﬂat', '42 ガス flat'],
+  ['학교에서 Οδός', '학교 ΟΔΟΣ'],
+  ['a+b=$5 x_y', 'A b 5 x_y'],
+  ['stop 🚗', '🚗'],
+  ['stop 🇳🇴', 'stop 🇳🇴'],
+])('only %j is found by %j', (note, words) => {
+  expect(open([{ note }, { note: 'stop' }], { search: { cars: ['note'] } }).search(words)).toEqual(['c0'])
+})
+
+test('a search has limits, and words that differ only in case or punctuation count once', () => {
+  expect(searchQueryOf('cars', 'van, VAN! (ván)')[1][0]).toBe('"van"')
+  for (const [piece, most] of [
+    ['x', 1024],
+    ['x.', 64],
+    ['車', 64],
+  ] as const) {
+    searchQueryOf('cars', piece.repeat(most))
+    expect(() => searchQueryOf('cars', piece.repeat(most + 1))).toThrow(RangeError)
+  }
+})
+
+test('the names of a record are read once, however many columns spell them differently', () => {
+  const names = Array.from({ length: 50 }, (_, i) => i)
+  const ownKeys = vi.fn(Reflect.ownKeys)
+  const value = new Proxy(Object.fromEntries(names.map((i) => [`Part ${i}`, [`${i}e+05`]])), { ownKeys })
+  const columns = names.map((i) => ({ name: '', type: 'integer', path: [`part_${i}.0`], isSearched: false }) as const)
+  expect(cellsOf(columns, value as Value).cells).toEqual(names.map((i) => BigInt(i * 100_000)))
+  expect(ownKeys).toHaveBeenCalledOnce()
+})
+
+test('a misfit that is kept has null only where it does not fit', () => {
+  const columns = { cars: { km: 'integer', used: 'boolean', note: 'text' } } as const
+  const { store, select } = open(
+    [
+      { km: 'far', used: 't', note: 5 },
+      { km: '3.0000', note: 'a\0b' },
+    ],
+    { columns },
+    true,
+    true,
+  )
+  expect(select('select km, used, note from cars')).toEqual([
+    [null, 1, null],
+    [3, null, null],
+  ])
+  expect(store.problems().map(({ error }) => error.details['columns'] ?? error.code)).toEqual([
+    ['km', 'note'],
+    'ERR_UNSUPPORTED_RUNTIME',
+  ])
 })

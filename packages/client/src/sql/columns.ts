@@ -1,9 +1,10 @@
-/** Checks the options `columns` and `search` of a view, and finds the field of each declared column in a value. */
+/** Checks the options `columns` and `search` of a view, and gives the cells of a value. It needs no SQLite. */
+import { FieldFinder } from '../fields/field-finder.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import type { Value } from '../model/content.ts'
-import { isPlain, kindOf } from '../model/realm.ts'
-import { columnTypes } from './column-types.ts'
-import type { ColumnType, SqlColumn, SqlOptions } from './sql-view.ts'
+import { kindOf } from '../model/realm.ts'
+import { cellOf, columnTypes } from './column-types.ts'
+import type { ColumnType, SqlColumn, SqlOptions, SqlValue } from './sql-view.ts'
 
 export interface Column {
   readonly name: string
@@ -68,17 +69,27 @@ export function collision(table: string, { name, type, path }: Omit<Column, 'isS
   )
 }
 
-/**
- * Undefined if the value has no such field. An import finds its fields in any case and by dotted paths, so a column does too,
- * unless a field has exactly its name.
- */
-export function fieldOf(value: Value | undefined, [name, ...rest]: readonly string[]): Value | undefined {
-  if (name === undefined) return value
-  if (typeof value !== 'object' || value === null || !isPlain(value)) return undefined
-  const fields = value as Readonly<Record<string, Value>>
-  if (Object.hasOwn(fields, name)) return fieldOf(fields[name], rest)
-  const lower = name.toLowerCase()
-  const similar = Object.keys(fields).filter((each) => each.toLowerCase() === lower)
-  if (similar.length === 1) return fieldOf(fields[similar[0]!], rest)
-  return name.includes('.') ? fieldOf(value, [...name.split('.'), ...rest]) : undefined
+export interface DeclaredCells {
+  /** One for each column. It is null for a misfit. */
+  readonly cells: readonly SqlValue[]
+  /** The columns whose field has another type. */
+  readonly misfits: readonly Column[]
+}
+
+/** @param onFound - is called for each column whose field the value has, even if that is null. */
+export function cellsOf(
+  columns: readonly Column[],
+  value: Value | undefined,
+  onFound?: (column: Column) => void,
+): DeclaredCells {
+  const finder = new FieldFinder(value)
+  const misfits: Column[] = []
+  const cells = columns.map((column) => {
+    const field = finder.find(column.path)
+    if (field !== undefined) onFound?.(column)
+    const cell = cellOf(column.type, field?.value)
+    if (cell === undefined) misfits.push(column)
+    return cell ?? null
+  })
+  return { cells, misfits }
 }

@@ -4,36 +4,44 @@
  * Node 22 has no authorizer, and some pragmas take effect while they are compiled. So the first word of a query decides:
  * SQLite compiles only the first statement of a text, and `query_only` stops the writes that can follow `with`.
  */
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { checkArgument } from '../model/arguments.ts'
+import { checkedPartition } from '../model/content.ts'
 import { isBytes, isDate, kindOf } from '../model/realm.ts'
 import { columnTypes } from './column-types.ts'
 import type { DeclaredColumns } from './columns.ts'
-import { counterpartsIn, type Counterpart } from './compared-parameters.ts'
-import type { SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
+import type { SearchOptions, SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
+import { tokensOf } from './tokens.ts'
+import { allWords } from './words.ts'
 
 export interface CheckedQuery {
   readonly text: string
   readonly values: readonly SqlValue[]
+  /** The indexes of the values that were given as a `Date`. They are spelled as a column of dates spells them. */
+  readonly dates: ReadonlySet<number>
+  readonly columns: DeclaredColumns
   /** The statement only shows the plan of a query. */
   readonly isExplain: boolean
 }
-
-/** A byte order mark, a comment, a quoted text or name, a numbered parameter, a word, or one other character (sqlite.org/tokenreq.html). */
-const token =
-  /\ufeff|--[^\n]*|\/\*.*?(?:\*\/|$)|'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[\w$\x80-\uffff]+|[^ \t\n\f\r]/gs
-
-const tokensOf = (text: string): string[] =>
-  (text.match(token) ?? []).filter((each) => !/^(?:\ufeff|--|\/\*)/.test(each))
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
 
 /** No namespace has a space in its name. */
 export const textIndexNameOf = (namespace: string): string => quoted(`search ${namespace}`)
 
-/** The query of a search. Its parameters are the words and the limit. */
-export const searchQueryOf = (namespace: string): string =>
-  `select t.* from ${textIndexNameOf(namespace)}(words(?)) s join ${quoted(namespace)} t on t.id = s.rowid order by s.rank, t.id limit ?`
+/** The query of a search, and its parameters. @throws RangeError on too many words, or an invalid partition. */
+export function searchQueryOf(
+  namespace: string,
+  words: string,
+  { partition, limit = -1 }: Pick<SearchOptions, 'partition' | 'limit'> = {},
+): [text: string, parameters: SqlParameter[]] {
+  // Early versions stored a partition as it was given.
+  const forms = partition === undefined ? [] : [checkedPartition(partition), partition]
+  const where = partition === undefined ? '' : 'where t.partition in (?, ?)'
+  // A cross join keeps SQLite from searching once for each row of the partition.
+  const rows = `${textIndexNameOf(namespace)}(?) s cross join ${quoted(namespace)} t on t.id = s.rowid`
+  return [`select t.* from ${rows} ${where} order by s.rank, t.id limit ?`, [allWords(words), ...forms, limit]]
+}
 
 /** A parameter that is bound as a real, also if it is a whole number. */
 export const realParameter = (value: number): SqlParameter => Object(value) as number
@@ -45,7 +53,7 @@ export const sqlError = (message: string, cause?: unknown): CipherlogError =>
 export function splitStatements(text: string): { readonly statements: string[]; readonly rest: string } {
   const statements: string[] = []
   let start = 0
-  for (const { 0: found, index } of text.matchAll(token)) {
+  for (const { text: found, start: index } of tokensOf(text)) {
     if (found !== ';') continue
     statements.push(text.slice(start, index))
     start = index + 1
@@ -67,7 +75,7 @@ export function checkQuery(
   // SQLite would ignore the rest.
   if (text.includes('\0'))
     throw sqlError('The query has the character U+0000; if it comes from a file, save that as UTF-8.')
-  const tokens = tokensOf(text)
+  const tokens = tokensOf(text).map((each) => each.text)
   if (!/^(?:explain (?:query plan )?)?(?:select|with|values) /i.test(tokens.slice(0, 5).join(' ')))
     throw sqlError('A view is read-only; begin the query with select, with or values.')
   if (tokens.slice(0, -1).includes(';')) throw sqlError('Give one statement for each query.')
@@ -77,30 +85,20 @@ export function checkQuery(
   const count = tokens.filter((each) => each === '?').length
   if (count !== parameters.length)
     throw sqlError(`Give one parameter for each ? of the query: ${count}, not ${parameters.length}.`)
-  const counterparts = counterpartsIn(tokens, columns)
-  const values = Array.from(parameters, (each, i) => converted(each, i, counterparts.get(i)) ?? bindable(each, i))
-  return { text, values, isExplain: /^explain$/i.test(tokens[0]!) }
-}
-
-/** The parameter as the view stores what it is compared with. Undefined if it stays as it is. */
-function converted(parameter: SqlParameter, index: number, counterpart: Counterpart | undefined): SqlValue | undefined {
-  if (counterpart === undefined || parameter === null || parameter === undefined) return undefined
-  if (counterpart === 'field') return isBytes(parameter) ? toHex(parameter) : undefined
-  const { cellOf, takes } = columnTypes[counterpart]
-  const cell = cellOf(parameter)
-  if (cell !== undefined || counterpart !== 'date') return cell
-  throw new TypeError(`parameter ${index + 1} of the query is compared with a column of dates, so it must be ${takes}`)
+  const values = Array.from(parameters, bindable)
+  const dates = new Set(parameters.flatMap((each, i) => (isDate(each) ? i : [])))
+  return { text, values, dates, columns, isExplain: /^explain$/i.test(tokens[0]!) }
 }
 
 function bindable(parameter: SqlParameter, index: number): SqlValue {
   if (typeof parameter === 'object' && kindOf(parameter) === 'Number') return Number(parameter)
   // Node binds every number as a real, and the text of that is 5.0.
   if (typeof parameter === 'boolean' || Number.isSafeInteger(parameter)) return BigInt(parameter as number)
-  // SQLite compares a number with a text without an error, so either form would give wrong rows for some column.
-  if (isDate(parameter))
-    throw new TypeError(
-      `parameter ${index + 1} of the query is a Date; compare it directly with a column of the type date, or pass getTime() for the columns time and expires, or toISOString() for a date in a value`,
-    )
+  if (isDate(parameter)) {
+    const cell = columnTypes.date.cellOf(parameter)
+    if (cell !== undefined) return cell
+    throw new TypeError(`parameter ${index + 1} of the query must be a valid Date of the years 0 to 9999`)
+  }
   if (parameter === null || isBytes(parameter)) return parameter
   if (typeof parameter !== 'bigint') checkArgument(`parameter ${index + 1} of the query`, parameter, 'string', 'number')
   if (Number.isNaN(parameter) || (typeof parameter === 'bigint' && BigInt.asIntN(64, parameter) !== parameter))

@@ -11,15 +11,15 @@ import type { SqlOptions } from './sql-view.ts'
 import type { TableLayout } from './table.ts'
 
 /** Raise it when the tables change. A file of another version is loaded again. */
-const layoutVersion = 2
+const layoutVersion = 3
 
-export interface Source extends Pick<SqlOptions, 'onProblem'> {
+export interface Source extends Pick<SqlOptions, 'onProblem' | 'onMisfit' | 'onWarning'> {
   readonly context: LogContext
   readonly namespaces: readonly string[]
   readonly columns: DeclaredColumns
   readonly schema: string
   readonly expiryRewriteMs: number
-  /** Whether the runtime cannot return text with U+0000, so that such records have no rows. */
+  /** Whether the runtime cannot return text with U+0000, so that such records do not fit. */
   readonly cutsText: boolean
 }
 
@@ -35,6 +35,9 @@ export async function requireNamespaces({ context: { view }, namespaces }: Sourc
   }
 }
 
+/** Undefined if a record that does not fit must fail the queries of its table. */
+export const misfitHandlerOf = ({ onMisfit, onProblem }: Source): Source['onMisfit'] => onMisfit ?? onProblem
+
 export function definitionsOf({ context, namespaces }: Source): NamespaceDefinition[] {
   return namespaces.map((name) => context.view.current.registry.namespace(name)!)
 }
@@ -44,6 +47,7 @@ export function layoutsOf(source: Source): TableLayout[] {
     namespace: name,
     isLog: machine === 'log',
     columns: source.columns.get(name)!,
+    keepsMisfits: source.onMisfit !== undefined,
   }))
 }
 
@@ -75,6 +79,11 @@ export function basisOf(source: Source): string {
     client: self && toHex(self),
     schema: source.schema,
     cutsText: source.cutsText,
+    keepsMisfits: source.onMisfit !== undefined,
+    // The runtime's tables divide the words of a text index.
+    unicode:
+      [...source.columns.values()].some((columns) => columns.some(({ isSearched }) => isSearched)) &&
+      process.versions['unicode'],
     namespaces: definitionsOf(source).map(({ name, machine, keyset, ordered, retention }) => ({
       name,
       columns: source.columns.get(name),

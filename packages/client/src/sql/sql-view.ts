@@ -1,4 +1,5 @@
 /** The public types of `log.sql` (docs/coding/sql.md). They name no module of Node, so programs for browsers compile too. */
+import type { Warning } from '@cipherlog/core'
 import type { CallOptions } from '../model/deadline.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 
@@ -27,8 +28,15 @@ export interface SqlOptions extends CallOptions {
   readonly search?: Readonly<Record<string, readonly string[]>> | undefined
   /** SQL statements that create indexes, views, triggers and FTS5 tables. They run on the empty tables, before each load. */
   readonly schema?: string | undefined
-  /** Called for a value that cannot be opened or does not fit the columns, which then has no row. Without this callback, queries fail. */
+  /**
+   * Called for a value that cannot be opened or does not fit the columns, which then has no row. Without this callback, the first
+   * kind fails all queries, and the second kind those of its table.
+   */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
+  /** Called instead of `onProblem` for a value that does not fit the columns. It keeps its row, with null in those cells. */
+  readonly onMisfit?: ((problem: UnreadableValue) => void) | undefined
+  /** Called once for each column whose field no record of its table has. Default: a warning of the process. */
+  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 /** `timeoutMs` and `signal` limit the wait for the newest state. They cannot end a statement that is running. */
@@ -38,6 +46,8 @@ export interface QueryOptions extends CallOptions {
 }
 
 export interface SearchOptions extends QueryOptions {
+  /** Finds only the rows of this partition. Default: those of all partitions. */
+  readonly partition?: string | undefined
   /** The maximum number of rows. Default: all. */
   readonly limit?: number | undefined
 }
@@ -45,7 +55,7 @@ export interface SearchOptions extends QueryOptions {
 /** An integer is a bigint only if a number cannot hold it. */
 export type SqlValue = null | number | bigint | string | Uint8Array
 
-/** A boolean becomes 1 or 0, as the field of a value does. A `Date` must be compared with a column of the type `date`. */
+/** A boolean becomes 1 or 0, as the field of a value does. A `Date`, or text that spells a time, is compared as a time. */
 export type SqlParameter = SqlValue | boolean | Date
 
 export interface SqlTable {
@@ -58,6 +68,7 @@ export interface SqlView extends AsyncDisposable {
   /**
    * Runs one `select` on the calling thread, and returns an object for each row. `Row` is checked only by the compiler.
    * @param parameters - one for each `?` in the text.
+   * @throws TypeError if a parameter is a time that cannot be compared as one.
    * @throws CipherlogError `ERR_SQL` if the statement is wrong or does not only read; `ERR_CLOSED`, `ERR_FILE`; otherwise as
    *   `list` of a `kv` handle.
    */
@@ -81,7 +92,8 @@ export interface SqlView extends AsyncDisposable {
   /**
    * The rows of a table that have all these words in the columns of the option `search`, the best match first. Case and accents
    * do not matter, and no character is an operator.
-   * @throws RangeError if the table has no such column; otherwise as {@link SqlView.query}.
+   * @throws RangeError if the table has no such column, or the text has more than 1,024 characters or 64 words; otherwise
+   *   as {@link SqlView.query}.
    */
   search<Row = Record<string, SqlValue>>(table: string, words: string, options?: SearchOptions): Promise<Row[]>
   /** Stops following the log, and releases the file. Closing the log does that too. */

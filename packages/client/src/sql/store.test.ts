@@ -87,7 +87,7 @@ test('parameters equal the fields that were written with the same values', () =>
   expect(select("select value->>0, value->>1, ? || ';?' from notes", 5).rows).toEqual([[fields[0], 7, '5;?']])
   expect(() => select('select ?', undefined as never)).toThrow(TypeError)
   expect(() => select('select ?', 2n ** 63n)).toThrow(RangeError)
-  expect(() => select('select ?', new Date(5) as never)).toThrow('getTime()')
+  expect(() => select('select ? - 1', new Date(5) as never)).toThrow('getTime()')
   expect(() => objectsOf(select('select 1 a, 2 a'))).toThrow('two columns called a')
 })
 

@@ -23,6 +23,8 @@ export interface ViewState {
   hasRemains?: boolean
   /** Bytes of expired values may be in the file. */
   hasExpired?: boolean
+  /** {@link Table.unseen} of each namespace. */
+  unseen?: readonly (readonly [string, readonly string[]])[]
 }
 
 export class Store {
@@ -49,7 +51,9 @@ export class Store {
   /** Uses the tables that the database has. */
   resume(layouts: readonly TableLayout[]): void {
     this.#database.use('write', () => {
-      for (const layout of layouts) this.tables.set(layout.namespace, new Table(this.#database, layout))
+      const unseen = new Map(this.#state.unseen)
+      for (const layout of layouts)
+        this.tables.set(layout.namespace, new Table(this.#database, layout, unseen.get(layout.namespace)))
     })
   }
 
@@ -118,6 +122,7 @@ export class Store {
   #commit(state: ViewState, work: (state: ViewState) => void): void {
     this.#database.transaction(() => {
       work(state)
+      if (this.tables.size > 0) state.unseen = [...this.tables].map(([name, { unseen }]) => [name, [...unseen]])
       this.#database.prepare('update _view set state = ?').run(JSON.stringify(state))
     })
     this.#state = state

@@ -1,7 +1,7 @@
 /**
  * The rows of one namespace. Queries read a table with its name. A second table has what the log's commands know of each row,
- * such as its stored key, and a deletion there deletes the row. A record that does not fit the columns has a problem there instead
- * of a row, so the problem ends when the record is replaced, erased or expired.
+ * such as its stored key, and a deletion there deletes the row. A record that does not fit the columns has a problem there,
+ * so the problem ends when the record is replaced, erased or expired.
  *
  * Invariants: names and values are always bound, and never become SQL text. Rows are inserted and deleted but never updated, so
  * two triggers of an application see every change.
@@ -12,8 +12,8 @@ import type { Value } from '../model/content.ts'
 import { isBytes } from '../model/realm.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
-import { cellOf, columnTypes } from './column-types.ts'
-import { collision, fieldOf, foldCase, type Column } from './columns.ts'
+import { columnTypes } from './column-types.ts'
+import { cellsOf, collision, foldCase, type Column } from './columns.ts'
 import { isFaultOfSql, type Database } from './database.ts'
 import { quoted } from './query.ts'
 import type { SqlValue } from './sql-view.ts'
@@ -23,6 +23,8 @@ export interface TableLayout {
   readonly namespace: string
   readonly isLog: boolean
   readonly columns: readonly Column[]
+  /** A record that does not fit has a row, with null in the cells concerned. */
+  readonly keepsMisfits?: boolean
 }
 
 export interface Row {
@@ -45,12 +47,13 @@ interface Problem extends Pick<CipherlogError, 'code' | 'message' | 'details'> {
 /** The cells of one record in both tables. */
 interface Cells {
   readonly ofKey: SqlValue[]
-  /** Empty if there is a problem. */
+  /** Empty if the record gets no row. */
   readonly ofRow: SqlValue[]
   readonly problem: Problem | undefined
 }
 
 export const howToSkip = 'skip such records with `onProblem` (`--skip-unreadable` for the command)'
+const howToKeep = 'keep their rows with `onMisfit` (`--keep-misfits`)'
 
 /** Running a statement costs more than storing one small row. */
 const rowsPerInsertMax = 64
@@ -81,6 +84,8 @@ const builtInOf = (isLog: boolean) => ({
 })
 
 export class Table {
+  /** The declared columns whose field no record has had since the load began. */
+  readonly unseen: Set<string>
   readonly #statements
   readonly #layout: TableLayout
   readonly #database: Database
@@ -118,7 +123,11 @@ export class Table {
       database.exec(`create index if not exists ${quoted(`_name ${namespace}`)} on ${quoted(namespace)} (name)`)
   }
 
-  constructor(database: Database, layout: TableLayout) {
+  constructor(
+    database: Database,
+    layout: TableLayout,
+    unseen: readonly string[] = layout.columns.map(({ name }) => name),
+  ) {
     const { rows, keys, gone } = namesOf(layout.namespace)
     const columns = [...Object.keys(builtInOf(layout.isLog)), ...layout.columns.map(({ name }) => quoted(name))]
     const adding = (table: string, width: number, count: number): StatementSync =>
@@ -139,19 +148,24 @@ export class Table {
       expire: removing('expires <= ?'),
       problems: database.prepare(`select problem from ${keys} where problem not null limit ?`),
     }
+    this.unseen = new Set(unseen)
     this.#layout = layout
     this.#database = database
     this.#lastId = Number(database.prepare(`select max(id) id from ${rows}`).get()!['id'])
   }
 
-  /** @returns the problem of a record that gets no row. */
+  get hasHadRecords(): boolean {
+    return this.#lastId > 0
+  }
+
+  /** @returns the problem of a record that does not fit. */
   put(row: Row): UnreadableValue | undefined {
     const { addKey, addRow, remove } = this.#statements
     const { ofKey, ofRow, problem } = this.#cellsOf(row)
     try {
       remove.run(row.key)
       addKey.run(...ofKey)
-      if (problem === undefined) addRow.run(...ofRow)
+      if (ofRow.length > 0) addRow.run(...ofRow)
     } catch (cause) {
       if (!isFaultOfSql(cause)) throw cause
       const message = `${this.#describe(row)} breaks the schema: ${cause.message}. Correct the record or the schema.`
@@ -168,7 +182,7 @@ export class Table {
     }
   }
 
-  /** The records that have no row. @param limit - default: all. */
+  /** The records that do not fit. @param limit - default: all. */
   problems(limit = -1): UnreadableValue[] {
     const found = this.#statements.problems.all(limit)
     return found.map(({ problem }) => unreadableOf(JSON.parse(problem as string) as Problem))
@@ -205,7 +219,7 @@ export class Table {
   /** @returns false if a record is at fault. Adding the rows singly then names it. */
   #addTogether(rows: readonly Row[]): boolean {
     const cells = rows.map((row) => this.#cellsOf(row))
-    if (cells.some(({ problem }) => problem !== undefined)) return false
+    if (cells.some(({ ofRow }) => ofRow.length === 0)) return false
     this.#statements.addKeys.run(...joined(cells.map(({ ofKey }) => ofKey)))
     try {
       this.#statements.addRows.run(...joined(cells.map(({ ofRow }) => ofRow)))
@@ -220,24 +234,39 @@ export class Table {
   #cellsOf(row: Row): Cells {
     const { key, earlierKey = null, record, time, expires = null } = row
     const { name, tags = {}, partition = null, value, position, subjectId = null } = record
-    const { namespace, isLog, columns } = this.#layout
+    const { namespace, isLog, columns, keepsMisfits = false } = this.#layout
     const id = ++this.#lastId
     const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
-    const ofRow: SqlValue[] = [id, isLog ? JSON.stringify(tags) : name!, partition, json, position, time, expires]
+    const { cells, misfits } = cellsOf(columns, value, (column) => this.unseen.delete(column.name))
+    let ofRow: SqlValue[] = [
+      id,
+      isLog ? JSON.stringify(tags) : name!,
+      partition,
+      json,
+      position,
+      time,
+      expires,
+      ...cells,
+    ]
+    const advise = (remedy: string): string =>
+      keepsMisfits ? 'Its row has null there.' : `${remedy}, ${howToSkip}, or ${howToKeep}.`
     let error: CipherlogError | undefined
-    for (const { name: column, type, path } of columns) {
-      const cell = cellOf(type, fieldOf(value, path))
-      if (cell === undefined) {
-        const message = `${this.#describe(row)} does not fit the column ${column}, which takes ${columnTypes[type].takes}. Correct the record or the type, or ${howToSkip}.`
-        error = new CipherlogError('ERR_SQL', message, { details: { position, namespace, column } })
-        break
-      }
-      ofRow.push(cell)
+    if (misfits.length > 0) {
+      const names = misfits.map((column) => column.name)
+      const which = misfits.map((column) => `the column ${column.name}, which takes ${columnTypes[column.type].takes}`)
+      const message = `${this.#describe(row)} does not fit ${which.join(', nor ')}. ${advise('Correct the type, replace or erase the record')}`
+      error = new CipherlogError('ERR_SQL', message, {
+        details: { position, namespace, column: names[0], columns: names },
+      })
     }
     if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags]) + json)) {
-      const message = `${this.#describe(row)} has the character U+0000, at which this runtime cuts the text of a result. Use Node.js 24.21 or later, or ${howToSkip}.`
-      error = new CipherlogError('ERR_UNSUPPORTED_RUNTIME', message, { details: { position, namespace } })
+      const message = `${this.#describe(row)} has the character U+0000, at which this runtime cuts the text of a result. ${advise('Use Node.js 24.21 or later')}`
+      error = new CipherlogError('ERR_UNSUPPORTED_RUNTIME', message, {
+        details: { ...error?.details, position, namespace },
+      })
+      ofRow = ofRow.map((cell) => (typeof cell === 'string' && (cell.includes('\0') || hasNul(cell)) ? null : cell))
     }
+    const hasRow = error === undefined || keepsMisfits
     const problem = error && {
       code: error.code,
       message: error.message,
@@ -248,14 +277,14 @@ export class Table {
     const origin = subjectId && position.slice(0, position.lastIndexOf('#'))
     const ofKey = [
       key,
-      problem ? null : id,
+      hasRow ? id : null,
       earlierKey,
       subjectId,
       origin,
       expires,
       problem ? JSON.stringify(problem) : null,
     ]
-    return { ofKey, ofRow: problem ? [] : ofRow, problem }
+    return { ofKey, ofRow: hasRow ? ofRow : [], problem }
   }
 
   #describe({ record: { name, partition, position } }: Row): string {

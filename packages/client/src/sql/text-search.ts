@@ -1,26 +1,9 @@
-/** The text index of the option `search`, and the FTS5 query (sqlite.org/fts5.html) that takes a user's words as text. */
+/** The text index (sqlite.org/fts5.html) of the option `search`. */
 import type { Column } from './columns.ts'
 import { quoted, textIndexNameOf } from './query.ts'
 
-/** Scripts that put no spaces between words. Each character is a token, so that a phrase finds any part of a text. */
-const unspaced = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\p{sc=Lao}\p{sc=Khmer}\p{sc=Myanmar}]\p{M}*/gu
-/** By default a mark ends a token, which would drop the vowels of Indian scripts. */
-const tokenizer = `unicode61 remove_diacritics 2 categories 'L* N* Co M*'`
-
-/** The form in which both the records and the words of a search reach the tokenizer. */
-export const searchable = (text: string): string =>
-  text
-    .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
-    // Normalization takes quadratic time on a run of marks, and no script has more than 30 (UAX #15, "Stream-Safe Text Format").
-    .replaceAll(/(\p{M}{30})\p{M}+/gu, '$1')
-    .normalize('NFC')
-    .replaceAll(unspaced, '|$&|')
-
-/** A query for the rows that have all the words. Each word is a quoted phrase, so none is an operator. */
-export function allWords(text: string): string {
-  const words = new Set(searchable(text).replaceAll('\0', ' ').split(/\s+/))
-  return [...words].map((word) => `"${word.replaceAll('"', '""')}"`).join(' ')
-}
+/** It must keep the terms of words.ts whole, so marks and emoji count as letters. */
+const tokenizer = `unicode61 remove_diacritics 2 categories 'L* N* Co M* So'`
 
 /** The statements that create the index of a table, and keep it current. Empty if no column is searched. */
 export function textIndexOf(namespace: string, columns: readonly Column[]): string {

@@ -9,7 +9,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
 import { sidecarSecret } from '../../session.ts'
 import { printError } from '../../terminal/output.ts'
-import { columnHelp, columnOptionsOf, searchHelp } from './sql-columns.ts'
+import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-columns.ts'
 
 interface AgentFlags {
   readonly socket?: string
@@ -23,6 +23,7 @@ interface AgentFlags {
   readonly sqlSchema?: string
   readonly sqlTimeout?: number
   readonly sqlSkipUnreadable?: true
+  readonly sqlKeepMisfits?: true
 }
 
 /** Less than the 30 seconds after which Kubernetes kills a container. */
@@ -56,6 +57,7 @@ export function addAgent(program: CliCommand): void {
       '--sql-skip-unreadable',
       'leave out the records that cannot be opened or do not fit a column, with a warning for each',
     )
+    .option('--sql-keep-misfits', misfitsHelp)
     .handle(async (context, flags: AgentFlags) => {
       const { socket, port, tokenFile } = flags
       const { output, directory } = context
@@ -121,10 +123,15 @@ async function viewOf(context: Context, credentials: Credentials, flags: AgentFl
   const { columns, search } = columnOptionsOf(namespaces, flags.sqlColumn, flags.sqlSearch)
   const options = { file, expiryRewriteMs: sqlExpiryRewrite && sqlExpiryRewrite * 1000, columns, search, schema }
   return new ViewProcess({
-    settings: { credentials, namespaces, options, skipsUnreadable: flags.sqlSkipUnreadable === true },
+    settings: {
+      credentials,
+      namespaces,
+      options,
+      tolerance: { skipUnreadable: flags.sqlSkipUnreadable, keepMisfits: flags.sqlKeepMisfits },
+    },
     queryMsMax: sqlTimeout * 1000,
-    onSkipped(record) {
-      output.warn(`The view has skipped ${record}.`)
+    onWarning(message) {
+      output.warn(message)
       output.flush()
     },
     onError: (error) => printError(error, output.json, context),

@@ -1,7 +1,7 @@
 /** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
 import type { Cipherlog } from '@cipherlog/client'
 import { counted, toHex } from '@cipherlog/core'
-import { integer, oneOf } from '../../arguments/arguments.ts'
+import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -55,6 +55,11 @@ export function addImport(program: CliCommand): void {
       oneOf(text, dateOrders, 'order'),
     )
     .option('--time-zone <zone>', 'the zone of times that name none, such as UTC or Europe/Berlin', parseTimeZone)
+    .option(
+      '--null <text>',
+      'log, kv: the text that stands for a missing value, such as NA or NULL; repeatable',
+      collect,
+    )
     .option('--skip-files', 'leave out the records of files in an export, instead of failing')
     .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
     .option('--subject-field <name>', 'log, kv: the field that holds the subject of each record')
@@ -158,6 +163,7 @@ function planOf(options: ImportOptions): ImportPlan {
     dateField,
     dateOrder,
     timeZone,
+    null: options.null,
     skipFiles,
     format,
     separator,

@@ -5,6 +5,7 @@ import { UsageError } from '../../exit-codes.ts'
 
 export const columnHelp =
   'TABLE.COLUMN=TYPE: a field as a column of text, integer, real, boolean, date or bytes; add :FIELD if the field has another name; repeatable'
+export const misfitsHelp = 'keep the records that do not fit a column, with null in that cell and a warning for each'
 export const searchHelp = 'TABLE.COLUMN: a column of text in which to search for words; repeatable'
 
 /** The SDK checks the types and the names. @throws UsageError */

@@ -2,7 +2,7 @@
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import type { ReadStream } from 'node:tty'
-import type { SqlParameter, SqlTable, SqlValue, SqlView, UnreadableValue } from '@cipherlog/client'
+import type { SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { collect, oneOf } from '../../arguments/arguments.ts'
 import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
@@ -15,7 +15,7 @@ import { withReadOnlyLog } from '../../session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { forTerminal, printError } from '../../terminal/output.ts'
 import { table } from '../../terminal/table.ts'
-import { columnHelp, columnOptionsOf, searchHelp } from './sql-columns.ts'
+import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-columns.ts'
 
 const formats = ['table', 'csv', 'json'] as const
 /** Rows are printed in pieces of about this length. */
@@ -30,6 +30,8 @@ interface SqlFlags {
   readonly words?: string
   readonly schema?: string
   readonly skipUnreadable?: true
+  readonly keepMisfits?: true
+  readonly partition?: string
 }
 
 const importQueries = () => import('@cipherlog/client/sql/query')
@@ -48,6 +50,7 @@ export function addSql(program: CliCommand): void {
     .option('--column <column>', columnHelp, collect)
     .option('--search <column>', searchHelp, collect)
     .option('--words <words>', 'instead of a query: print the rows that have all these words, the best match first')
+    .option('--partition <name>', 'with --words: search only this partition; default: all')
     .option('--format <format>', `${formats.join(', ')}; default: table`, (text) => oneOf(text, formats, 'format'))
     .option('--file <file>', 'keep the copy in this file, which is not encrypted, so that the next run starts faster')
     .option('--schema <file>', 'a file of SQL statements that create indexes and views')
@@ -55,6 +58,7 @@ export function addSql(program: CliCommand): void {
       '--skip-unreadable',
       'leave out the records that cannot be opened or do not fit a column, with a warning for each',
     )
+    .option('--keep-misfits', misfitsHelp)
     .handle(runSql)
 }
 
@@ -68,24 +72,29 @@ async function runSql(context: Context, query: string | undefined, texts: string
     const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
     if (query !== undefined || searched.length !== 1)
       throw new UsageError('With --words, give no query, and name the columns of one table with --search.')
-    query = searchQueryOf(searched[0]!)
-    parameters = [flags.words, -1]
+    ;[query, parameters] = searchQueryOf(searched[0]!, flags.words, { partition: flags.partition })
   }
   // A slip is reported before the load, which can take minutes.
   if (query !== undefined) checkQuery(query, parameters)
   const schema = flags.schema === undefined ? undefined : await readText(flags.schema)
-  const { describeSkipped } = await import('../../services/agent/sql/skipped.ts')
-  const warn = (problem: UnreadableValue) => output.warn(`Skipped ${describeSkipped(problem)}.`)
+  const { callbacksOf } = await import('../../services/agent/sql/warnings.ts')
+  const callbacks = callbacksOf(flags, 'Skipped', (message) => output.warn(message))
   await withReadOnlyLog(context, async (log) => {
     output.progress('Loading …')
-    const onProblem = flags.skipUnreadable && warn
-    const view = await log.sql(flags.namespace, { file: flags.file, columns, search, schema, onProblem })
+    const view = await log.sql(flags.namespace, { file: flags.file, columns, search, schema, ...callbacks })
     output.progress(undefined)
     const run = (text: string) =>
-      print(context, (visit) => view.each(text, parameters, visit), flags).finally(() => output.flush())
+      print(context, (visit) => view.each(text, parameters, visit).catch(blameParameters), flags).finally(() =>
+        output.flush(),
+      )
     await (query === undefined ? readStatements(context, run) : run(query))
     await view.close()
   })
+}
+
+/** The SDK refuses a parameter with a TypeError, which the command would show as a fault of its own. */
+function blameParameters(error: unknown): never {
+  throw error instanceof TypeError ? new UsageError(`The query is refused: ${error.message}.`) : error
 }
 
 /** An object or a list stays text, which is how SQLite's functions take JSON. As in SQL, 100.0 is no integer. */

@@ -2,18 +2,24 @@
 import type { SqlOptions, SqlParameter, SqlValue } from '@cipherlog/client'
 import type { Credentials } from '../credentials.ts'
 import type { Failure } from '../errors.ts'
+import type { Tolerance } from './warnings.ts'
 
 export interface ViewSettings {
   readonly credentials: Credentials
   readonly namespaces: readonly string[]
   readonly options: Pick<SqlOptions, 'file' | 'expiryRewriteMs' | 'columns' | 'search' | 'schema'>
-  readonly skipsUnreadable: boolean
+  readonly tolerance: Tolerance
 }
 
 export interface ViewQuery {
   readonly statement:
     | { readonly text: string; readonly parameters: readonly SqlParameter[] }
-    | { readonly table: string; readonly words: string; readonly limit: number }
+    | {
+        readonly table: string
+        readonly words: string
+        readonly limit: number
+        readonly partition?: string | undefined
+      }
   readonly linearizable: boolean | undefined
   readonly timeoutMs: number | undefined
 }
@@ -23,7 +29,7 @@ export type Rows = readonly Readonly<Record<string, SqlValue>>[]
 /** `rows` or `failed` ends a request. `running` says that the view is up to date, and that the statement begins. */
 export type ViewReply =
   | { readonly is: 'running' }
-  | { readonly is: 'skipped'; readonly record: string }
+  | { readonly is: 'warning'; readonly message: string }
   | { readonly is: 'rows'; readonly rows: Rows }
   | { readonly is: 'failed'; readonly error: Failure['error'] }
 

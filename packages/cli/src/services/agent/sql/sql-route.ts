@@ -42,7 +42,15 @@ export const sqlRoutes = [
     query,
     body: z.strictObject({
       table: z.string().describe('A namespace of the view.'),
-      words: z.string().describe('Text as a user has typed it. No character is an operator.'),
+      words: z
+        .string()
+        .describe(
+          'Text as a user has typed it, of at most 1,024 characters and 64 words. No character is an operator.',
+        ),
+      partition: z
+        .string()
+        .optional()
+        .describe('Finds only the rows of this partition. Default: those of all partitions.'),
       limit: z.int().min(1).default(100).describe('The maximum number of rows. The best match comes first.'),
     }),
     answer,

@@ -1,12 +1,12 @@
 /** The program that holds the agent's SQL view. It ends when the agent closes their channel. */
 import { Worker } from 'node:worker_threads'
-import type { Cipherlog, SqlView, UnreadableValue } from '@cipherlog/client'
+import type { Cipherlog, SqlView } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { toStrictJson } from '../../../arguments/exact-json.ts'
 import { connectorOf } from '../credentials.ts'
 import { failureOf } from '../errors.ts'
 import { queryMiBMax, type Rows, type ViewQuery, type ViewReply, type ViewSettings } from './messages.ts'
-import { describeSkipped } from './skipped.ts'
+import { callbacksOf } from './warnings.ts'
 
 /** As a page of a list. */
 const answerBytesMax = 4 * 2 ** 20
@@ -18,8 +18,8 @@ let view: SqlView
 /** Sending fails only if the agent is gone, which ends this process too. */
 const reply = (message: ViewReply) => new Promise((resolve) => process.send!(message, resolve))
 
-async function open({ credentials, namespaces, options, skipsUnreadable }: ViewSettings): Promise<Rows> {
-  const report = (problem: UnreadableValue) => void reply({ is: 'skipped', record: describeSkipped(problem) })
+async function open({ credentials, namespaces, options, tolerance }: ViewSettings): Promise<Rows> {
+  const warn = (message: string) => void reply({ is: 'warning', message })
   const connect = await connectorOf(credentials)
   log = await connect({})
   const { file, expiryRewriteMs, columns, search, schema } = options
@@ -29,7 +29,7 @@ async function open({ credentials, namespaces, options, skipsUnreadable }: ViewS
     columns,
     search,
     schema,
-    onProblem: skipsUnreadable ? report : undefined,
+    ...callbacksOf(tolerance, 'The view has skipped', warn),
   })
   return []
 }
@@ -43,7 +43,11 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
   try {
     const rows = await ('text' in statement
       ? view.query(statement.text, statement.parameters, { linearizable: false })
-      : view.search(statement.table, statement.words, { limit: statement.limit, linearizable: false }))
+      : view.search(statement.table, statement.words, {
+          limit: statement.limit,
+          partition: statement.partition,
+          linearizable: false,
+        }))
     let bytes = 0
     if (rows.every((row) => (bytes += Buffer.byteLength(toStrictJson(row))) <= answerBytesMax)) return rows
     throw new CipherlogError('ERR_SQL_LIMIT', `The result exceeds ${answerBytesMax} bytes; give the query a limit.`)

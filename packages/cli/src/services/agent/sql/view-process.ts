@@ -21,7 +21,7 @@ const program = new URL(import.meta.url.endsWith('.ts') ? './view-main.ts' : './
 export interface ViewProcessOptions {
   readonly settings: ViewSettings
   readonly queryMsMax: number
-  readonly onSkipped: (record: string) => void
+  readonly onWarning: (message: string) => void
   /** Receives the failures for which no caller waits. */
   readonly onError: (error: unknown) => void
 }
@@ -88,14 +88,14 @@ export class ViewProcess {
   async #ensureChild(): Promise<void> {
     if (this.#isClosed) throw new CipherlogError('ERR_CLOSED', 'The agent is stopping.')
     if (this.#child !== undefined) return
-    const { settings, onSkipped, onError } = this.#options
+    const { settings, onWarning, onError } = this.#options
     // Node 22 calls its SQLite experimental. The agent's own options, such as a debugger's port, must not apply.
     const execArgv = ['--disable-warning=ExperimentalWarning']
     const child = fork(program, { execArgv, serialization: 'advanced', stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
     child.on('error', onError)
     if (child.pid === undefined) throw processEnded()
     this.#child = child
-    child.on('message', (reply: ViewReply) => reply.is === 'skipped' && onSkipped(reply.record))
+    child.on('message', (reply: ViewReply) => reply.is === 'warning' && onWarning(reply.message))
     child.once('exit', () => (this.#child = undefined))
     try {
       await this.#ask(settings)

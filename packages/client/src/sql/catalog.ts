@@ -1,0 +1,77 @@
+/** Describes the tables and views that a query names. A catalog holds for one schema. All names are in lower case. */
+import type { DatabaseSync } from 'node:sqlite'
+import { foldCase, type Column, type DeclaredColumns } from './columns.ts'
+import { factsOf, type Facts, type Form } from './parameters/forms.ts'
+import { tokensOf, unquoted } from './tokens.ts'
+
+interface Description {
+  readonly columns: readonly { readonly name: string; readonly facts: Facts; readonly isHidden: boolean }[]
+  readonly viewSql: string | undefined
+}
+
+interface SchemaObject {
+  readonly type: string
+  readonly name: string
+  readonly sql: string
+}
+
+/** The names of the objects that a view makes for a namespace. */
+const ownName = /^(?:search|_keys|_gone|_delete|_index|_unindex) (.+)/
+
+export class Catalog {
+  readonly #db: DatabaseSync
+  readonly #objects: readonly SchemaObject[]
+  readonly #descriptions = new Map<string, Description>()
+
+  constructor(db: DatabaseSync) {
+    const objectsIn = (schema: string) =>
+      `select type, lower(name) name, sql from ${schema}.sqlite_schema where type != 'index'`
+    this.#db = db
+    this.#objects = db.prepare(`${objectsIn('temp')} union all ${objectsIn('main')}`).all() as unknown as SchemaObject[]
+  }
+
+  describe(table: string, declared: DeclaredColumns): Description {
+    const known = this.#descriptions.get(table)
+    if (known !== undefined) return known
+    const object = this.#find(table)
+    const own = [...declared].find(([namespace]) => foldCase(namespace) === table)?.[1]
+    const isVirtual = object?.sql.startsWith('CREATE VIRTUAL') ?? true
+    const stored = this.#db.prepare('select lower(name) name, type, hidden from pragma_table_xinfo(?)').all(table)
+    const columns = (stored as { name: string; type: string; hidden: number }[]).map(({ name, type, hidden }) => {
+      // A trigger may have copied times into a table of the application, whatever the type of their column.
+      const other = /int|real|floa|doub/i.test(type)
+        ? 'number'
+        : isVirtual && (hidden === 1 || !object)
+          ? 'text'
+          : 'unknown'
+      return { name, facts: factsOf((own && formOfOwn(name, own)) ?? other), isHidden: hidden === 1 }
+    })
+    const description = { columns, viewSql: object?.type === 'view' ? object.sql : undefined }
+    if (columns.length > 0) this.#descriptions.set(table, description)
+    return description
+  }
+
+  /** Whether the records of a namespace can decide the rows of a table. */
+  dependsOn(table: string, namespace: string): boolean {
+    const owner = ownName.exec(table)?.[1] ?? table
+    if (this.#find(`_keys ${owner}`) !== undefined) return owner === namespace
+    if (this.#find(table) === undefined) return false
+    // A table of the application gets its rows from triggers, or as the content of a virtual table, possibly through views.
+    return this.#objects
+      .filter(({ name, sql }) => !ownName.test(name) && !sql.startsWith('CREATE TABLE'))
+      .some(({ sql }) =>
+        tokensOf(sql).some(({ text }) => foldCase(unquoted(text)).replace(ownName, '$1') === namespace),
+      )
+  }
+
+  #find(table: string): SchemaObject | undefined {
+    return this.#objects.find(({ type, name }) => type !== 'trigger' && name === table)
+  }
+}
+
+function formOfOwn(name: string, declared: readonly Column[]): Form | undefined {
+  const type = declared.find((each) => foldCase(each.name) === name)?.type
+  if (type !== undefined) return type === 'integer' || type === 'real' ? 'number' : type
+  if (name === 'time' || name === 'expires') return 'milliseconds'
+  return ['name', 'tags', 'partition', 'value', 'position'].includes(name) ? 'text' : undefined
+}

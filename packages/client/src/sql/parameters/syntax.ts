@@ -1,0 +1,82 @@
+/** The tree of a `select`. It keeps only what decides where values flow, and where they are compared. Names are in lower case. */
+
+/** Offsets in the text of the statement. */
+export interface Span {
+  readonly start: number
+  readonly end: number
+}
+
+/**
+ * A function or an operator. Operators that treat their operands alike share a name: `=` also stands for `is` and `in`, `<` for
+ * `between`, `+` for all arithmetic, `and` for all logic, and `coalesce` for whatever returns one of its operands.
+ */
+export interface Call {
+  readonly kind: 'call'
+  readonly name: string
+  readonly operands: readonly Expression[]
+  /** These select rows or a branch, and their values go nowhere. */
+  readonly conditions?: readonly Expression[]
+  /** Rows are sorted or grouped by these. */
+  readonly keys?: readonly Expression[]
+  readonly isDistinct?: boolean
+}
+
+export type Term =
+  | Call
+  | { readonly kind: 'parameter'; readonly index: number }
+  | { readonly kind: 'literal'; readonly value: string | number | null }
+  | { readonly kind: 'column'; readonly table: string | undefined; readonly name: string }
+  | { readonly kind: 'row'; readonly items: readonly Expression[] }
+  /** The span includes the parentheses, which `x in table` lacks. */
+  | { readonly kind: 'query'; readonly query: Query; readonly isTable?: boolean }
+
+export type Expression = Term & Span
+
+export type Relation =
+  | {
+      readonly kind: 'table'
+      readonly name: string
+      readonly hasSchema: boolean
+      readonly operands: readonly Expression[]
+    }
+  | { readonly kind: 'query'; readonly query: Query }
+  | { readonly kind: 'joins'; readonly joins: readonly Join[] }
+
+export interface Join {
+  readonly relation: Relation
+  readonly alias?: string | undefined
+  readonly on?: Expression | undefined
+  readonly using?: readonly string[] | 'natural' | undefined
+}
+
+export type Result =
+  | { readonly expression: Expression; readonly name: string; readonly isAlias: boolean }
+  | { readonly allOf: string | undefined }
+
+/** One `select` of a compound, or one row of `values`. */
+export interface Select {
+  readonly results: readonly Result[]
+  readonly isDistinct?: boolean
+  readonly from?: readonly Join[]
+  readonly conditions?: readonly Expression[]
+  readonly groups?: readonly Expression[]
+  readonly windowKeys?: readonly Expression[]
+}
+
+export interface CommonTable {
+  readonly name: string
+  readonly columns: readonly string[] | undefined
+  readonly query: Query
+}
+
+export interface Query {
+  readonly selects: readonly Select[]
+  readonly commonTables?: readonly CommonTable[]
+  /** `union`, `intersect` or `except` compares the rows of the selects. */
+  readonly comparesRows?: boolean
+  readonly order?: readonly Expression[]
+  readonly limits?: readonly Expression[]
+}
+
+/** SQLite has accepted a statement that this code cannot follow. The message is the word at which it stopped. */
+export class NotUnderstood extends Error {}
