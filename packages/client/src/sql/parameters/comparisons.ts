@@ -10,7 +10,7 @@ import type { CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
 import { convert, refusal, type Conversion } from './conversions.ts'
 import { factsOf, hasOnly, hasTimes, isNumeric, isSpelledAsCell, sortsByTime, unite, type Facts } from './forms.ts'
-import type { Expression } from './syntax.ts'
+import type { Expression, Span } from './syntax.ts'
 
 export interface Operand extends Facts {
   /** Undefined if the statement has no expression that could be converted, as for `*`. */
@@ -28,6 +28,8 @@ export class Comparisons {
   readonly #query: CheckedQuery
   /** For each column of a node. A recursive table is visited several times, and the last visit decides. */
   readonly #changes = new Map<Expression, (Change | undefined)[]>()
+  /** The calls of `min`, `max` and `nullif` that must compare converted values. */
+  readonly #choosers = new Map<Span, Change>()
 
   constructor(query: CheckedQuery) {
     this.#query = query
@@ -61,19 +63,33 @@ export class Comparisons {
   }
 
   /** One of the operands becomes the result after SQLite has compared them, as in `max`. */
-  chooseByComparing(operands: readonly Operand[]): Facts {
+  chooseByComparing(operands: readonly Operand[], call?: Span): Facts {
     this.#requireTimes(operands, unite(operands))
     const chosen = this.choose(operands)
-    this.sort(chosen)
+    // An aggregate has one operand, and cannot be replaced.
+    const isReplaceable =
+      call !== undefined && operands.length > 1 && /^\w+\s*\(/.test(this.#query.text.slice(call.start, call.end))
+    const change = this.#forSorting(chosen, isReplaceable)
+    if (change !== undefined) this.#choosers.set(call!, change)
     return chosen
   }
 
   /** The values of one operand are compared with each other, as in `order by` and `distinct`. */
   sort(operand: Operand): void {
-    const { timeParameter, forms, node } = operand
-    if (timeParameter === undefined || !hasTimes(operand) || sortsByTime(operand)) return
-    if (forms.has('text') && !forms.has('date')) return this.useAsText(operand)
-    if (node !== undefined) return this.useAs(forms.has('milliseconds') ? 'milliseconds' : 'orderedInstant', operand)
+    const change = this.#forSorting(operand, operand.node !== undefined)
+    if (change !== undefined) this.useAs(change.conversion, operand)
+  }
+
+  #forSorting(facts: Facts, canConvert: boolean): Change | undefined {
+    const { timeParameter, forms } = facts
+    const isMixed = forms.has('milliseconds') ? !isNumeric(facts) : hasTimes(facts) && !sortsByTime(facts)
+    if (timeParameter === undefined || !isMixed) return undefined
+    if (forms.has('text') && !forms.has('date') && !forms.has('milliseconds')) {
+      this.useAsText(facts)
+      return undefined
+    }
+    if (canConvert)
+      return { conversion: forms.has('milliseconds') ? 'milliseconds' : 'orderedInstant', parameter: timeParameter }
     throw refusal(
       timeParameter,
       'is a time, but is sorted among values that may be spelled differently; declare those as a column of the type date, or apply unixepoch() to all of them',
@@ -106,6 +122,14 @@ export class Comparisons {
       // At one offset, inner expressions close first, and then outer ones open first.
       insertions.push({ at: node.end, rank: -node.start, text: after })
       insertions.push({ at: node.start, rank: 1 + this.#query.text.length - node.end, text: before })
+    }
+    for (const [{ start }, { conversion, parameter }] of this.#choosers) {
+      insertions.push({ at: start, rank: Infinity, text: '_converted_' })
+      insertions.push({
+        at: this.#query.text.indexOf('(', start) + 1,
+        rank: 0,
+        text: `'${conversion}', ${parameter}, `,
+      })
     }
     insertions.sort((a, b) => a.at - b.at || a.rank - b.rank)
     const pieces = insertions.map(({ at, text }, i) => this.#query.text.slice(insertions[i - 1]?.at, at) + text)

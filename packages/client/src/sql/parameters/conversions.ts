@@ -64,3 +64,20 @@ export function convert(value: SqlValue, conversion: Conversion, parameter: numb
   if (!Object.hasOwn(conversions, conversion)) throw new TypeError('the function _converted is not for queries')
   return value === null ? null : conversions[conversion](value, parameter)
 }
+
+/** SQLite's functions that compare their operands and return one of them. */
+export const choosers = ['min', 'max', 'nullif'] as const
+
+/** As such a function, but it compares `keys`, which are the converted values. */
+export function chooseBy(
+  name: (typeof choosers)[number],
+  values: readonly SqlValue[],
+  keys: readonly SqlValue[],
+): SqlValue {
+  if (keys.includes(null)) return name === 'nullif' ? values[0]! : null
+  const rankOf = (key: SqlValue): number => (isBytes(key) ? 2 : Number(typeof key === 'string'))
+  const compare = (a: number, b: number): number =>
+    rankOf(keys[a]!) - rankOf(keys[b]!) || Number(keys[a]! > keys[b]!) - Number(keys[a]! < keys[b]!)
+  if (name === 'nullif') return compare(0, 1) === 0 ? null : values[0]!
+  return values[[...keys.keys()].sort(compare).at(name === 'min' ? 0 : -1)!]!
+}

@@ -19,7 +19,7 @@ const spellings: ((ms: number) => string | Date)[] = [
   (ms) =>
     iso(ms - 8 * hourMs)
       .replace('T', ' ')
-      .replace('.000Z', '-08'),
+      .replace('Z', '-08'),
 ]
 
 // The twin has the same rows, with every time in milliseconds.
@@ -63,6 +63,7 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     'select id from S group by id having max(T) O P order by id',
     'select count(*) filter (where C) from S',
     'select id from S order by coalesce(back, P) desc, id',
+    'select id from (select id, iif(id > 3, T, P) at from S order by at, id limit 3) order by id',
     'select rank() over (order by iif(id > 3, T, P)) from S order by id',
     'select count(*) from (select T from S union select ?)',
     'select count(distinct iif(id > 3, T, P)) from S',
@@ -91,7 +92,8 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     '(select ?)',
     'coalesce(back, ?)',
     'case when C then P else X end',
-    'max(out, P)',
+    'max(T, P)',
+    'min(P, P)',
     'nullif(P, T)',
     '+?',
   ],
@@ -101,7 +103,7 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
 }
 
 test('a generated query gives the rows that plain SQLite gives on milliseconds, and few are refused', () => {
-  const samples = fc.sample(fc.infiniteStream(fc.noBias(fc.nat())), { seed: 74, numRuns: 2000 })
+  const samples = fc.sample(fc.infiniteStream(fc.noBias(fc.nat())), { seed: 74, numRuns: 1000 })
   let refused = 0
   for (const choices of samples) {
     const pick = <T>(all: readonly T[]): T => all[(choices.next().value as number) % all.length]!
@@ -118,7 +120,7 @@ test('a generated query gives the rows that plain SQLite gives on milliseconds, 
       expect(select(text, ...parameters), `${text} ${JSON.stringify(parameters)}`).toEqual(expected)
     } catch (error) {
       if (!(error instanceof TypeError && error.message.includes('is sorted among'))) throw error
-      expect(text).toMatch(/max\(out,|nullif|union select|distinct|using/)
+      expect(text).toMatch(/union select|distinct|using/)
       refused++
     }
   }

@@ -167,7 +167,8 @@ class Flow {
       this.comparisons.sort(outputOf(key, outputs, names)?.facts ?? this.#scalar(key, scope))
     for (const key of [...groups, ...windowKeys]) sort(key, [])
     // Only here does an alias hide a column.
-    for (const key of order) sort(key, scope.aliases)
+    const hiding = scope.aliases.filter(({ name }) => columns.some((each) => each.name === name))
+    for (const key of order) sort(key, hiding)
     if (select.isDistinct === true) for (const { facts } of outputs) this.comparisons.sort(facts)
     return outputs
   }
@@ -245,12 +246,13 @@ class Flow {
     }
   }
 
-  #call({ name, operands, conditions = [], keys = [], isDistinct }: Call, scope: Scope): Facts {
+  #call(call: Call & Expression, scope: Scope): Facts {
+    const { name, operands, conditions = [], keys = [], isDistinct } = call
     for (const each of conditions) this.#row(each, scope)
     for (const each of keys) this.comparisons.sort(this.#scalar(each, scope))
     const rows = operands.map((each) => this.#row(each, scope))
     if (isDistinct === true) for (const [each] of rows) this.comparisons.sort({ ...each!, node: undefined })
-    if (name !== '=' && name !== '<') return resultOf(name, rows.flat(), this.comparisons)
+    if (name !== '=' && name !== '<') return resultOf(call, rows.flat(), this.comparisons)
     if (rows.some(({ length }) => length !== rows[0]!.length)) throw new NotUnderstood('*')
     for (const i of rows[0]!.keys())
       this.comparisons.compare(

@@ -4,8 +4,9 @@
  */
 import type { Comparisons, Operand } from './comparisons.ts'
 import { datetimeForm, dayForm, factsOf, hasOnly, unite, type Facts } from './forms.ts'
+import type { Call, Span } from './syntax.ts'
 
-type Rule = (operands: readonly Operand[], comparisons: Comparisons) => Facts
+type Rule = (operands: readonly Operand[], comparisons: Comparisons, call?: Span) => Facts
 
 const number = factsOf('number')
 
@@ -43,7 +44,7 @@ const rulesByNames: Readonly<Record<string, Rule>> = {
   'lag lead nth_value likelihood': (operands, comparisons) => comparisons.choose(operands.toSpliced(1, 1)),
   'iif if': (operands, comparisons) =>
     comparisons.choose(operands.filter((_, i) => i % 2 === 1 || i === operands.length - 1)),
-  'min max nullif': (operands, comparisons) => comparisons.chooseByComparing(operands),
+  'min max nullif': (operands, comparisons, call) => comparisons.chooseByComparing(operands, call),
   date: (operands, comparisons) => factsOf(dayForm, readTimes(operands.slice(0, 1), comparisons)),
   datetime: (operands, comparisons) => {
     // The modifier `subsec` changes the spelling.
@@ -69,6 +70,6 @@ const rules = new Map(
   Object.entries(rulesByNames).flatMap(([names, rule]) => names.split(' ').map((name) => [name, rule] as const)),
 )
 
-export function resultOf(name: string, operands: readonly Operand[], comparisons: Comparisons): Facts {
-  return rules.get(name)?.(operands, comparisons) ?? factsOf('unknown', readTexts(operands, comparisons))
+export function resultOf(call: Call & Span, operands: readonly Operand[], comparisons: Comparisons): Facts {
+  return rules.get(call.name)?.(operands, comparisons, call) ?? factsOf('unknown', readTexts(operands, comparisons))
 }
