@@ -23,6 +23,7 @@ export type {
   SqlValue,
   SqlView,
 } from './sql/sql-view.ts'
+export type { Warning } from '@cipherlog/core'
 export type { Counter, CounterReading } from './sums/counter.ts'
 export type { CommandFacts, ReplicatedMachine, ReplicateOptions } from './replicate/definition.ts'
 export type { Replicated } from './replicate/replicated.ts'
