@@ -1,5 +1,6 @@
 /** A transport on which replicas alter their streams of leaves. */
-import type { WatchedLeaf } from '@cipherlog/api'
+import { isDeepStrictEqual } from 'node:util'
+import type { LeafRange, WatchedLeaf } from '@cipherlog/api'
 import type { Dial } from '@cipherlog/client'
 import { decode, emptyBytes, encode, PolicyError } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
@@ -46,7 +47,10 @@ export function lyingStreams(lie: StreamLie, liars: 'one' | 'all', onLie?: () =>
       }
     }
   }
-  return interceptedDial(({ address, method }, send) => {
+  return interceptedDial(({ address, method, args }, send) => {
+    const { selection, fromLeaf, bodies } = Object(args[0]) as Partial<LeafRange>
+    // The search for the first record of a partition goes to all replicas, so it does not show which one will send the bodies.
+    if (selection !== undefined && fromLeaf === 0 && isDeepStrictEqual(bodies, { commands: [] })) return send()
     const lies =
       (method === 'watch' || method === 'readLeaves') && (liars === 'all' || address === (faulty ??= address))
     return lies ? altered(send() as AsyncIterable<WatchedLeaf>) : send()

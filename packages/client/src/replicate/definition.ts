@@ -35,7 +35,6 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
    * Changes the state in place, and returns the result of `propose`. If it throws, every instance stops.
    * @typeParam Facts - lets a unit test pass only the facts that its machine reads. An instance always passes all of them.
    */
-  // oxlint-disable-next-line typescript/no-explicit-any -- No other default satisfies the constraint and accepts fewer facts.
   apply<Facts extends CommandFacts = any>(state: State, command: Command, facts: NoInfer<Facts>): Result
   /** The positions of records to leave out, after one has stopped the machine. Every instance needs the same list. */
   readonly skip?: readonly string[] | undefined
