@@ -247,7 +247,7 @@ test('a paused stream that lacks its first bytes is refused, or else reported', 
   using warn = vi.spyOn(process, 'emitWarning').mockReturnValue()
   uncounted.read(2)
   await files.put('scan', uncounted)
-  expect(warn).toHaveBeenCalledWith(expect.any(String), { code: 'CIPHERLOG_SOURCE_READ' })
+  expect(warn).toHaveBeenCalledWith(expect.any(String), { type: 'CipherlogWarning', code: 'source-read' })
 })
 
 test('a used web stream is refused although the host has replaced Response', async () => {

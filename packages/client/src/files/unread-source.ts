@@ -1,4 +1,5 @@
 /** A stream that has been read looks empty or short, so `put` would replace the file with a part of it. */
+import { emitWarning } from '@cipherlog/core'
 import { isDisturbed } from '#runtime'
 
 interface NodeStream {
@@ -26,10 +27,9 @@ function hasLostBytes(stream: NodeStream): boolean {
   if (stream.readableDidRead !== true) return false
   if (stream.readableFlowing || stream.listenerCount('data') > 0 || stream.readableLength === 0) return true
   if ('fd' in stream && stream.bytesRead !== undefined) return stream.bytesRead > stream.readableLength
-  globalThis.process?.emitWarning?.(
-    'The source of put() has been read from. The file lacks those bytes, unless unshift() has returned them all.',
-    { code: 'CIPHERLOG_SOURCE_READ' },
-  )
+  const message =
+    'The source of put() has been read from. The file lacks those bytes, unless unshift() has returned them all.'
+  emitWarning({ code: 'source-read', severity: 'warning', message })
   return false
 }
 

@@ -18,6 +18,9 @@ export interface CommandFacts {
   readonly version: number
 }
 
+/** The body of `apply` sees the facts of any caller, and a direct call those of `test`. Tests for 0.3.0 pass no version. */
+type FactsByCaller = Record<string, CommandFacts> & { test: Omit<CommandFacts, 'version'> & Partial<CommandFacts> }
+
 /** A state machine that runs in each instance of an application. Its functions must be deterministic and synchronous. */
 export interface ReplicatedMachine<State extends object, Command, Result> {
   /** A whole number from 1. Raise it whenever the same commands would give another state. Older instances then stop. */
@@ -33,9 +36,9 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
   initial(): State
   /**
    * Changes the state in place, and returns the result of `propose`. If it throws, every instance stops.
-   * @typeParam Facts - lets a unit test pass only the facts that its machine reads. An instance always passes all of them.
+   * It gets {@link CommandFacts}. A unit test that calls it may leave out their `version`.
    */
-  apply<Facts extends CommandFacts = any>(state: State, command: Command, facts: NoInfer<Facts>): Result
+  apply<Caller extends string = 'test'>(state: State, command: Command, facts: FactsByCaller[Caller]): Result
   /** The positions of records to leave out, after one has stopped the machine. Every instance needs the same list. */
   readonly skip?: readonly string[] | undefined
   /** Turns a state with instances of classes, functions or cycles into plain data. Requires `load`. */

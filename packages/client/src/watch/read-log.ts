@@ -8,7 +8,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { logRangeKinds, type LogRange } from './log-range.ts'
-import { readBackwards, type PageOptions } from './read-backwards.ts'
+import type { PageOptions } from './read-backwards.ts'
 import { follow } from './watch.ts'
 import type { Value } from '../model/content.ts'
 
@@ -59,11 +59,17 @@ export async function readLog(
   }
   const paging = { namespace, cursor, limit, signal }
   const page = backwards
-    ? await context.view.logs.unlessEnded(() => readBackwards(context, range, paging))
+    ? await pageBackwards(context, range, paging)
     : await pageForwards(context, range, paging, msMax)
   // If the log was closed meanwhile, the page may lack entries.
   context.replicas.connection()
   return page
+}
+
+async function pageBackwards(context: LogContext, range: LogRange, paging: PageOptions): Promise<LogPage> {
+  // A browser loads this code only if it reads backwards.
+  const { readBackwards } = await import('./read-backwards.ts')
+  return context.view.logs.unlessEnded(() => readBackwards(context, range, paging))
 }
 
 async function pageForwards(
