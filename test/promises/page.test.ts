@@ -181,6 +181,31 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(await shown.count()).toBe(0)
     await page.getByRole('button', { name: 'Trust the writer and show it' }).click()
     await shown.getByText('only if the writer was honest').waitFor()
+
+    const writerKey = await shown.locator('dt:text-is("Its key") + dd').innerText()
+    const demand = async (verdict: string): Promise<void> => {
+      await heading('This disclosure is not verified yet')
+      await page.getByRole('button', { name: 'Verify the disclosure' }).click()
+      await page.getByRole('main').getByText(verdict).waitFor()
+    }
+    await page.getByLabel("Writer's key").fill('AB'.repeat(32))
+    await demand('ERR_POLICY_WRITER_KEY')
+    await page.getByLabel("Writer's key").fill(writerKey)
+    await demand('This disclosure is valid')
+    await page.getByRole('button', { name: 'Compare with the next trail' }).click()
+    await page
+      .getByLabel('Policy chain')
+      .setInputFiles({ name: 'chain', mimeType: 'text/plain', buffer: Buffer.from('x') })
+    await demand('This disclosure is not valid')
+
+    // The disclosure that was kept is not of the cluster that serves the page.
+    await drop(encodeTrustPolicy(cluster.trustPolicy))
+    await page.getByRole('main').getByText('The trust policy is loaded').waitFor()
+    await page.getByRole('button', { name: 'Check it' }).click()
+    await page.getByRole('main').getByText('no trail can be compared with it').waitFor()
+    await page.getByRole('button', { name: 'Check something else' }).click()
+    await page.getByRole('button', { name: 'Forget it' }).click()
+    expect(await page.getByText('The trail must extend').count()).toBe(0)
     expect(complaints).toEqual([])
   })
 

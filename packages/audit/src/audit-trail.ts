@@ -5,15 +5,32 @@
  * There are two passes. The first reads every file and finds changes in single files. The second does not rely on the
  * first: it computes every leaf record from the signed bytes, and must arrive at the signed root.
  */
-import { CipherlogError, concatBytes, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
+import {
+  CipherlogError,
+  concatBytes,
+  emptyBytes,
+  encode,
+  equalBytes,
+  invariant,
+  screenUnknownOptions,
+  systemClock,
+  toHex,
+  type OptionsOf,
+} from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
-import { policyChain as policyChainCodec, type Seen, type TrustPolicy } from '@cipherlog/format'
+import {
+  policyChain as policyChainCodec,
+  trustPolicy as trustPolicyCodec,
+  type Seen,
+  type TrustPolicy,
+} from '@cipherlog/format'
 import { fillWraps, type State, type StateMachine } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { Restores } from '@cipherlog/registry'
-import { CheckpointsOfLogs, openTrustedTree, type TrustedTree } from './checkpoints.ts'
+import { checkAge, checkpointAge } from './checkpoint-age.ts'
+import { CheckpointsOfLogs, openTrustedTree, reportGivenUp, type TrustedTree } from './checkpoints.ts'
 import { ErasedBodies } from './erased-bodies.ts'
 import { checkFiles } from './files-check.ts'
 import {
@@ -69,6 +86,34 @@ export interface AuditOptions extends AuditWatchers {
    * retention may have dropped bodies after the checkpoint. Without it, only the times in the trail count.
    */
   readonly now?: () => number
+  /** The trail is not valid if a quorum signed its checkpoint longer ago than this, in milliseconds, as with `--max-age`. */
+  readonly ageMsMax?: number | undefined
+}
+
+export const auditOptions: OptionsOf<AuditOptions> = {
+  trustPolicy: trustPolicyCodec,
+  verifier: true,
+  signatures: true,
+  machines: true,
+  olderGenerations: true,
+  groups: true, // A verified checkpoint can be spread into an entry.
+  earlier: {
+    treeSize: true,
+    rootHash: true,
+    origin: true,
+    size: true,
+    witnesses: true,
+    cosignatures: true,
+    cosignedAtSeconds: true,
+    unknownLines: true,
+    rescued: true,
+  },
+  replay: true,
+  now: true,
+  ageMsMax: true,
+  onProgress: true,
+  onLeaf: true,
+  onRemark: true,
 }
 
 /**
@@ -77,6 +122,7 @@ export interface AuditOptions extends AuditWatchers {
  *   `ERR_INVARIANT` if this software contradicts itself.
  */
 export async function auditTrail(source: TrailSource, options: AuditOptions): Promise<AuditReport> {
+  screenUnknownOptions('auditTrail', options, auditOptions)
   return auditInto(new ReplayStore(memoryTables), source, options)
 }
 
@@ -125,6 +171,9 @@ export async function rebuildState(
     readonly only?: Uint8Array
   },
 ): Promise<RebuiltState> {
+  screenUnknownOptions('rebuildState', options, { ...auditOptions, wrapsOf: true, only: true } satisfies OptionsOf<
+    typeof options
+  >)
   return rebuildInto(new ReplayStore(memoryTables), source, options)
 }
 
@@ -279,6 +328,10 @@ async function audit(
       remarks.finding('not replayed', 'leaf 0', message)
     }
     ofLogs.reportLeft(remarks)
+    if (options.ageMsMax !== undefined) {
+      const now = options.now?.() ?? systemClock.now()
+      checkAge(checkpointAge(trusted.checkpoint.cosignedAtSeconds, now), options.ageMsMax, remarks)
+    }
   }
   // In a cluster with many logs, groups may have erased values that are stored in the root log.
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
@@ -402,6 +455,7 @@ async function replayOne(
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
   const trusted = await openTrustedTree(reader, policy, [end], options.ofLogs, options.restores)
   if (trusted === undefined) return undefined
+  reportGivenUp(trusted.earlier, end.treeSize, trusted.checkpoint.size, remarks)
   const observe = watchers.observer?.ofLog(trusted.checkpoint.origin, end.treeSize)
   const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`, observe)
   const files = await checkFiles(reader, trusted, {

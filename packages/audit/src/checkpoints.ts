@@ -33,6 +33,8 @@ export interface TrustedTree {
   readonly checkpoint: VerifiedCheckpoint
   /** Roots that the tree must have at other sizes. */
   readonly known: readonly KnownRoot[]
+  /** Those of them that the auditor has verified before. */
+  readonly earlier: readonly KnownRoot[]
   /** Set if a rescue has ended the log. */
   readonly tail: RescuedLog | undefined
 }
@@ -88,10 +90,11 @@ export async function openTrustedTree(
   if (trustPolicy.start !== undefined && policy.generation === trustPolicy.generation)
     known.push(rootOf(trustPolicy.start, 'The start of the trust policy'))
   const tail = tailOf(restores, policy.origin)
-  known.push(...keptRoots([...earlier, ...ofLogs.take(policy.origin)], tail, remarks))
+  const kept = keptRoots([...earlier, ...ofLogs.take(policy.origin)], tail, remarks)
+  known.push(...kept)
   const text = tail && note && remarks.attempt('checkpoint', () => utf8ToString(note))
   const end = text === undefined ? undefined : openRescuedEnd(restores, policy.origin, text)
-  if (end !== undefined) return { policy, signedGenesis, links, checkpoint: end, known, tail }
+  if (end !== undefined) return { policy, signedGenesis, links, checkpoint: end, known, earlier: kept, tail }
 
   // Outside witnesses sign later than the quorum, so the two notes may differ. The one that the witnesses have signed is
   // audited.
@@ -130,7 +133,7 @@ export async function openTrustedTree(
     const message = `${source} has ${size} leaves, but this trail has only ${accepted.size}. Fetch the newest trail, after starting its node if that has crashed. If this is the newest, the log has lost leaves, for example in a restore.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', where, message)
   }
-  return { policy, signedGenesis, links, checkpoint: accepted, known, tail }
+  return { policy, signedGenesis, links, checkpoint: accepted, known, earlier: kept, tail }
 }
 
 async function readTop(reader: TrailReader, path: string, bytesMax: number): Promise<Uint8Array | undefined> {
@@ -151,6 +154,24 @@ export function keptRoots(earlier: readonly Seen[], tail: RescuedLog | undefined
     reportLost(root, remarks)
     return []
   })
+}
+
+/**
+ * The trail of an old node can go on after the point from which a restore has continued. It then extends checkpoints whose
+ * leaves the cluster no longer has.
+ * @param trailSize - larger checkpoints are reported with the trail.
+ */
+export function reportGivenUp(
+  earlier: readonly KnownRoot[],
+  keptSize: number,
+  trailSize: number,
+  remarks: Remarks,
+): void {
+  for (const { size, source, where } of earlier) {
+    if (size <= keptSize || size > trailSize) continue
+    const message = `${source} has ${size} leaves, but a restore has kept only ${keptSize}. The cluster has lost the others, although this old trail has them.`
+    remarks.problem('ERR_AUDIT_ROLLED_BACK', where, message)
+  }
 }
 
 function rootOf({ treeSize, rootHash }: Seen, source: string): KnownRoot {

@@ -9,6 +9,7 @@ import {
   errorCode,
   NotLeaderError,
   PolicyError,
+  screenUnknownOptions,
   systemClock,
   systemRandom,
   timed,
@@ -24,6 +25,7 @@ import {
   connectOptionKinds,
   openOptionKinds,
   secretOptionKinds,
+  trustOptions,
   type ConnectOptions,
   type OpenOptions,
   type SecretOptions,
@@ -282,6 +284,7 @@ export class Cipherlog {
   static async connect(options: ConnectOptions): Promise<Cipherlog> {
     checkConnectOptions(options)
     checkOptions('connect', options, connectOptionKinds)
+    screenUnknownOptions('connect', options, { ...connectOptionKinds, ...trustOptions })
     await findTracing()
     const { timeoutMs, signal, ...others } = options
     const { trustPolicy, endpoints, random = systemRandom } = options

@@ -1,6 +1,6 @@
 /** The options with which a program connects to a cluster. */
 import type { Clock, Random, TimedClock } from '@cipherlog/core'
-import type { TrustPolicy } from '@cipherlog/format'
+import { trustPolicy, type TrustPolicy } from '@cipherlog/format'
 import type { Identity } from './keys/identity.ts'
 import type { Keyring } from './keys/keyring.ts'
 import type { MissingKey } from './keys/sole-reader.ts'
@@ -149,3 +149,6 @@ export const connectOptionKinds: OptionKinds<ConnectOptions> = {
   identity: ['object'],
   keyring: ['object'],
 }
+
+/** The options that say whom a client trusts, with their fields. */
+export const trustOptions = { trustPolicy, tls: { kind: true, ca: true } } as const

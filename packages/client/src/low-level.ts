@@ -4,10 +4,11 @@
  *
  * It uses sessions of its own, so it does not delay ordinary commands.
  */
+import { screenUnknownOptions } from '@cipherlog/core'
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
 import { withBodies } from './keys/seal-command.ts'
 import { checkedName, type Value } from './model/content.ts'
-import type { CallOptions } from './model/deadline.ts'
+import { callOptionKinds, type CallOptions } from './model/deadline.ts'
 import { identityMissing } from './model/errors.ts'
 import type { Reader } from './read/reader.ts'
 import { eraseBlinded, type BlindedErasures } from './values/erasures.ts'
@@ -89,6 +90,7 @@ export class LowLevel {
     commands: readonly SealedCommand[],
     options: { readonly atomic?: boolean } = {},
   ): Promise<SealedBundle> {
+    screenUnknownOptions('sealBundle', options, { atomic: true })
     await this.openSession()
     await this.#sessionOptions().view.catchUp()
     const bundle = this.#session!.seal(commands, options)
@@ -118,7 +120,8 @@ export class LowLevel {
    * Erases names and subjects that are known only in blinded form, such as those that a restore has brought back.
    * @throws as `kv.erase` and `log.eraseSubject`.
    */
-  eraseBlinded(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {
+  async eraseBlinded(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {
+    screenUnknownOptions('eraseBlinded', options, callOptionKinds)
     return eraseBlinded(this.#options.writer, erasures, options)
   }
 

@@ -22,10 +22,11 @@ export type OptionsOf<T> = { readonly [Name in keyof NonNullable<T>]-?: KnownOpt
 
 /** The words in the name of an option that restricts or demands something. */
 const demands =
-  /\b(after|age|allow\w*|before|ca|cert\w*|chain|check\w*|deny|dry|earlier|except|exclude|expect\w*|expir\w*|if|isolated|keep|least|limits?|max\w*|min|minimum|most|no|not|only|partitions?|pin\w*|policy|quorum|requir\w*|sign(ers?|ature|ed)|since|strict|tenants?|threshold|trust\w*|ttl|unique|until|valid\w*|verify|without|witness\w*|writer)\b/
-/** Every field of these formats is a limit, so an unknown one is too, unless it only describes its object. */
+  /\b(after|age|allow\w*|before|ca|cert\w*|chain|checks?|deny|dry|earlier|except|exclude|expect\w*|expir\w*|if|isolated|keep|least|limits?|max\w*|min|minimum|most|no|not|only|partitions?|pin\w*|policy|quorum|requir\w*|sign(ers?|ature|ed)|since|strict|tenants?|threshold|trust\w*|ttl|unique|until|valid\w*|verify|without|witness\w*|writer)\b/
+/** Every field of these formats is a limit, so an unknown one is too. */
 const limitFormats = ['grant', 'retention']
-const descriptions = /^([$_].*|comment|description|id|label|name|notes?|reason|title)$/
+/** These describe their object, or relax a check. */
+const harmless = /^([$_].*|accept.*|trustWriter|comment|description|id|label|name|notes?|reason|title)$/
 
 /** For a new call. @throws TypeError that names the first unknown option. Undefined ones are ignored. */
 export function refuseUnknownOptions(method: string, options: unknown, known: KnownOptions): void {
@@ -48,7 +49,7 @@ export function screenUnknownOptions(
   search(options, known, '', (path, name, names, format = '') => {
     const message = describeUnknownOption(method, name, names, path)
     const words = `${name} ${nearest(name, names)}`.replace(/_|(?<=[a-z])(?=[A-Z])/g, ' ').toLowerCase()
-    if (!descriptions.test(name) && (limitFormats.includes(format) || demands.test(words))) throw new TypeError(message)
+    if (!harmless.test(name) && (limitFormats.includes(format) || demands.test(words))) throw new TypeError(message)
     warn({ code: 'unknown-option', severity: 'warning', message: `An option was ignored: ${message}` })
   })
 }

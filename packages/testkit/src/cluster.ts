@@ -8,9 +8,10 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pollUntil, systemClock, systemRandom, toHex } from '@cipherlog/core'
+import { pollUntil, screenUnknownOptions, systemClock, systemRandom, toHex, type OptionsOf } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { group0, modes, type Circuit, type Limits, type TrustPolicy } from '@cipherlog/format'
+import { limits as limitsCodec } from '@cipherlog/format/genesis'
 import {
   defaultLimits,
   majorityOf,
@@ -78,6 +79,15 @@ export interface TestReplica {
 
 /** Starts a cluster and waits until a replica leads and has published its genesis. */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  screenUnknownOptions('startTestCluster', options, {
+    nodes: true,
+    circuits: true,
+    directory: true,
+    limits: limitsCodec,
+    rulesVersion: true,
+    allowedOrigins: true,
+    nodeOptions: { admit: true, machines: true, onLeadership: true, onApplied: true },
+  } satisfies OptionsOf<typeof options>)
   const { nodes: count = 1, circuits = [], limits = {}, nodeOptions = {}, rulesVersion = rulesVersionMax } = options
   const directory = options.directory ?? (await mkdtemp(join(tmpdir(), 'cipherlog-test-')))
   const operatorKey = generateSigningKey(systemRandom)

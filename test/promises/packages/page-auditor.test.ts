@@ -130,16 +130,16 @@ describe('a trail is judged as on the command line', () => {
   })
 })
 
-test('saved state of another log proves nothing about this log, and the user is told so', async () => {
+test('a checkpoint of a log that the audit does not reach is a problem, but no fork', async () => {
   const one = auditor()
   await drop(one, copyOf())
   const kept = { treeSize: 5, rootHash: new Uint8Array(32) }
   const ofGroup = rich.origin.replace(/[^/]+\/[^/]+$/, `${'7'.repeat(32)}/0`)
   const earlier = [ofGroup, 'another'].map((origin) => ({ origin, ...kept }))
   const end = await one.audit({ ...request, earlier })
-  expect(end).toMatchObject({ extended: 0, report: { valid: true } })
+  expect(end.report!.problems.map(({ code }) => code)).toEqual(['ERR_AUDIT_MISSING', 'ERR_AUDIT_MISSING'])
   const context = { trail: 'copy', trustedBy: 'user', filesOnly: false, earlier: earlier.length } as const
-  expect(conclude(end, context).notChecked.join()).toContain('belongs to a different log')
+  expect(conclude(end, context).tone).toBe('bad')
 })
 
 describe('evidence does not supply its own trust', () => {

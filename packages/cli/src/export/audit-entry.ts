@@ -17,5 +17,6 @@ export {
   type TrailFile,
   type TrailSource,
 } from '@cipherlog/audit/node'
-// It decrypts disclosed records, which the package `audit` must not.
+// These decrypt disclosed records, which the package `audit` must not.
+export { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 export { auditExport, type ExportAuditOptions, type VerifiedExport } from './audit-export.ts'

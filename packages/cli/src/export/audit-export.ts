@@ -1,6 +1,7 @@
 /** Verifies a file with an export against a trail in a folder or at a URL, with working tables on disk. */
+import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { AuditOptions, AuditReport } from '@cipherlog/audit'
-import { auditAppends } from '@cipherlog/audit/store'
+import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
 import type { StateMachine } from '@cipherlog/machine'
 import { auditTrails, openTrails, type TrailPlaces } from '../replay/trails.ts'
@@ -12,6 +13,8 @@ export interface ExportAuditOptions extends ExportDemands {
    * present or former replicas can offer another history, in which records are missing.
    */
   readonly earlier?: AuditOptions['earlier']
+  /** Refuses a server without a certificate from a known CA. The trail must then be a URL that begins with `https://`. */
+  readonly verifyCertificate?: boolean | undefined
   /** An application's own state machines, as for `auditTrail`. Without them, their verdicts are not recomputed. */
   readonly machines?: readonly StateMachine[] | undefined
   /** The steps are `files` and `replay`, which count the leaves of each log, and then `records`. */
@@ -32,8 +35,23 @@ export interface VerifiedExport extends ProvenExport {
  *   `ERR_EXPORT_INCOMPLETE`, `ERR_VERIFY_WRITER`; PolicyError `ERR_POLICY_BINDING`, `ERR_EXPORT_UNREADABLE`.
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_AUDIT_MISSING`, `ERR_FILE`, `ERR_UNAVAILABLE`.
  */
-export function auditExport(file: string, trail: string, options: ExportAuditOptions): Promise<VerifiedExport> {
-  return auditExportAt(file, { trail }, options)
+export async function auditExport(file: string, trail: string, options: ExportAuditOptions): Promise<VerifiedExport> {
+  screenUnknownOptions('auditExport', options, {
+    trustPolicy: auditOptions.trustPolicy,
+    earlier: auditOptions.earlier,
+    partitionId: true,
+    namespace: true,
+    since: true,
+    until: true,
+    trustWriter: true,
+    acceptUnreadable: true,
+    verifyCertificate: true,
+    machines: true,
+    onProgress: true,
+  } satisfies OptionsOf<typeof options>)
+  const { verifyCertificate = false } = options
+  if (typeof verifyCertificate !== 'boolean') throw new TypeError('verifyCertificate must be true or false')
+  return auditExportAt(file, { trail, verifyCertificate }, options)
 }
 
 /** As {@link auditExport}, with the further folders that the command can name. */

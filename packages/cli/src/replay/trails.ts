@@ -38,7 +38,7 @@ interface OpenTrails extends Trails {
 
 type Options = Parameters<typeof auditInto>[2]
 type Checks = Required<Pick<Options, 'trustPolicy' | 'machines' | 'onProgress'>> &
-  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly'>
+  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax'>
 
 export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy): Promise<OpenTrails> {
   const { trail: given, older: olderFolders = [], group: groupFolders = [] } = places
@@ -80,7 +80,7 @@ export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy):
 export async function auditTrails(
   store: ReplayStore,
   { trail, older: olderGenerations, groups, urls }: OpenTrails,
-  { trustPolicy, machines, earlier = [], replay = true, onProgress, observer, headsOnly }: Checks,
+  { trustPolicy, machines, earlier = [], replay = true, onProgress, observer, headsOnly, ageMsMax }: Checks,
 ): Promise<AuditReport> {
   const verifier = createLazyVerifier({ threads: Math.min(8, availableParallelism()) })
   try {
@@ -92,6 +92,7 @@ export async function auditTrails(
       onProgress,
       observer,
       headsOnly,
+      ageMsMax,
       now: Date.now,
       verifier,
       olderGenerations,

@@ -3,10 +3,11 @@
  *
  * Invariant: no error repeats any part of the line.
  */
-import { CipherlogError, decode, encode, equalBytes, fromBase64, toBase64 } from '@cipherlog/core'
+import { CipherlogError, decode, encode, equalBytes, fromBase64, screenUnknownOptions, toBase64 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { TrustPolicy } from '@cipherlog/format'
 import { clientSecret, type ClientSecret } from '@cipherlog/format/client-secret'
+import { trustOptions } from '../connect-options.ts'
 import type { TlsTrust } from '../node/http2-session.ts'
 import { Keyring, keyringBytesMax } from './keyring.ts'
 
@@ -28,10 +29,11 @@ export interface SecretParts {
  * Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can.
  * @param options.checksum - false leaves out the checksum, for SDKs before 0.2.0. They cannot detect a changed character.
  */
-export function encodeSecret(
-  { endpoints, trustPolicy, keyring, tls }: SecretParts,
-  { checksum = true }: { readonly checksum?: boolean } = {},
-): string {
+export function encodeSecret(parts: SecretParts, options: { readonly checksum?: boolean } = {}): string {
+  screenUnknownOptions('encodeSecret', parts, { endpoints: true, keyring: true, ...trustOptions })
+  screenUnknownOptions('encodeSecret', options, { checksum: true })
+  const { endpoints, trustPolicy, keyring, tls } = parts
+  const { checksum = true } = options
   const ca = tls?.kind === 'ca' ? { ca: [tls.ca ?? []].flat() } : {}
   const secret: ClientSecret = { version: 1, endpoints: [...endpoints], trustPolicy, keys: [...keyring.entries], ...ca }
   return prefix + toBase64(encode(clientSecret, checksum ? { ...secret, checksum: checksumOf(secret) } : secret))

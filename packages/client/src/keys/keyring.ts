@@ -6,7 +6,16 @@
  * Invariant: only {@link Keyring.removeKeyVersion} removes the last copy of a key version's secret. An epoch can have
  * several secrets, because abandoned signing requests and restores use its number again.
  */
-import { decode, encode, equalBytes, Semaphore, systemRandom, toHex, type Random } from '@cipherlog/core'
+import {
+  decode,
+  encode,
+  equalBytes,
+  screenUnknownOptions,
+  Semaphore,
+  systemRandom,
+  toHex,
+  type Random,
+} from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { keyringContent, type KeyringEntry } from '@cipherlog/format'
 import type { OperatorSigner } from '@cipherlog/registry'
@@ -72,6 +81,7 @@ export class Keyring {
   readonly #reloads = new Semaphore(1)
 
   constructor(entries: readonly KeyringEntry[] = [], options: KeyringOptions = {}) {
+    screenUnknownOptions('new Keyring', options, { label: true, save: true, load: true, token: true, lock: true })
     this.label = options.label ?? ''
     this.#save = options.save
     this.#load = options.load

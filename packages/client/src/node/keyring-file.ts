@@ -2,7 +2,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { threadId } from 'node:worker_threads'
-import { CipherlogError, systemRandom, type Random } from '@cipherlog/core'
+import { CipherlogError, screenUnknownOptions, systemRandom, type OptionsOf, type Random } from '@cipherlog/core'
 import { passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
@@ -29,6 +29,8 @@ export interface KeyringFileOptions {
   readonly token?: string | undefined
 }
 
+const fileOptions: OptionsOf<KeyringFileOptions> = { passphrase: true, random: true, logN: true, token: true }
+
 /**
  * Creates a keyring file at `path` (mode 0600), which {@link Keyring.save} updates.
  * @throws CipherlogError `ERR_KEYRING_FILE` if there is a file already.
@@ -37,6 +39,7 @@ export async function createKeyringFile(
   path: string,
   options: KeyringFileOptions & { readonly label?: string },
 ): Promise<Keyring> {
+  screenUnknownOptions('createKeyringFile', options, { ...fileOptions, label: true })
   const exists = await stat(path).then(
     () => true,
     (error: NodeJS.ErrnoException) => {
@@ -57,6 +60,7 @@ export async function createKeyringFile(
  * @throws CipherlogError `ERR_KEYRING_FILE` if it cannot be read, `ERR_PASSPHRASE`, `ERR_TOKEN`; DecodeError if it is no keyring.
  */
 export async function openKeyringFile(path: string, options: KeyringFileOptions): Promise<Keyring> {
+  screenUnknownOptions('openKeyringFile', options, fileOptions)
   const token = await tokenOf(options)
   const file = new KeyringFile(path, options, token)
   return Keyring.fromBytes(await file.read(), file.save, file.readChanged, token, file.lock)
@@ -71,6 +75,7 @@ export async function changeKeyringPassphrase(
   path: string,
   options: KeyringFileOptions & { readonly newPassphrase: string },
 ): Promise<void> {
+  screenUnknownOptions('changeKeyringPassphrase', options, { ...fileOptions, newPassphrase: true })
   if (typeof options.newPassphrase !== 'string' || options.newPassphrase === '') {
     throw new TypeError('newPassphrase must be a string that is not empty')
   }

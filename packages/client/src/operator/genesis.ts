@@ -3,7 +3,7 @@
  *
  * Answer keys stay on their replicas. Each proves possession for exactly this genesis, here or on another machine.
  */
-import { systemClock, type Clock } from '@cipherlog/core'
+import { screenUnknownOptions, systemClock, type Clock, type OptionsOf } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import {
   formatVersion,
@@ -16,6 +16,7 @@ import {
   type Limits,
   type TrustPolicy,
 } from '@cipherlog/format'
+import { limits as limitsCodec } from '@cipherlog/format/genesis'
 import {
   assembleGenesis,
   clusterOf,
@@ -78,6 +79,19 @@ export interface CreatedGenesis {
  *   refused: keys used twice, a quorum below a majority, a bad proof of possession, a development circuit.
  */
 export async function createGenesis(options: GenesisOptions): Promise<CreatedGenesis> {
+  screenUnknownOptions('createGenesis', options, {
+    name: true,
+    mode: true,
+    members: true,
+    quorum: true,
+    answerPossession: true,
+    operators: { threshold: true, secretKeys: true },
+    recovery: { threshold: true, secretKeys: true, delayMs: true },
+    circuits: true,
+    limits: limitsCodec,
+    rulesVersion: true,
+    clock: true,
+  } satisfies OptionsOf<typeof options>)
   const { members, operators, recovery, clock = systemClock } = options
   const genesis: Genesis = {
     version: formatVersion,

@@ -3,7 +3,7 @@
  *
  * Secrets enter the readers' keyrings before any public part of them leaves this process.
  */
-import { equalBytes, type Random } from '@cipherlog/core'
+import { equalBytes, screenUnknownOptions, type OptionsOf, type Random } from '@cipherlog/core'
 import { inspectBfvPublicKey, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { cellNameKeyOf, elgamalPop, generateElgamalKey, generateReaderKey, loadBfvClient } from '@cipherlog/crypto/seal'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
@@ -104,6 +104,17 @@ export async function makeKeyVersion(input: {
   readonly cellNames?: boolean
   readonly random: Random
 }): Promise<KeyVersion> {
+  screenUnknownOptions('makeKeyVersion', input, {
+    cluster: true,
+    keyset: true,
+    keyEpoch: true,
+    suite: true,
+    members: true,
+    readers: true,
+    shared: true,
+    cellNames: true,
+    random: true,
+  } satisfies OptionsOf<typeof input>)
   const { cluster, keyset, keyEpoch, suite, members, readers, shared = false, random } = input
   const entryOf = (secret: Uint8Array) => ({ type: 'keyVersion', cluster, keyset, keyEpoch, suite, secret }) as const
   if (suite === suites.hpkeXwing && !shared) {

@@ -3,7 +3,7 @@
  * sends its heartbeats. Node only; browsers use `createInlineVerifier`.
  */
 import { Worker } from 'node:worker_threads'
-import { CipherlogError, DecodeError, InvariantViolation } from '@cipherlog/core'
+import { CipherlogError, DecodeError, InvariantViolation, screenUnknownOptions } from '@cipherlog/core'
 import { groupByKey, inOrder } from '../grouping.ts'
 import { batchProofsMax } from '../groth16/engine.ts'
 import { closedError, type ProofVerifier } from '../verifier.ts'
@@ -23,8 +23,9 @@ const batchProofsMin = 8
  * Starts the threads and waits until each has passed its self-test.
  * @throws {@link InvariantViolation} if a self-test fails, {@link CipherlogError} `ERR_PROOF_WORKER` if a thread dies.
  */
-export async function createWorkerVerifier({ threads }: WorkerVerifierOptions): Promise<ProofVerifier> {
-  const verifier = createLazyVerifier({ threads })
+export async function createWorkerVerifier(options: WorkerVerifierOptions): Promise<ProofVerifier> {
+  screenUnknownOptions('createWorkerVerifier', options, { threads: true })
+  const verifier = createLazyVerifier({ threads: options.threads })
   try {
     await verifier.ready()
   } catch (error) {

@@ -5,7 +5,7 @@
  * A receipt shows the verdict that the replicas cosigned. Only an audit shows whether it was right, because the
  * client's key, grant and proof are on the log and not in the receipt.
  */
-import { decode, encode, equalBytes, PolicyError, VerificationError } from '@cipherlog/core'
+import { decode, encode, equalBytes, PolicyError, screenUnknownOptions, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
   bundleBytesMax,
@@ -16,6 +16,7 @@ import {
   leafRecord as leafRecordCodec,
   receipt as receiptCodec,
   signedCommandBundle,
+  trustPolicy as trustPolicyCodec,
   type CommandHead,
   type GroupReceipt,
   type LeafRecord,
@@ -62,6 +63,7 @@ export function encodeReceipt(parts: {
  * that command's verdict.
  * @param parts.bundle - the signed CBOR array of the leaf (bundle, opening, key event), as it was sent.
  * @param parts.command - counted from 0.
+ * @throws TypeError on a demand that only a disclosure can meet, such as `writerKey`.
  * @throws {@link DecodeError} `ERR_DECODE_*`.
  * @throws as {@link openPolicyChain} and {@link PolicyView.verifyCheckpoint}.
  * @throws {@link VerificationError} `ERR_VERIFY_INCLUSION`; `ERR_VERIFY_LEAF` if the leaf is of another group or its
@@ -73,6 +75,12 @@ export function verifyReceipt(parts: {
   readonly bundle?: Uint8Array
   readonly command?: number
 }): VerifiedReceipt {
+  screenUnknownOptions('verifyReceipt', parts, {
+    receipt: true,
+    trustPolicy: trustPolicyCodec,
+    bundle: true,
+    command: true,
+  })
   return openReceipt(parts)(parts.command)
 }
 

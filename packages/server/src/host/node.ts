@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { findTracing } from '@cipherlog/api/tracing'
-import { CipherlogError, toHex, type Clock } from '@cipherlog/core'
+import { CipherlogError, screenUnknownOptions, toHex, type Clock, type OptionsOf } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
@@ -118,6 +118,17 @@ export interface RunningNode {
  * `ERR_TRAIL_*`, `ERR_SIGNED_HEAD`, `ERR_LISTEN_*`, `ERR_RULES_*`; InvariantViolation if the disk contradicts itself.
  */
 export async function startNode(config: NodeConfig, options: NodeOptions = {}): Promise<RunningNode> {
+  screenUnknownOptions('startNode', options, {
+    logger: true,
+    onFatal: true,
+    processMetrics: true,
+    machines: true,
+    placementChoice: true,
+    clock: true,
+    admit: true,
+    onLeadership: true,
+    onApplied: true,
+  } satisfies OptionsOf<typeof options>)
   await findTracing()
   const machines = [...(options.machines ?? []), ...(await loadMachines(config.machinesDir))]
   const { context, keysUsed, signedGenesis } = await createContext(config, options)

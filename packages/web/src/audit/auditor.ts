@@ -7,15 +7,17 @@
 import { auditTrail, trailFiles, type AuditRemark, type TrailSource } from '@cipherlog/audit'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
+import { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
+import type { TrustPolicy } from '@cipherlog/format'
 import type { ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
-import { findTrails, isOfTrail, identifyFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
+import { findTrails, isOfTrail, identifyFile, trustPolicyName, type FoundTrails } from './dropped-files.ts'
 import { choosePolicy, type DroppedPolicy } from './dropped-policies.ts'
 import { httpTrail } from '@cipherlog/audit/http-trail'
-import { checkDisclosure, type CheckedDisclosure } from './disclosure/check.ts'
+import { checkDisclosure, type CheckedDisclosure, type DisclosureDemands } from './disclosure/check.ts'
 import { checkExport, failedExport, type CheckedExport, type ExportRequest } from './export/check.ts'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter } from './record-index.ts'
@@ -107,7 +109,7 @@ export class Auditor implements AuditThread {
       else if (known.is === 'export') found.exports.push({ name: path, file })
       else if (known.is === 'receipt') found.receipts.push({ name: path, bytes: known.bytes })
       else if (known.is === 'disclosure') found.disclosures.push({ name: path, bytes: known.bytes })
-      else if (known.is === 'checkpoint') found.earlier.push(known.seen)
+      else if (known.is === 'checkpoint') found.earlier = found.earlier.concat(known.seen)
       else if (known.is === 'unreadable') found.unreadable.push(path)
       else if (!isOfTrail(path)) found.others.push({ name: path, bytes: known.bytes })
     }
@@ -128,7 +130,8 @@ export class Auditor implements AuditThread {
     }
   }
 
-  async audit({ url, policy: given, earlier, filesOnly }: AuditRequest): Promise<AuditEnd> {
+  async audit(request: AuditRequest): Promise<AuditEnd> {
+    const { url, policy: given, filesOnly } = request
     const { emit, now } = this.#options
     this.stop()
     const running: Running = { gate: undefined, abort: new AbortController(), progress: undefined }
@@ -138,13 +141,11 @@ export class Auditor implements AuditThread {
     const logs = new BrowsedLogs()
     this.#logs = logs
     let policy = given ?? encodeTrustPolicy(trustIn(undefined))
-    let extended: AuditRequest['earlier'] = []
     const finish = (how: Partial<AuditEnd>): AuditEnd => {
       if (this.#running === running) this.#running = undefined
       return {
         remarks,
         policy,
-        extended: extended.length,
         keyEvents: logs.keyEvents,
         logs: logs.summaries(),
         ms: now() - start,
@@ -155,8 +156,6 @@ export class Auditor implements AuditThread {
       const { trail, olderGenerations, groups } = await this.#sourcesOf(url, running.abort.signal)
       if (given === undefined) policy = encodeTrustPolicy(trustIn(await fileIn(trail, 'policy-chain')))
       const trustPolicy = decodeTrustPolicy(policy)
-      const origin = originIn(await fileIn(trail, 'checkpoint'))
-      extended = earlier.filter((seen) => seen.origin === origin)
       this.#verifier ??= this.#options.verifier()
       this.#signatures ??= this.#options.signatures()
       const signatures = await this.#signatures
@@ -168,7 +167,7 @@ export class Auditor implements AuditThread {
         trustPolicy,
         verifier: await this.#verifier,
         ...(signatures && { signatures }),
-        earlier: extended,
+        earlier: earlierOf(request, trustPolicy),
         olderGenerations: olderGenerations.map(({ source }) => source),
         groups: groups.map(({ source }) => source),
         replay: !filesOnly,
@@ -196,11 +195,15 @@ export class Auditor implements AuditThread {
     try {
       const { trail, olderGenerations, groups } = await this.#sourcesOf(request.url, running.abort.signal)
       const signatures = await (this.#signatures ??= this.#options.signatures())
+      const trustPolicy = request.policy
+        ? decodeTrustPolicy(request.policy)
+        : trustIn(await fileIn(trail, 'policy-chain'))
       return await checkExport(request, trail, {
-        trustPolicy: request.policy ? decodeTrustPolicy(request.policy) : trustIn(await fileIn(trail, 'policy-chain')),
+        trustPolicy,
         verifier: await (this.#verifier ??= this.#options.verifier()),
         ...(signatures && { signatures }),
-        earlier: request.earlier,
+        earlier: earlierOf(request, trustPolicy),
+        now: Date.now,
         olderGenerations: olderGenerations.map(({ source }) => source),
         groups: groups.map(({ source }) => source),
         onProgress: this.#pacer(running),
@@ -283,8 +286,8 @@ export class Auditor implements AuditThread {
     return checkReceipt(bytes, policy && decodeTrustPolicy(policy), bundle)
   }
 
-  disclosure(bytes: Uint8Array, policy: Uint8Array | undefined, trustWriter: boolean): CheckedDisclosure {
-    return checkDisclosure(bytes, policy && decodeTrustPolicy(policy), trustWriter)
+  disclosure(bytes: Uint8Array, policy: Uint8Array | undefined, demands: DisclosureDemands): CheckedDisclosure {
+    return checkDisclosure(bytes, policy && decodeTrustPolicy(policy), demands)
   }
 
   async #sourcesOf(url: string | undefined, signal: AbortSignal): Promise<Sources> {
@@ -321,9 +324,23 @@ interface Sources extends TrailsBeside {
   readonly trail: TrailSource
 }
 
-/** The log that a checkpoint names. If it names a wrong one, the audit does not accept it. */
-function originIn(checkpoint: Uint8Array | undefined): string | undefined {
-  return checkpoint && seenIn(checkpoint)?.origin
+/** @throws CipherlogError if a receipt or a disclosure is not valid. That says nothing about the trail. */
+function earlierOf(
+  { earlier, proofs = [] }: Pick<AuditRequest, 'earlier' | 'proofs'>,
+  trustPolicy: TrustPolicy,
+): EarlierCheckpoint[] {
+  const proven = proofs.flatMap(({ name, bytes }) => {
+    try {
+      return checkpointsIn(bytes, trustPolicy)
+    } catch (cause) {
+      if (!(cause instanceof CipherlogError)) throw cause
+      throw new CipherlogError(
+        cause.code,
+        `${name} is not valid, so no trail can be compared with it. ${cause.message}`,
+      )
+    }
+  })
+  return [...earlier, ...proven]
 }
 
 async function fileIn(trail: TrailSource, wanted: string): Promise<Uint8Array | undefined> {

@@ -105,7 +105,7 @@ export function conclude(end: AuditEnd, context: AuditContext): Conclusion {
           ]
         : []),
       ...new Set([...counted].flatMap(([code, count]) => notCheckedInWords[code as FindingCode]?.(count) ?? [])),
-      ...(end.extended === 0 ? [notCompared(context)] : []),
+      ...(context.earlier === 0 ? [notCompared] : []),
       ...never,
     ],
     remarks: findings
@@ -159,10 +159,8 @@ export function plainProblem({ code, where, message }: AuditRemark): PlainProble
   }
 }
 
-const notCompared = ({ earlier }: AuditContext): string =>
-  earlier === 0
-    ? 'Whether history was rewritten since an earlier audit: save this report and add it to the next audit.'
-    : 'Whether history was rewritten since an earlier audit: the checkpoint that you provided belongs to a different log.'
+const notCompared =
+  'Whether history was rewritten since an earlier audit: save this report and add it to the next audit.'
 
 function whatIsLeft({ step, done, total, log }: NonNullable<AuditEnd['stoppedAt']>): string {
   const where = log === undefined ? '' : ` of ${log}`

@@ -1,16 +1,17 @@
 /**
  * Identifies dropped files: a trail folder, a node's data or a backup with the trails of many logs, receipts, disclosures,
- * exports, a trust policy, or a saved checkpoint or report.
+ * exports, a trust policy, or a saved checkpoint, report or state of a monitor.
  *
  * Files are identified by their content. In a folder, only files with the names of trails and trust policies are read,
  * because a cluster's folder also holds keys.
  */
-import { decode, utf8ToString } from '@cipherlog/core'
-import { groupReceipt, receipt, type Seen } from '@cipherlog/format'
+import { keptCheckpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+import { reportBytesMax } from '@cipherlog/client/verify/report-file'
+import { decode } from '@cipherlog/core'
+import { groupReceipt, receipt } from '@cipherlog/format'
 import { beginsAsDisclosure, disclosureBytesMax } from '@cipherlog/format/disclosure'
-import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { noteBytesMax } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, receiptBytesMax, trustPolicyBytesMax } from '@cipherlog/registry'
-import { checkpointInReport, reportBytesMax } from './saved-report.ts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** Files by path. Parts are joined by `/`; the first is the name of the folder that was dropped. */
@@ -40,7 +41,7 @@ export type KnownFile =
   | { readonly is: 'disclosure'; readonly bytes: Uint8Array }
   | { readonly is: 'export' }
   | { readonly is: 'policy'; readonly bytes: Uint8Array }
-  | { readonly is: 'checkpoint'; readonly seen: Seen & { readonly origin: string } }
+  | { readonly is: 'checkpoint'; readonly seen: readonly EarlierCheckpoint[] }
   /** Perhaps the bundle that a receipt is about. */
   | { readonly is: 'other'; readonly bytes: Uint8Array }
   /** The file was deleted meanwhile, or is a folder that was given as a file. */
@@ -80,7 +81,8 @@ function folderOf(path: string, folders: ReadonlyMap<string, unknown>): string |
 
 async function originIn(checkpoint: Blob | undefined): Promise<string | undefined> {
   if (checkpoint === undefined || checkpoint.size > noteBytesMax) return undefined
-  return seenIn(await bytesIn(checkpoint))?.origin
+  const note = await bytesIn(checkpoint)
+  return note && seenIn(note)?.[0]?.origin
 }
 
 /** An origin ends with cluster, group and generation. That claim only decides which trail is audited as which. */
@@ -124,17 +126,11 @@ export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
     const isReceipt = [receipt, groupReceipt].some((codec) => isValid(() => decode(codec as typeof receipt, bytes)))
     if (isReceipt) return { is: 'receipt', bytes }
   }
-  const seen = seenIn(bytes) ?? seenIn(checkpointInReport(bytes))
+  const seen = seenIn(bytes)
   return seen === undefined ? { is: 'other', bytes } : { is: 'checkpoint', seen }
 }
 
-export function seenIn(note: Uint8Array | undefined): (Seen & { readonly origin: string }) | undefined {
-  if (note === undefined || note.length > noteBytesMax) return undefined
-  return unlessInvalid(() => {
-    const { size, rootHash, origin } = parseCheckpoint(parseNote(utf8ToString(note)).text)
-    return { treeSize: size, rootHash, origin }
-  })
-}
+const seenIn = (file: Uint8Array): EarlierCheckpoint[] | undefined => unlessInvalid(() => keptCheckpointsIn(file))
 
 const isValid = (check: () => unknown): boolean => unlessInvalid(() => (check(), true)) === true
 

@@ -6,8 +6,8 @@ import type { PageContext } from '../shell/context.ts'
 import { download } from '../shell/download.ts'
 import { countOfText } from '../shell/text.ts'
 import { conclude, plainProblem, type AuditContext, type Conclusion, type PlainProblem } from './conclusion.ts'
-import type { CheckedDisclosure } from './disclosure/check.ts'
-import { disclosureView } from './disclosure/view.ts'
+import type { DisclosureDemands } from './disclosure/check.ts'
+import { disclosureView, type OpenDisclosure } from './disclosure/view.ts'
 import type { ExportRequest } from './export/check.ts'
 import { exportView, type OpenExport } from './export/view.ts'
 import { droppedFiles, pickedFiles, type PickedFile } from './picked-files.ts'
@@ -17,18 +17,11 @@ import { RecordsView } from './records-view.ts'
 import { checkedView, levelsView, problemsView } from './result-view.ts'
 import { reportPage, savedReport } from './saved-report.ts'
 import { startView } from './start-view.ts'
-import type {
-  AuditEnd,
-  AuditEvent,
-  AuditProgressEvent,
-  AuditRequest,
-  AuditThread,
-  Found,
-  KnownCheckpoint,
-} from './thread-api.ts'
+import type { AuditEnd, AuditEvent, AuditProgressEvent, AuditRequest, AuditThread, Found } from './thread-api.ts'
 import { ThreadClient } from './thread-client.ts'
 
 const lookingNotice = 'Reading the files …'
+const mustExtendNotice = 'The next trail must extend the checkpoint that you gave.'
 
 /** Problems that are shown while an audit runs. */
 const problemsMax = 100
@@ -64,12 +57,14 @@ class AuditTab {
   /** The message about the files that were dropped last. */
   #notice = ''
   #policy: Uint8Array | undefined
-  #earlier: readonly KnownCheckpoint[] = []
+  #earlier: Found['earlier'] = []
+  /** The receipts and disclosures that trails must extend. */
+  #proofs: Found['receipts'] = []
   #filesOnly = false
   #running: Running | undefined
   #ended: Ended | undefined
-  #receipts: readonly { readonly name: string; readonly receipt: CheckedReceipt }[] = []
-  #disclosures: (Found['disclosures'][number] & { checked: CheckedDisclosure })[] = []
+  #receipts: readonly (Found['receipts'][number] & { readonly receipt: CheckedReceipt })[] = []
+  #disclosures: OpenDisclosure[] = []
   #export: OpenExport | undefined
   /** Drops are read one after the other, because the worker holds the files of one. */
   #lastDrop: Promise<void> = Promise.resolve()
@@ -106,7 +101,7 @@ class AuditTab {
     const isFirst = this.#receipts.length + this.#disclosures.length === 0 && this.#export === undefined
     return html`${isFirst ? nothing : this.#noticeView()}
     ${this.#receipts.map(({ name, receipt }) => receiptView(name, receipt))}
-    ${this.#disclosures.map((each) => disclosureView(each.name, each.checked, () => void this.#trustWriter(each)))}
+    ${this.#disclosures.map((each) => this.#disclosureView(each))} ${this.#keepView()}
     ${this.#export === undefined ? nothing : this.#exportView(this.#export)}
     ${startView({
       isFirst,
@@ -114,7 +109,13 @@ class AuditTab {
       notice: isFirst ? this.#notice : '',
       trailUrl: this.#page.trailUrl,
       trust: this.#trust(),
-      earlier: this.#earlier.length,
+      earlier: this.#earlier.length + this.#proofs.length,
+      onForget: () => {
+        this.#earlier = []
+        this.#proofs = []
+        this.#notice = ''
+        this.draw()
+      },
       filesOnly: this.#filesOnly,
       onFiles: (input) => this.#take(pickedFiles(input)),
       onUrl: (url) => {
@@ -127,6 +128,34 @@ class AuditTab {
 
   #noticeView(): TemplateResult | typeof nothing {
     return this.#notice === '' ? nothing : html`<p role="status"><strong>${this.#notice}</strong></p>`
+  }
+
+  #disclosureView(open: OpenDisclosure): TemplateResult {
+    return disclosureView(open, {
+      onVerify: (demands) => void this.#checkDisclosure(open, demands),
+      onEdit: () => {
+        open.checked = undefined
+        // A check that is still running must not show its verdict.
+        open.demands = { ...open.demands }
+        this.draw()
+      },
+    })
+  }
+
+  /** A file that is verified by itself may be newer than the next trail, so the user decides whether it binds that trail. */
+  #keepView(): TemplateResult | typeof nothing {
+    const valid = [
+      ...this.#receipts.filter(({ receipt }) => receipt.valid),
+      ...this.#disclosures.filter(({ checked }) => checked?.valid),
+    ].filter(({ bytes }) => !this.#proofs.some((kept) => kept.bytes === bytes))
+    if (valid.length === 0) return nothing
+    const keep = (): void => {
+      this.#proofs = [...this.#proofs, ...valid.map(({ name, bytes }) => ({ name, bytes }))]
+      this.#notice = mustExtendNotice
+      this.#page.announce(this.#notice)
+      this.draw()
+    }
+    return html`<p><button class="plain" @click=${keep}>Compare with the next trail</button></p>`
   }
 
   #exportView(open: OpenExport): TemplateResult {
@@ -232,17 +261,18 @@ class AuditTab {
     const exported = exports[0] ?? (keepsExport ? this.#export : undefined)
     this.#export = exported && { name: exported.name, file: exported.file, trail }
     const audits = trail !== undefined && exported === undefined
+    if ((trail ?? exported) !== undefined) this.#proofs = [...this.#proofs, ...proofs]
     const bundle = !audits && receipts.length === 1 && others.length === 1 ? others[0]!.bytes : undefined
     if (!audits) await this.#checkReceipts(found, bundle)
     this.#notice = noticeOf(found, {
       unknown: [...(bundle ? [] : others.map(({ name }) => name)), ...found.unused],
-      postponed: [...exports.slice(1), ...(audits ? proofs : [])].map(({ name }) => name),
+      postponed: exports.slice(1).map(({ name }) => name),
       hasSubject: proofs.length > 0 || (exported ?? found.trail) !== undefined,
     })
     if (audits) return void this.#audit(undefined, trail)
     const results = [
       ...this.#receipts.map(({ receipt }) => receipt),
-      ...this.#disclosures.map(({ checked }) => checked),
+      ...this.#disclosures.flatMap(({ checked }) => checked ?? []),
     ]
     const ofExport = exported === undefined ? [] : ['The export is not verified yet.']
     this.#page.announce([this.#notice, ...results.map(({ says }) => says), ...ofExport].join(' ').trim())
@@ -260,6 +290,7 @@ class AuditTab {
       file: open.file,
       demands,
       earlier: this.#earlierFor(url),
+      proofs: this.#proofs,
       ...(url && { url }),
       ...(policy && { policy }),
     }
@@ -274,22 +305,26 @@ class AuditTab {
 
   async #checkReceipts({ receipts, disclosures }: Found, bundle: Uint8Array | undefined): Promise<void> {
     const { policy } = this.#trust()
-    const checked: { name: string; receipt: CheckedReceipt }[] = []
+    const checked: { name: string; bytes: Uint8Array; receipt: CheckedReceipt }[] = []
     for (const { name, bytes } of receipts) {
-      checked.push({ name, receipt: await this.#call('receipt', bytes, policy, bundle) })
+      checked.push({ name, bytes, receipt: await this.#call('receipt', bytes, policy, bundle) })
     }
     this.#disclosures = await Promise.all(
       disclosures.map(async (each) => ({
         ...each,
-        checked: await this.#call('disclosure', each.bytes, policy, false),
+        checked: await this.#call('disclosure', each.bytes, policy, {}),
+        demands: {},
       })),
     )
     this.#receipts = checked
   }
 
-  async #trustWriter(disclosure: { readonly bytes: Uint8Array; checked: CheckedDisclosure }): Promise<void> {
-    disclosure.checked = await this.#call('disclosure', disclosure.bytes, this.#trust().policy, true)
-    this.#page.announce(disclosure.checked.says)
+  async #checkDisclosure(open: OpenDisclosure, demands: DisclosureDemands): Promise<void> {
+    open.demands = demands
+    const checked = await this.#call('disclosure', open.bytes, this.#trust().policy, demands)
+    if (open.demands !== demands) return
+    open.checked = checked
+    this.#page.announce(checked.says)
     this.draw()
   }
 
@@ -300,7 +335,7 @@ class AuditTab {
     return trust === undefined ? { policy: undefined, by: 'trail' } : { policy: trust.bytes, by: trust.by }
   }
 
-  #earlierFor(url: string | undefined): KnownCheckpoint[] {
+  #earlierFor(url: string | undefined): Found['earlier'] {
     const seen = this.#page.checkpoint
     const known = seen === undefined ? [] : [{ origin: seen.origin, treeSize: seen.size, rootHash: seen.rootHash }]
     // A trail that was copied earlier may end before what the page sees now.
@@ -311,8 +346,9 @@ class AuditTab {
   async #audit(url: string | undefined, trail: string, withTrust = true): Promise<void> {
     const { policy, by } = withTrust ? this.#trust() : { policy: undefined, by: 'trail' as const }
     const earlier = this.#earlierFor(url)
-    const request = { earlier, filesOnly: this.#filesOnly, ...(url && { url }), ...(policy && { policy }) }
-    const context = { trail, trustedBy: by, filesOnly: this.#filesOnly, earlier: earlier.length }
+    const proofs = this.#proofs
+    const request = { earlier, proofs, filesOnly: this.#filesOnly, ...(url && { url }), ...(policy && { policy }) }
+    const context = { trail, trustedBy: by, filesOnly: this.#filesOnly, earlier: earlier.length + proofs.length }
     const running: Running = { context, problems: [], isPaused: false }
     this.#clearVerdicts()
     this.#running = running
@@ -420,7 +456,7 @@ function noticeOf(
     policy !== undefined &&
       !hasSubject &&
       'The trust policy is loaded. Now add a trail, a receipt, a disclosure or an export.',
-    earlier.length > 0 && trail === undefined && 'The next trail must extend the checkpoint that you gave.',
+    earlier.length > 0 && trail === undefined && mustExtendNotice,
   ].filter((part) => part !== false)
   if (!hasSubject && (parts.length === 0 || unknown.some((name) => name.endsWith('/')))) {
     parts.push('There is no trail here: a trail is a folder with a file “checkpoint” and a folder “tile”.')

@@ -90,7 +90,7 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
       says: verdictTexts(verdict)[0],
     })),
   }
-  if (verified === undefined) return { valid: false, says: error!.message, ...found }
+  if (verified === undefined) return { valid: false, says: `${error!.message} (${error!.code})`, ...found }
   return { valid: true, says: summaryOf(verified), ...found }
 }
 

@@ -4,15 +4,13 @@
  *
  * A later audit takes the file as an earlier checkpoint: the trail must then extend it.
  */
-import { utf8 } from '@cipherlog/core'
+import { reportScriptStart } from '@cipherlog/client/verify/report-file'
 import type { AuditContext, Conclusion, PlainProblem } from './conclusion.ts'
 import type { AuditEnd, KeyEventLine } from './thread-api.ts'
 import { countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
 
-export const reportBytesMax = 16_777_216
 const format = 'cipherlog-audit-report'
-const scriptStart = '<script type="application/json" id="report">'
 /** Key events that the page lists. The JSON has all. */
 const keyEventsShown = 200
 
@@ -103,25 +101,10 @@ ${section('Remarks', remarks, (line) => line)}
 ${section(keyEventsTitle, keyEvents.slice(0, keyEventsShown), keyEventItem)}
 ${checkpoint === undefined ? '' : markup`<h2>The signed checkpoint</h2><p>Keep this file. Add it to the next audit to detect a rewritten history.</p><pre>${checkpoint}</pre>`}
 </main>
-${raw(scriptStart)}${raw(JSON.stringify(saved).replaceAll('<', '\\u003c'))}</script>
+${raw(reportScriptStart)}${raw(JSON.stringify(saved).replaceAll('<', '\\u003c'))}</script>
 </body>
 </html>
 `.text
-}
-
-/** The checkpoint that a report holds; undefined if the file is not a report. */
-export function checkpointInReport(file: Uint8Array): Uint8Array | undefined {
-  const text = new TextDecoder().decode(file)
-  const start = text.indexOf(scriptStart)
-  const json = start === -1 ? text : text.slice(start + scriptStart.length, text.indexOf('</script>', start))
-  if (!json.trimStart().startsWith('{')) return undefined
-  try {
-    const saved = JSON.parse(json) as Partial<SavedReport>
-    return saved.format === format && typeof saved.checkpoint === 'string' ? utf8(saved.checkpoint) : undefined
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined
-    throw error
-  }
 }
 
 const countsOf = (counts: Readonly<Record<string, number>>): string =>

@@ -15,6 +15,7 @@ export interface StartOptions {
   readonly earlier: number
   readonly filesOnly: boolean
   readonly onFiles: (input: HTMLInputElement) => void
+  readonly onForget: () => void
   readonly onUrl: (url: string) => void
   readonly onFilesOnly: (filesOnly: boolean) => void
 }
@@ -62,10 +63,10 @@ export function startView(options: StartOptions): TemplateResult {
     <section>
       <h2>How it is checked</h2>
       <p>${trustText(trust)}</p>
-      ${earlier === 0 ? nothing : html`<p>The trail must extend ${countOfText(earlier, 'earlier checkpoint')}.</p>`}
+      ${earlier === 0 ? nothing : html`<p>The trail must extend ${countOfText(earlier, 'earlier checkpoint')}. <button class="plain" @click=${options.onForget}>Forget ${earlier === 1 ? 'it' : 'them'}</button></p>`}
       <p class="about">
         Drop a trust policy (<code>trust-policy.cbor</code>) to name the cluster that you trust, or the report of an
-        earlier audit to detect a rewritten history.
+        earlier audit or the state of <code>audit watch</code> to detect a rewritten history.
       </p>
       <label ?hidden=${hasExport}
         ><input

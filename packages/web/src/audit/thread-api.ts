@@ -1,14 +1,11 @@
 /** The messages between the page and the auditor's worker. Every call has one answer; events may arrive in between. */
 import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
-import type { Seen } from '@cipherlog/format'
-import type { CheckedDisclosure } from './disclosure/check.ts'
+import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+import type { CheckedDisclosure, DisclosureDemands } from './disclosure/check.ts'
 import type { CheckedExport, ExportRequest } from './export/check.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter, TimeSpan } from './record-index.ts'
 import type { RecordRow, RowDetails } from './read-leaf.ts'
-
-/** A checkpoint that this auditor knows from before. */
-export type KnownCheckpoint = Seen & { readonly origin: string }
 
 /** The dropped files, by kind. */
 export interface Found {
@@ -32,7 +29,7 @@ export interface Found {
   readonly unused: readonly string[]
   /** Perhaps a bundle that a receipt is about. */
   readonly others: readonly { readonly name: string; readonly bytes: Uint8Array }[]
-  readonly earlier: readonly KnownCheckpoint[]
+  readonly earlier: readonly EarlierCheckpoint[]
   /** Paths of relevant files that the browser cannot read. */
   readonly unreadable: readonly string[]
 }
@@ -42,7 +39,9 @@ export interface AuditRequest {
   readonly url?: string
   /** If undefined, the cluster is taken from the trail itself. */
   readonly policy?: Uint8Array
-  readonly earlier: readonly KnownCheckpoint[]
+  readonly earlier: readonly EarlierCheckpoint[]
+  /** Receipts and disclosures whose checkpoints the trail must extend too. */
+  readonly proofs?: Found['receipts']
   /** Verdicts and sums are not computed again. */
   readonly filesOnly: boolean
 }
@@ -76,8 +75,6 @@ export interface AuditEnd {
   readonly remarks: readonly (AuditRemark & { readonly kind: 'problem' | 'finding' })[]
   /** The signed note that was audited. */
   readonly checkpoint?: string
-  /** How many earlier checkpoints are of this log, so that it had to extend them. */
-  readonly extended: number
   readonly ms: number
   /** The trust policy under which it was audited. */
   readonly policy: Uint8Array
@@ -133,7 +130,7 @@ export interface AuditThread {
   /** Without a policy the cluster is taken from the receipt itself. */
   receipt(bytes: Uint8Array, policy: Uint8Array | undefined, bundle?: Uint8Array): CheckedReceipt
   /** As for a receipt. */
-  disclosure(bytes: Uint8Array, policy: Uint8Array | undefined, trustWriter: boolean): CheckedDisclosure
+  disclosure(bytes: Uint8Array, policy: Uint8Array | undefined, demands: DisclosureDemands): CheckedDisclosure
 }
 
 export type Question = {

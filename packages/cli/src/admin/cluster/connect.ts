@@ -1,4 +1,5 @@
 /** Connects the SDK to the cluster of a directory. */
+import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import {
   Cipherlog,
   CipherlogError,
@@ -42,6 +43,15 @@ export async function connectAs(
   passphrase: string,
   options: ConnectAsOptions = {},
 ): Promise<Cipherlog> {
+  screenUnknownOptions('connectAs', options, {
+    endpoints: true,
+    memory: true,
+    readOnly: true,
+    registryMaxAgeMs: true,
+    proofThreads: true,
+    onKeyMissing: true,
+    bundleStore: true,
+  } satisfies OptionsOf<typeof options>)
   const { endpoints = profile.endpoints, readOnly = false, registryMaxAgeMs, proofThreads, onKeyMissing } = options
   const { keyring: opened, identity, trustPolicy, tls } = await openProfile(profile, passphrase)
   const keyring = readOnly ? neverSaved(opened) : opened

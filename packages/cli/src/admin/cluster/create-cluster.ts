@@ -6,7 +6,7 @@ import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { createKeyringFile } from '@cipherlog/client'
 import { createGenesis, readerOf } from '@cipherlog/client/operator'
-import { CipherlogError, systemRandom, toHex, type Random } from '@cipherlog/core'
+import { CipherlogError, screenUnknownOptions, systemRandom, toHex, type OptionsOf, type Random } from '@cipherlog/core'
 import { cosignersMax, type modes, roles, type Circuit, type CosignerMember, type NodeKeys } from '@cipherlog/format'
 import { encodeTrustPolicy, possessionOf } from '@cipherlog/registry'
 import { cosignerMemberOf, freePorts, generateNodeKeys, portProblem } from '@cipherlog/server'
@@ -62,6 +62,19 @@ const defaultBasePort = 7101
  * @throws CipherlogError `ERR_DIRECTORY` if it is not empty, `ERR_LISTEN_ADDRESS_IN_USE`; as `createGenesis`.
  */
 export async function createCluster(directory: string, options: NewCluster): Promise<Profile> {
+  screenUnknownOptions('createCluster', options, {
+    name: true,
+    nodes: true,
+    basePort: true,
+    hosts: { name: true, address: true, zone: true },
+    founders: true,
+    passphrase: true,
+    logN: true,
+    mode: true,
+    rulesVersion: true,
+    token: true,
+    random: true,
+  } satisfies OptionsOf<typeof options>)
   const { name, nodes, passphrase, mode = 'development', rulesVersion, token, random = systemRandom } = options
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > cosignersMax) {
     throw new RangeError(`a cluster has 1 to ${cosignersMax} replicas, not ${nodes}`)

@@ -1,7 +1,8 @@
 /** `cipherlog audit verify`: verifies a whole trail offline. */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import type { AuditRemark, AuditReport } from '@cipherlog/audit'
+import type { AuditReport } from '@cipherlog/audit'
+import { checkpointAge, formatAge } from '@cipherlog/audit/checkpoint-age'
 import { CipherlogError, formatDuration } from '@cipherlog/core'
 import { ownMachines } from '../../admin/backup/own-machines.ts'
 import { clusterFiles, nodeFiles } from '../../admin/cluster/layout.ts'
@@ -31,8 +32,6 @@ interface VerifyOptions {
 
 /** Replicas sign an unchanged checkpoint every 20 s, so a server that shows an older one than this is behind or lies. */
 const servedAgeMsMax = 600_000
-/** Clients accept signatures that are this far ahead of their clock. */
-const aheadMsMax = 60_000
 
 export function addAudit(program: CliCommand): void {
   const audit = program.command('audit').description('verify a trail or an export, or monitor a cluster from outside')
@@ -49,7 +48,7 @@ export function addAudit(program: CliCommand): void {
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option(
       '--earlier <file>',
-      'a checkpoint, receipt, disclosure or state of `audit watch` that the trail must extend; may be repeated',
+      'a checkpoint, receipt, disclosure, report of the page or state of `audit watch` that the trail must extend; may be repeated',
       collect,
       [],
     )
@@ -102,14 +101,12 @@ export function addAudit(program: CliCommand): void {
         earlier: await readEarlier(options.earlier, trustPolicy),
         machines: await ownMachines(options.machinesDir),
         replay: options.filesOnly !== true,
+        ageMsMax: maxAge,
         onProgress: showSteps(output),
       }
       const kept =
         options.store === undefined ? undefined : { folder: resolve(options.store), cluster: trustPolicy.cluster, warn }
-      const report = withAgeMax(
-        await withReplayStore(kept, (store) => auditTrails(store, trails, auditOptions)),
-        maxAge,
-      )
+      const report = await withReplayStore(kept, (store) => auditTrails(store, trails, auditOptions))
       output.progress(undefined)
       output.result(report, formatReport(report))
       const ageMs = ageOf(report) ?? 0
@@ -130,26 +127,8 @@ export function addAudit(program: CliCommand): void {
   addAuditWatch(audit)
 }
 
-/** An old trail is as valid as the newest. Only the time in the cosignatures tells them apart. */
-function withAgeMax(report: AuditReport, ageMsMax: number | undefined): AuditReport {
-  const ageMs = ageOf(report)
-  if (ageMs === undefined || ageMsMax === undefined || (ageMs >= 0 && ageMs <= ageMsMax)) return report
-  const why = ageMs < 0 ? 'so --max-age cannot be checked' : 'which is more than --max-age allows'
-  const message = `A quorum signed this checkpoint ${formatAge(ageMs)}, ${why}. Fetch the trail from another node, and check the clock of this machine.`
-  const problems = [...report.problems, problem('ERR_AUDIT_STALE', 'checkpoint', message)]
-  return { ...report, valid: false, complete: false, problems }
-}
-
-const problem = (code: string, where: string, message: string): AuditRemark => ({ code, where, message })
-
-/** Negative if the signatures are so far in the future that clients refuse them. */
-function ageOf({ cosignedAt }: AuditReport): number | undefined {
-  if (cosignedAt === undefined) return undefined
-  const ageMs = Date.now() - cosignedAt * 1000
-  return ageMs < -aheadMsMax ? ageMs : Math.max(0, ageMs)
-}
-
-const formatAge = (ageMs: number): string => `${formatDuration(ageMs)} ${ageMs < 0 ? 'in the future' : 'ago'}`
+const ageOf = ({ cosignedAt }: AuditReport): number | undefined =>
+  cosignedAt === undefined ? undefined : checkpointAge(cosignedAt, Date.now())
 
 function requireTrail(folder: string, directory: string): void {
   if (['checkpoint', 'tile', 'backup.json'].some((name) => existsSync(join(folder, name)))) return

@@ -11,12 +11,21 @@ import {
   equalBytes,
   errorCode,
   PolicyError,
+  screenUnknownOptions,
   toHex,
   VerificationError,
+  type OptionsOf,
 } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
-import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@cipherlog/format'
+import {
+  commandArguments,
+  expiryTime,
+  suites,
+  trustPolicy as trustPolicyCodec,
+  verdictName,
+  verdicts,
+} from '@cipherlog/format'
 import type { CommandHead, TrustPolicy, Verdict } from '@cipherlog/format'
 import { contextBytes } from '@cipherlog/format/command-bundle'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
@@ -100,14 +109,16 @@ export function verifyDisclosure<T = Value>(parts: {
   readonly writerKey?: Uint8Array | undefined
   readonly policyChain?: Uint8Array | undefined
 }): VerifiedDisclosure<T> {
+  screenUnknownOptions('verifyDisclosure', parts, {
+    disclosure: true,
+    trustPolicy: trustPolicyCodec,
+    trustWriter: true,
+    requireSignature: true,
+    writerKey: true,
+    policyChain: true,
+  } satisfies OptionsOf<typeof parts>)
   const { disclosure, trustPolicy, trustWriter, requireSignature, writerKey, policyChain } = parts
   checkArgument('the disclosure', disclosure, 'Uint8Array')
-  // Other fields are ignored, because callers pass whole objects. A misspelt demand must not pass for one.
-  const misspelt = Object.keys(parts).find(
-    (key) => key !== 'writerKey' && key !== 'policyChain' && /^(?:writer.?keys?|policy.?chain)$/i.test(key),
-  )
-  if (misspelt !== undefined)
-    throw new TypeError(`verifyDisclosure() has no option ${misspelt}; write writerKey or policyChain`)
   checkOptions(
     'verifyDisclosure',
     { trustWriter, requireSignature, writerKey, policyChain },

@@ -7,6 +7,8 @@ import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { partsOf } from '../receipt-steps.ts'
 import { trustIn } from '../trust-in.ts'
 
+export type DisclosureDemands = Omit<Parameters<typeof verifyDisclosure>[0], 'disclosure' | 'trustPolicy'>
+
 export type CheckedDisclosure =
   | { readonly valid: false; readonly says: string; readonly needsTrustInWriter: boolean }
   | (DisclosureText & {
@@ -20,11 +22,11 @@ export type CheckedDisclosure =
 export function checkDisclosure(
   disclosure: Uint8Array,
   policy: TrustPolicy | undefined,
-  trustWriter: boolean,
+  demands: DisclosureDemands,
 ): CheckedDisclosure {
   try {
     const trustPolicy = policy ?? trustIn(partsOf(decodeDisclosure(disclosure).receipt).policyChain)
-    const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter })
+    const verified = verifyDisclosure({ ...demands, disclosure, trustPolicy })
     const cluster = toHex(trustPolicy.cluster)
     const signers = verified.checkpoint.rescued ? 'In a rescue, the operators' : 'The replicas'
     const signed =
@@ -35,9 +37,9 @@ export function checkDisclosure(
       verified.restsOn === 'signature'
         ? `${signed} Its writer has signed it too.`
         : `${signed} The file has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for version 2.`
-    const text = disclosureText(verified)
+    const text = disclosureText(verified, demands)
     const ofRestore = text.mayBeOfOperators
-      ? " It rests on a restore, which present or former operators alone could have forged, so compare the key below with the writer's own."
+      ? " It rests on a restore, which present or former operators alone could have forged, so enter the writer's own key or the cluster's policy chain below."
       : ''
     const hasCaveat =
       policy === undefined || verified.binding === 'writer' || verified.restsOn === 'quorum' || text.mayBeOfOperators

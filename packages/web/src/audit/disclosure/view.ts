@@ -1,10 +1,68 @@
 /** A disclosed record, and what its disclosure does not prove. The writer's text only ever becomes a text node. */
 import { html, nothing, type TemplateResult } from 'lit-html'
+import { fromHex } from '@cipherlog/core'
+import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { download } from '../../shell/download.ts'
 import { capital } from '../../shell/text.ts'
-import type { CheckedDisclosure } from './check.ts'
+import type { CheckedDisclosure, DisclosureDemands } from './check.ts'
 
-export function disclosureView(name: string, checked: CheckedDisclosure, onTrustWriter: () => void): TemplateResult {
+export interface OpenDisclosure {
+  readonly name: string
+  readonly bytes: Uint8Array
+  demands: DisclosureDemands
+  /** Undefined from a change of a field until the next check, because a verdict holds only for its demands. */
+  checked: CheckedDisclosure | undefined
+}
+
+interface DisclosureActions {
+  readonly onVerify: (demands: DisclosureDemands) => void
+  readonly onEdit: () => void
+}
+
+/** No field is filled from the file, because a key that arrives with a disclosure proves nothing. */
+export function disclosureView(
+  { name, demands, checked }: OpenDisclosure,
+  { onVerify, onEdit }: DisclosureActions,
+): TemplateResult {
+  const submit = async (event: SubmitEvent): Promise<void> => {
+    event.preventDefault()
+    const form = new FormData(event.target as HTMLFormElement)
+    const [key, chain] = [(form.get('writerKey') as string).trim().toLowerCase(), form.get('policyChain') as File]
+    onVerify({
+      trustWriter: demands.trustWriter,
+      requireSignature: form.has('requireSignature'),
+      writerKey: key === '' ? undefined : fromHex(key),
+      policyChain:
+        chain.name === '' ? undefined : new Uint8Array(await chain.slice(0, policyChainBytesMax + 1).arrayBuffer()),
+    })
+  }
+  return html`${
+      checked === undefined
+        ? html`<section class="summary waiting">
+            <h1>This disclosure is not verified yet</h1>
+            <p class="about">${name}</p>
+          </section>`
+        : verdictView(name, checked, () => onVerify({ ...demands, trustWriter: true }))
+    }
+    <section class="card export">
+      <h2>The disclosure that you expect</h2>
+      <p class="about">These fields are optional. Take the key and the chain from a source that you trust.</p>
+      <form @submit=${(event: SubmitEvent) => void submit(event)} @input=${onEdit}>
+        <div class="filters">
+          <label
+            >Writer's key <input name="writerKey" size="38" pattern=" *[0-9a-fA-F]{64} *" title="64 hex digits"
+          /></label>
+          <label>Policy chain <input name="policyChain" type="file" /></label>
+        </div>
+        <p>
+          <label><input name="requireSignature" type="checkbox" /> Require the writer's signature</label>
+        </p>
+        <div class="line"><button>Verify the disclosure</button></div>
+      </form>
+    </section>`
+}
+
+function verdictView(name: string, checked: CheckedDisclosure, onTrustWriter: () => void): TemplateResult {
   if (!checked.valid) {
     const { says, needsTrustInWriter } = checked
     return html`<section class="summary ${needsTrustInWriter ? 'warning' : 'critical'}">

@@ -1,0 +1,21 @@
+/** An old trail is as valid as the newest. Only the time in the cosignatures tells them apart. */
+import { formatDuration } from '@cipherlog/core'
+import type { Remarks } from './report.ts'
+
+/** Clients accept signatures that are this far ahead of their clock. */
+const aheadMsMax = 60_000
+
+/** In milliseconds. Negative if the signatures are so far in the future that clients refuse them. */
+export function checkpointAge(cosignedAtSeconds: number, now: number): number {
+  const ageMs = now - cosignedAtSeconds * 1000
+  return ageMs < -aheadMsMax ? ageMs : Math.max(0, ageMs)
+}
+
+export const formatAge = (ageMs: number): string => `${formatDuration(ageMs)} ${ageMs < 0 ? 'in the future' : 'ago'}`
+
+export function checkAge(ageMs: number, ageMsMax: number, remarks: Remarks): void {
+  if (ageMs >= 0 && ageMs <= ageMsMax) return
+  const why = ageMs < 0 ? 'so its age cannot be checked' : 'which is more than ageMsMax or --max-age allows'
+  const message = `A quorum signed this checkpoint ${formatAge(ageMs)}, ${why}. Fetch the trail from another node, and check the clock of this machine.`
+  remarks.problem('ERR_AUDIT_STALE', 'checkpoint', message)
+}

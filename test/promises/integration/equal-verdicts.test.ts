@@ -1,0 +1,296 @@
+/** One table of good and bad evidence. The command, the library and the page's auditor must each give the verdict of its row. */
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { run } from '@cipherlog/cli'
+import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { Cipherlog, decodeTrustPolicy, encodeTrustPolicy, inMemory } from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
+import { verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
+import { errorCode, toHex } from '@cipherlog/core'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { createInlineVerifier } from '@cipherlog/proof'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import {
+  auditExport,
+  auditTrail,
+  checkpointsIn,
+  trailDirectory,
+  type AuditReport,
+} from '../../../packages/cli/src/export/audit-entry.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
+import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
+import { reportPage, savedReport } from '../../../packages/web/src/audit/saved-report.ts'
+import { quickenKeyring } from '../../support/quick-keyring.ts'
+
+/** The texts name files, apart from `namespace`. */
+interface Row {
+  /** A backup, or a folder with the same layout. */
+  readonly trail?: string
+  readonly exported?: string
+  readonly receipt?: string
+  readonly disclosure?: string
+  readonly policy?: string
+  readonly earlier?: string
+  readonly namespace?: string
+  readonly bundle?: string
+  readonly writerKey?: string
+  readonly policyChain?: string
+  readonly requireSignature?: true
+}
+
+/** The backup `old` has the record `kept`, and `full` also has `lost`. The cluster was restored from `old`, and is now `new`. */
+const table: readonly (readonly [verdict: string, row: Row])[] = [
+  ['valid', { trail: 'new' }],
+  ['ERR_POLICY_GENESIS', { trail: 'with-policy', policy: 'other.policy' }],
+  ['ERR_AUDIT_DIGEST', { trail: 'changed' }],
+  ...['receipt', 'disclosure', 'checkpoint', 'group-checkpoint', 'watch', 'report'].flatMap((kind) => [
+    ['valid', { trail: 'full', earlier: `lost.${kind}` }] as const,
+    ['valid', { trail: 'new', earlier: `kept.${kind}` }] as const,
+    ['ERR_AUDIT_ROLLED_BACK', { trail: 'new', earlier: `lost.${kind}` }] as const,
+  ]),
+  ['ERR_AUDIT_ROLLED_BACK', { trail: 'with-longer-trails', earlier: 'lost.checkpoint' }],
+  ['ERR_AUDIT_ROLLED_BACK', { trail: 'with-longer-trails', earlier: 'lost.receipt' }],
+  ['valid', { trail: 'with-longer-trails', earlier: 'kept.receipt' }],
+  ['ERR_AUDIT_MISSING', { trail: 'without-groups', earlier: 'kept.group-checkpoint' }],
+  ['ERR_VERIFY_INCLUSION', { trail: 'new', earlier: 'changed.receipt' }],
+  ['valid', { exported: 'kept.jsonl', trail: 'new', namespace: 'visits', earlier: 'kept.receipt' }],
+  ['ERR_AUDIT_INVALID', { exported: 'kept.jsonl', trail: 'new', earlier: 'lost.watch' }],
+  ['ERR_AUDIT_INVALID', { exported: 'kept.jsonl', trail: 'with-policy', policy: 'other.policy' }],
+  ['ERR_EXPORT_SCOPE', { exported: 'kept.jsonl', trail: 'new', namespace: 'orders' }],
+  ['ERR_EXPORT_INCOMPLETE', { exported: 'shortened.jsonl', trail: 'new' }],
+  ['valid', { receipt: 'kept.receipt', bundle: 'kept.bundle' }],
+  ['ERR_VERIFY_BUNDLE', { receipt: 'kept.receipt', bundle: 'lost.bundle' }],
+  ['ERR_VERIFY_INCLUSION', { receipt: 'changed.receipt' }],
+  ['ERR_POLICY_GENESIS', { receipt: 'kept.receipt', policy: 'other.policy' }],
+  ['valid', { disclosure: 'new.disclosure', writerKey: 'writer.key', policyChain: 'new/trail/policy-chain' }],
+  ['ERR_POLICY_CHAIN', { disclosure: 'new.disclosure', policyChain: 'full/trail/policy-chain' }],
+  ['ERR_POLICY_WRITER_KEY', { disclosure: 'kept.disclosure', writerKey: 'other.key' }],
+  ['ERR_POLICY_GENESIS', { disclosure: 'kept.disclosure', policy: 'other.policy' }],
+  ['valid', { disclosure: 'kept.unsigned' }],
+  ['ERR_POLICY_SIGNATURE', { disclosure: 'kept.unsigned', requireSignature: true }],
+]
+
+const folder = mkdtempSync(join(tmpdir(), 'cipherlog-verdicts-'))
+const passphrase = 'only for this test'
+const at = (name: string): string => join(folder, name)
+const read = (name: string) => new Uint8Array(readFileSync(at(name)))
+const optional = (name: string | undefined) => (name === undefined ? undefined : read(name))
+const copy = (from: string, to: string): void => cpSync(at(from), at(to), { recursive: true })
+const groupsIn = (name: string): string[] =>
+  existsSync(at(`${name}/groups`))
+    ? readdirSync(at(`${name}/groups`)).map((group) => `${name}/groups/${group}/trail`)
+    : []
+const verdictOf = ({ valid, problems }: AuditReport): string => (valid ? 'valid' : problems[0]!.code)
+
+async function attempt(...words: string[]) {
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  return { code: await run(['--dir', at('cluster'), '--json', ...words], io), out: io.out(), err: io.err() }
+}
+
+async function cipherlog(...words: string[]): Promise<void> {
+  const { code, err } = await attempt(...words)
+  expect(code, err).toBe(0)
+}
+
+async function byCommand({ trail, exported, policy = 'own.policy', ...row }: Row): Promise<string | undefined> {
+  const files = { policy, earlier: row.earlier, bundle: row.bundle, 'policy-chain': row.policyChain }
+  const { code, out, err } = await attempt(
+    ...(trail === undefined
+      ? ['receipt', 'verify', at((row.receipt ?? row.disclosure)!)]
+      : ['audit', ...(exported === undefined ? ['verify'] : ['export', at(exported)]), at(trail)]),
+    ...Object.entries(files).flatMap(([option, name]) => (name === undefined ? [] : [`--${option}`, at(name)])),
+    ...(row.namespace === undefined ? [] : ['--namespace', row.namespace]),
+    ...(row.writerKey === undefined ? [] : ['--writer-key', toHex(read(row.writerKey))]),
+    ...(row.requireSignature ? ['--require-signature'] : []),
+  )
+  return code === 0 ? 'valid' : /ERR_\w+/.exec(out + err)?.[0]
+}
+
+const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
+  writerKey: optional(writerKey),
+  policyChain: optional(policyChain),
+  requireSignature,
+})
+
+async function byLibrary(row: Row): Promise<string> {
+  const { trail, exported, receipt, disclosure, namespace } = row
+  const trustPolicy = decodeTrustPolicy(read(row.policy ?? 'own.policy'))
+  const earlier = row.earlier === undefined ? [] : checkpointsIn(read(row.earlier), trustPolicy)
+  if (receipt !== undefined) verifyReceipt({ receipt: read(receipt), trustPolicy, bundle: optional(row.bundle) })
+  else if (disclosure !== undefined) verifyDisclosure({ disclosure: read(disclosure), trustPolicy, ...demandsOf(row) })
+  else if (exported !== undefined) await auditExport(at(exported), at(trail!), { trustPolicy, earlier, namespace })
+  else {
+    const open = (names: string[]) =>
+      names
+        .map(at)
+        .filter(existsSync)
+        .map((path) => trailDirectory(path))
+    const beside = { olderGenerations: open([`${trail}/trail-0`]), groups: open(groupsIn(trail!)) }
+    return verdictOf(await auditTrail(trailDirectory(at(`${trail}/trail`)), { trustPolicy, earlier, ...beside }))
+  }
+  return 'valid'
+}
+
+/** The user has loaded a policy, and drops all other files together. */
+async function dropOnPage(row: Row) {
+  const auditor = new Auditor({
+    emit: () => undefined,
+    verifier: () => Promise.resolve(createInlineVerifier()),
+    signatures: () => Promise.resolve(undefined),
+    fetch: () => Promise.reject(new TypeError('no network')),
+    now: () => 0,
+    breathe: () => Promise.resolve(),
+    wait: () => Promise.resolve(),
+  })
+  const inTrail = row.trail === undefined ? [] : readdirSync(at(row.trail), { recursive: true, encoding: 'utf8' })
+  const names = [row.exported, row.receipt, row.disclosure, row.earlier, row.bundle].filter(
+    (name) => name !== undefined,
+  )
+  names.push(...inTrail.map((path) => `${row.trail}/${path}`).filter((name) => statSync(at(name)).isFile()))
+  auditor.addFiles(names.map((name) => [name, new Blob([read(name)])]))
+  const loaded = read(row.policy ?? 'own.policy')
+  const found = await auditor.look(loaded)
+  const { policy = loaded, earlier, receipts, disclosures } = found
+  return { auditor, found, request: { policy, earlier, proofs: [...receipts, ...disclosures], filesOnly: false } }
+}
+
+async function byPage(row: Row): Promise<string | undefined> {
+  const { auditor, found, request } = await dropOnPage(row)
+  const codeIn = ({ says }: { readonly says: string }) => /\((ERR_\w+)\)$/.exec(says)?.[1]
+  if (row.exported !== undefined) {
+    const checked = (await auditor.export({
+      ...request,
+      file: found.exports[0]!.file,
+      demands: { namespace: row.namespace },
+    }))!
+    return checked.tone === 'critical' ? codeIn(checked) : 'valid'
+  }
+  if (row.trail !== undefined) {
+    const { report, failure } = await auditor.audit(request)
+    return failure?.code ?? verdictOf(report!)
+  }
+  const checked =
+    row.receipt === undefined
+      ? auditor.disclosure(found.disclosures[0]!.bytes, request.policy, demandsOf(row))
+      : auditor.receipt(found.receipts[0]!.bytes, request.policy, found.others[0]?.bytes)
+  return checked.valid ? 'valid' : codeIn(checked)
+}
+
+/** Appends a record, keeps every kind of evidence of it, and makes a backup that has it. */
+async function record(name: string, backup: string): Promise<void> {
+  await using log = await Cipherlog.open(at('cluster'), { passphrase, memory: inMemory() })
+  const done = await log.log('visits').append(name)
+  const { bytes, bundle } = await done.receipt({ published: true })
+  await writeFile(at(`${name}.receipt`), bytes)
+  await writeFile(at(`${name}.bundle`), bundle)
+  await writeFile(at(`${name}.disclosure`), await log.disclose(done.position))
+  await writeFile(at(`${name}.unsigned`), await log.disclose(done.position, { version: 1 }))
+  await writeFile(at(`${name}.jsonl`), log.log('visits').exportWithProof({ allPartitions: true }))
+  await writeFile(at('writer.key'), publicKeyOf(log.identity!.secretKey))
+  await cipherlog('audit', 'watch', log.replicas.preferred, '--once', '--state', at(`${name}.watch`))
+  await cipherlog('backup', at(backup))
+  copy(`${backup}/trail/checkpoint`, `${name}.checkpoint`)
+  copy(`${groupsIn(backup)[0]}/checkpoint`, `${name}.group-checkpoint`)
+  const { auditor, request } = await dropOnPage({ trail: backup })
+  const [end, context] = [
+    await auditor.audit(request),
+    { trail: backup, trustedBy: 'user', filesOnly: false, earlier: 0 } as const,
+  ]
+  const saved = savedReport(end, conclude(end, context), { ...context, cluster: '', now: 0 })
+  await writeFile(at(`${name}.report`), reportPage(saved, 'good'))
+}
+
+/** @param offset - of the byte whose lowest bit is flipped. */
+function change(from: string, to: string, offset: (bytes: Buffer) => number): void {
+  const bytes = readFileSync(at(from))
+  bytes[offset(bytes)]! ^= 1
+  writeFileSync(at(to), bytes)
+}
+
+beforeAll(async () => {
+  await cipherlog('init', '--nodes', '1', '--base-port', '0')
+  await quickenKeyring(at('cluster'), passphrase)
+  copy('cluster/trust-policy.cbor', 'own.policy')
+  await cipherlog('up', '--detach')
+  await cipherlog('namespaces', 'create', 'visits', '--machine', 'log')
+  await cipherlog('cluster', 'groups', 'on', '--yes')
+  await record('kept', 'old')
+  await record('lost', 'full')
+  await cipherlog('down')
+  await cipherlog('restore', at('old'), '--nodes', '1')
+  await cipherlog('up', '--detach')
+  await cipherlog('cluster', 'status', '--wait')
+  await record('new', 'new')
+
+  const trustPolicy = decodeTrustPolicy(read('own.policy'))
+  writeFileSync(at('other.key'), new Uint8Array(32).fill(9))
+  writeFileSync(at('other.policy'), encodeTrustPolicy({ ...trustPolicy, cluster: read('other.key') }))
+  for (const name of ['with-policy', 'changed', 'without-groups']) copy('old', name)
+  copy('own.policy', 'with-policy/trust-policy.cbor')
+  change('old/trail/tile/bundle/000', 'changed/trail/tile/bundle/000', (bytes) => bytes.indexOf('visits'))
+  rmSync(at('without-groups/groups'), { recursive: true })
+  copy('new', 'with-longer-trails')
+  for (const [from, to] of [['trail', 'trail-0'], ...groupsIn('full').map((path) => [path.slice('full/'.length)])]) {
+    rmSync(at(`with-longer-trails/${to ?? from}`), { recursive: true })
+    copy(`full/${from}`, `with-longer-trails/${to ?? from}`)
+  }
+  const { digest } = verifyReceipt({ receipt: read('kept.receipt'), trustPolicy }).leafRecord
+  change('kept.receipt', 'changed.receipt', (bytes) => bytes.indexOf(digest))
+  writeFileSync(at('shortened.jsonl'), readFileSync(at('kept.jsonl'), 'utf8').split('\n').toSpliced(1, 1).join('\n'))
+}, 300_000)
+
+afterAll(async () => {
+  await cipherlog('down')
+  rmSync(folder, { recursive: true, force: true })
+})
+
+test.each(table)('every entrance says %s of %j', async (verdict, row) => {
+  const verdicts = {
+    command: await byCommand(row),
+    library: await byLibrary(row).catch(errorCode),
+    page: await byPage(row),
+  }
+  expect(verdicts).toEqual({ command: verdict, library: verdict, page: verdict })
+})
+
+test("the library meets the command's other demands, or refuses their names", async () => {
+  const trustPolicy = decodeTrustPolicy(read('own.policy'))
+  const audit = (more: object) => auditTrail(trailDirectory(at('old/trail')), { trustPolicy, ...more }).then(verdictOf)
+  const [dayMs, now] = [86_400_000, () => Date.now() + 2 * 86_400_000]
+  expect([await audit({ now, ageMsMax: dayMs }), await audit({ now, ageMsMax: 3 * dayMs })]).toEqual([
+    'ERR_AUDIT_STALE',
+    'valid',
+  ])
+  await expect(audit({ maxAge: dayMs })).rejects.toThrow('has no option maxAge')
+  await expect(audit({ trustPolicy: { ...trustPolicy, witnesRequired: 1 } })).rejects.toThrow(
+    'trustPolicy.witnesRequired',
+  )
+  const { endpoints } = await readProfile(at('cluster'))
+  await expect(auditExport(at('new.jsonl'), endpoints[0]!, { trustPolicy, verifyCertificate: true })).rejects.toThrow(
+    'known CA',
+  )
+  const parts = { receipt: read('kept.receipt'), trustPolicy, policyChain: read('new/trail/policy-chain') }
+  expect(() => verifyReceipt(parts)).toThrow('has no option policyChain')
+  const tls = { kind: 'ca', caFile: 'own.pem' } as const
+  await expect(Cipherlog.connect({ endpoints, trustPolicy, tls })).rejects.toThrow('has no option tls.caFile')
+})
+
+test('a read-only connection sends no key that it cannot save', async () => {
+  await using log = await connectAs(await readProfile(at('cluster')), passphrase, {
+    readOnly: true,
+    memory: inMemory(),
+  })
+  const keysOnLog = async () => {
+    const { registry } = await log.view.refresh()
+    return [registry.keysets().length, registry.client(log.identity!.client)!.publicKey]
+  }
+  const before = await keysOnLog()
+  expect(await new Operator(log).ensureNamespace({ name: 'notes', machine: 'kv' }).catch(errorCode)).toBe(
+    'ERR_KEYRING_FILE',
+  )
+  expect(await log.changeKey().catch(errorCode)).toBe('ERR_KEYRING_FILE')
+  expect(await keysOnLog()).toEqual(before)
+})
