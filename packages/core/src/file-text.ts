@@ -44,6 +44,9 @@ export function decodeFileText(bytes: Uint8Array): FileText {
   }
 }
 
+/** A lenient decoder, such as Node's, puts U+FFFD in the place of bytes that are not UTF-8. */
+export const hasLostBytes = (text: string): boolean => text.includes('\ufffd')
+
 /** The line and column at which the text after `before` starts; both count from 1, columns in characters. */
 export function lineAndColumnOf(before: string): { readonly line: number; readonly column: number } {
   let [line, column, previous] = [1, 1, '']

@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
-import { Cipherlog, decodeTrustPolicy, encodeTrustPolicy, inMemory } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Cipherlog, createKeyringFile, decodeTrustPolicy, encodeTrustPolicy, inMemory } from '@cipherlog/client'
+import { listGroups, Operator } from '@cipherlog/client/operator'
 import { verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
 import { errorCode, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { createInlineVerifier } from '@cipherlog/proof'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import {
   auditExport,
   auditTrail,
@@ -182,6 +182,7 @@ async function byPage(row: Row): Promise<string | undefined> {
 /** Appends a record, keeps every kind of evidence of it, and makes a backup that has it. */
 async function record(name: string, backup: string): Promise<void> {
   await using log = await Cipherlog.open(at('cluster'), { passphrase, memory: inMemory() })
+  await expect.poll(() => listGroups(log)).not.toEqual([])
   const done = await log.log('visits').append(name)
   const { bytes, bundle } = await done.receipt({ published: true })
   await writeFile(at(`${name}.receipt`), bytes)
@@ -293,4 +294,13 @@ test('a read-only connection sends no key that it cannot save', async () => {
   )
   expect(await log.changeKey().catch(errorCode)).toBe('ERR_KEYRING_FILE')
   expect(await keysOnLog()).toEqual(before)
+})
+
+test('the library warns of a passphrase with lost bytes, which the command refuses', async () => {
+  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
+  onTestFinished(() => emit.mockRestore())
+  const weak = Buffer.from('größe', 'latin1').toString()
+  await createKeyringFile(at('weak.keyring'), { passphrase: weak, logN: 14 })
+  expect(emit.mock.calls).toMatchObject([[expect.any(String), { code: 'weak-passphrase' }]])
+  expect(await run(['--dir', at('weak'), 'init', '--base-port', '0'], testIo({ CIPHERLOG_PASSPHRASE: weak }))).toBe(78)
 })

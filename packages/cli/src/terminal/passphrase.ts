@@ -2,7 +2,7 @@
 import { createInterface } from 'node:readline'
 import { Writable, type Readable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, hasLostBytes } from '@cipherlog/core'
 import { readBytes } from '../files.ts'
 import type { Output, Streams } from './output.ts'
 
@@ -34,8 +34,6 @@ export async function readPassphrase(source: PassphraseSource, options: Question
   const text = await readSource(source, options)
   const lines = text.split(/[\r\n]/).filter((line) => passphraseIn(line) !== '')
   notEmpty(lines.join(''))
-  // Node puts U+FFFD in the place of bytes that are not UTF-8, and UTF-16 without its mark is full of zeros.
-  const hasLostBytes = (part: string): boolean => part.includes('\ufffd')
   if (!options.confirm) {
     if (hasLostBytes(lines[0]!))
       source.output.warn(
@@ -46,6 +44,7 @@ export async function readPassphrase(source: PassphraseSource, options: Question
   // The first line of a longer secret, such as a PEM block, may be public.
   const keepsAllLines = source.file === undefined && lines.length > 1
   const passphrase = keepsAllLines ? text : notEmpty(passphraseIn(text))
+  // UTF-16 without its mark is full of zeros.
   if (hasLostBytes(passphrase) || passphrase.includes('\0')) throw notText()
   if (keepsAllLines)
     source.output.warn(`All lines of ${source.variable} are the passphrase, so no prompt or pipe can supply it.`)

@@ -2,7 +2,15 @@
 import { readFile, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { threadId } from 'node:worker_threads'
-import { CipherlogError, screenUnknownOptions, systemRandom, type OptionsOf, type Random } from '@cipherlog/core'
+import {
+  CipherlogError,
+  emitWarning,
+  hasLostBytes,
+  screenUnknownOptions,
+  systemRandom,
+  type OptionsOf,
+  type Random,
+} from '@cipherlog/core'
 import { passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
@@ -52,6 +60,7 @@ export async function createKeyringFile(
   const { save, readChanged: load, lock } = new KeyringFile(path, options, token)
   const keyring = new Keyring([], { label: options.label ?? '', save, load, lock, token })
   await keyring.save()
+  warnIfWeak(path, options.passphrase)
   return keyring
 }
 
@@ -81,6 +90,13 @@ export async function changeKeyringPassphrase(
   }
   const file = new KeyringFile(path, options, await tokenOf(options))
   await file.lock('save', async () => file.saveUnder(options.newPassphrase, await file.read()))
+  warnIfWeak(path, options.newPassphrase)
+}
+
+function warnIfWeak(path: string, passphrase: string): void {
+  if (!hasLostBytes(passphrase)) return
+  const message = `The passphrase of ${path} comes from bytes that are not UTF-8, so other words of its length fit too. Change it.`
+  emitWarning({ code: 'weak-passphrase', severity: 'warning', message })
 }
 
 async function tokenOf({ token = process.env['CIPHERLOG_TOKEN'] }: KeyringFileOptions): Promise<Token | undefined> {

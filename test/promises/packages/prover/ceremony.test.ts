@@ -2,6 +2,8 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fromBase64, toHex } from '@cipherlog/core'
+import { encodeCircuitFile } from '@cipherlog/format/own-circuit'
+import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import {
   beginCeremony,
   ceremonyState,
@@ -63,6 +65,20 @@ beforeAll(async () => {
 })
 
 describe('a ceremony', () => {
+  it('is verified by registerCircuit(), with the contributions that the caller demands', async () => {
+    const { operator } = await testWorld()
+    const own = { circuits: circuits.slice(0, 1) }
+    let file = await beginCeremony(2, own)
+    const parts = { fields: [{ name: 'n', bits: 8 }], source: '', witnessProgram: r1cs, provingKey: r1cs }
+    const built = encodeCircuitFile({ version: 1, id: 'cube', r1cs, ...parts, verificationKey: new Uint8Array(384) })
+    const register = () => operator.registerCircuit(built, { ceremony: { file, hashes: [new Uint8Array(32)] } })
+    for (const name of ['Cy', 'Di', 'Cy']) {
+      await expect(register()).rejects.toMatchObject({ code: 'ERR_CEREMONY_TURN' })
+      await contribute(file, { ...own, name, save: async (next) => void (file = next) })
+    }
+    await expect(register()).rejects.toThrow('lacks the contribution 0000')
+  })
+
   it('passes from the first participant to the second and back, and shows each contribution', async () => {
     const result = await verifyCeremony(complete!, { circuits })
     expect(result.powersOfTau.map(({ name }) => name)).toEqual(['Ana', 'Ben'])
