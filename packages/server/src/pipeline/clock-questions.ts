@@ -79,7 +79,7 @@ export class ClockQuestions {
     }
     const roundTripMs = clock.monotonic() - header.sequence
     if (roundTripMs < 0 || roundTripMs > roundTripMsMax) return
-    time.record(from, header.clockMs + roundTripMs / 2, !this.#answered.has(from))
+    time.record(from, header.clockMs + roundTripMs / 2, !this.#answered.has(from), roundTripMs / 2)
     this.#answered.add(from)
     this.#report()
   }

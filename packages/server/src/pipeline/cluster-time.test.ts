@@ -120,3 +120,12 @@ describe('the time for log stamps', () => {
     expect([time.stampNow(), time.isKnown()]).toEqual([start + day, true])
   })
 })
+
+it('a slow answer does not confirm a clock that is ahead', () => {
+  // The true time is 100 s. One peer was paused for three seconds before it answered.
+  const time = new ClusterTime({ now: () => 101_200, monotonic: () => 0 })
+  time.setVoters('self', ['self', 'quick', 'paused'])
+  time.record('quick', 100_000, true)
+  time.record('paused', 101_500, true, 1_500)
+  expect(time.agreedNow()).toBe(100_000)
+})

@@ -52,6 +52,8 @@ interface Reading {
   readonly ownOffsetMs: number
   /** Monotonic time. */
   readonly at: number
+  /** The peer's clock may be ahead or behind by this much, because it is unknown when the peer answered. */
+  readonly errorMs: number
 }
 
 interface PeerClock {
@@ -82,10 +84,10 @@ export class ClusterTime {
   }
 
   /** @param isFirst - the peer may have restarted, so a different time is not a jump. */
-  record(peerId: string, clockMs: number, isFirst: boolean): void {
+  record(peerId: string, clockMs: number, isFirst: boolean, errorMs = 0): void {
     const monotonic = (): number => this.#clock.monotonic()
     const at = monotonic()
-    const reading = { offsetMs: clockMs - at, ownOffsetMs: steadyNow(this.#clock) - at, at }
+    const reading = { offsetMs: clockMs - at, ownOffsetMs: steadyNow(this.#clock) - at, at, errorMs }
     const known = isFirst ? undefined : this.#peers.get(peerId)
     if (known !== undefined) {
       Object.assign(known.reading, reading)
@@ -113,13 +115,17 @@ export class ClusterTime {
 
   /** A steady time that most clocks have reached. It is 0 while fewer than a majority are known. */
   agreedNow(): number {
-    const [own, since] = [steadyNow(this.#clock), this.#clock.monotonic() - readingAgeMsMax]
-    return this.#reached(own, (peer) => (peer.reading.at < since ? Math.min(own, peer.steadyNow()) : peer.steadyNow()))
+    return this.#agreed((peer) => peer.steadyNow() - peer.reading.errorMs)
   }
 
-  /** The time that this node gives to Raft for log stamps: its own, while that is near {@link agreedNow}. */
+  #agreed(timeOf: (peer: PeerClock) => number): number {
+    const [own, since] = [steadyNow(this.#clock), this.#clock.monotonic() - readingAgeMsMax]
+    return this.#reached(own, (peer) => (peer.reading.at < since ? Math.min(own, timeOf(peer)) : timeOf(peer)))
+  }
+
+  /** The time that this node gives to Raft for log stamps: its own, while that is near the best estimate of {@link agreedNow}. */
   stampNow(): number {
-    const [own, agreed] = [steadyNow(this.#clock), this.agreedNow()]
+    const [own, agreed] = [steadyNow(this.#clock), this.#agreed((peer) => peer.steadyNow())]
     return Math.abs(own - agreed) <= errorMsMax || this.#hasMuteVoters ? own : agreed
   }
 
