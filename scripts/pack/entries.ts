@@ -45,6 +45,13 @@ export const proverEntries: readonly Entry[] = [
   { name: './internal/proof/artifacts', source: 'packages/proof/src/artifacts.ts' },
 ]
 
+export const allEntries: readonly Entry[] = [
+  ...publicEntries,
+  ...proverEntries,
+  // For a bundled copy of `cipherlog/app` only.
+  { name: './internal/local', source: 'packages/cli/src/admin/cluster/local/local-entry.ts' },
+]
+
 /** Commands, and the first line of each. */
 const commands = [
   { name: 'cipherlog', program: 'packages/cli/bin/cipherlog.js', shebang: '#!/usr/bin/env node' },
@@ -63,7 +70,7 @@ export const bundledFileOf = (entry: Entry): string => fileOf(entry).replaceAll(
 
 /** The entries as package.json must have them. A test compares the two. */
 export function manifestEntries(): Record<'exports' | 'typesVersions' | 'bin', Record<string, unknown>> {
-  const exports = [...publicEntries, ...proverEntries].map((entry): [string, unknown] => [
+  const exports = allEntries.map((entry): [string, unknown] => [
     entry.name,
     {
       types: `./dist/${fileOf(entry)}.d.ts`,
@@ -73,7 +80,7 @@ export function manifestEntries(): Record<'exports' | 'typesVersions' | 'bin', R
   ])
   const bin = commands.map(({ name }): [string, string] => [name, `./dist/bin/${name}.js`])
   // With `moduleResolution: node10`, TypeScript does not read `exports`.
-  const types = [...publicEntries, ...proverEntries]
+  const types = allEntries
     .filter(({ name }) => name !== '.')
     .map((entry): [string, string[]] => [fileOf(entry), [`./dist/${fileOf(entry)}.d.ts`]])
   return {
@@ -101,7 +108,7 @@ export async function writeBuiltEntries(out: string): Promise<void> {
     types: entry.source.replace(/\.ts$/, '.js'),
   }))
   await cp(join(import.meta.dirname, 'node-version.js'), join(out, 'node-version.js'))
-  for (const entry of [...publicEntries, ...proverEntries]) {
+  for (const entry of allEntries) {
     const file = join(out, `${fileOf(entry)}.js`)
     // Imported first, so that an old Node reports which version is needed.
     await writeFile(file, `import '${pathTo(file, join(out, 'node-version.js'))}'\n${await readFile(file, 'utf8')}`)
@@ -114,7 +121,7 @@ async function writeEntries(
   base: string,
   targetsOf: (entry: Entry) => { readonly code: string; readonly types: string },
 ): Promise<void> {
-  for (const entry of [...publicEntries, ...proverEntries]) {
+  for (const entry of allEntries) {
     const file = join(out, `${fileOf(entry)}.js`)
     const all = (target: string): string => `export * from '${pathTo(file, join(base, target))}'\n`
     const { code, types } = targetsOf(entry)

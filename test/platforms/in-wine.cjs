@@ -13,7 +13,11 @@ const words = [process.execPath, ...process.execArgv, ...process.argv.slice(1)]
 const line = words.map((word) => (word.includes(' ') ? `"${word}"` : word)).join(' ')
 if (isMainThread) writeFileSync(recordOf(process.pid), line)
 
-const { execFile } = childProcess
+const { execFile, spawn } = childProcess
+// A local node gets few variables of its user, but needs this file too.
+const { COMMAND_LINES, NODE_OPTIONS } = process.env
+childProcess.spawn = (program, args, options) =>
+  spawn(program, args, options?.env ? { ...options, env: { COMMAND_LINES, NODE_OPTIONS, ...options.env } } : options)
 childProcess.execFile = (...args) => execFile(...args)
 childProcess.execFile[promisify.custom] = (program, args, options) => {
   if (program !== 'powershell.exe') return promisify(execFile)(program, args, options)

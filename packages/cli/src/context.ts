@@ -1,6 +1,7 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
-import { resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { Command, type Option } from 'commander'
+import { clusterFiles } from './admin/cluster/layout.ts'
 import { checkIgnored, type GivenOption } from './arguments/ignored-arguments.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { createOutput, type Output, type Streams } from './terminal/output.ts'
@@ -112,6 +113,17 @@ export function contextOf(command: Command, io: Io): Context & { readonly finish
   // Asked once, and used for everything that a command opens.
   let passphrase: Promise<string> | undefined
   const output = createOutput(json, io)
+  const find = async (confirm: boolean): Promise<string> => {
+    const { generatedPassphraseOf } = await import('@cipherlog/client/cluster-folder')
+    const isOwn = !confirm && passphraseFile === undefined
+    return (
+      (isOwn ? await generatedPassphraseOf(join(dir, clusterFiles.keyring)) : undefined) ??
+      readPassphrase(
+        { ...io, output, file: passphraseFile, option: '--passphrase-file', variable: 'CIPHERLOG_PASSPHRASE' },
+        { confirm, question: confirm ? 'New passphrase for the keyring: ' : 'Passphrase of the keyring: ' },
+      )
+    )
+  }
   return {
     ...io,
     output,
@@ -124,10 +136,7 @@ export function contextOf(command: Command, io: Io): Context & { readonly finish
     },
     passphrase(confirm = false) {
       output.progress(undefined)
-      return (passphrase ??= readPassphrase(
-        { ...io, output, file: passphraseFile, option: '--passphrase-file', variable: 'CIPHERLOG_PASSPHRASE' },
-        { confirm, question: confirm ? 'New passphrase for the keyring: ' : 'Passphrase of the keyring: ' },
-      ))
+      return (passphrase ??= find(confirm))
     },
   }
 }

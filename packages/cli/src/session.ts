@@ -8,7 +8,7 @@ import type { Cipherlog, MissingKey } from '@cipherlog/client'
 import type { Operator, Warning } from '@cipherlog/client/operator'
 import type { ConnectAsOptions, GuestOptions } from './admin/cluster/connect.ts'
 import { withLock } from '@cipherlog/client/lock'
-import { readProfile } from '@cipherlog/client/profile'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { CommandEnded, type Context } from './context.ts'
 import { asUsageError } from './exit-codes.ts'
 import { writeNew } from './files.ts'
@@ -17,13 +17,28 @@ import { warnOnce } from './terminal/output.ts'
 /** The command that writes the client's memory holds this lock. */
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')
 
+/** The profile for a command that will connect. A node that runs on demand is started first, and held until the command ends. */
+export async function liveProfile({ directory, output }: Pick<Context, 'directory' | 'output'>): Promise<Profile> {
+  const { holdNode } = await import('./admin/cluster/local/hold-node.ts')
+  if (!holds.has(output))
+    holds.set(
+      output,
+      holdNode(directory, (text) => output.warn(text)),
+    )
+  await holds.get(output)
+  return readProfile(directory)
+}
+
+/** Each command has one output. */
+const holds = new WeakMap<Context['output'], Promise<unknown>>()
+
 /** Prompts for the passphrase and connects as the client of the cluster directory. One such command runs at a time. */
 export async function withLog<T>(
   context: Context,
   use: (log: Cipherlog) => Promise<T>,
   { endpoints, memory, readOnly, registryMaxAgeMs, proofThreads }: ConnectAsOptions = {},
 ): Promise<T> {
-  const profile = await readProfile(context.directory)
+  const profile = await liveProfile(context)
   const passphrase = await context.passphrase()
   const { connectAs } = await import('./admin/cluster/connect.ts')
   const onKeyMissing = ({ message }: MissingKey): void => context.output.warn(message)
@@ -102,7 +117,7 @@ export async function withReadOnlyLog<T>(
   use: (log: Cipherlog) => Promise<T>,
   { registryMaxAgeMs, bundleStore }: Pick<ConnectAsOptions, 'registryMaxAgeMs' | 'bundleStore'> = {},
 ): Promise<T> {
-  const profile = await readProfile(context.directory)
+  const profile = await liveProfile(context)
   const { connectAs } = await import('./admin/cluster/connect.ts')
   return using(
     await connectAs(profile, await context.passphrase(), { registryMaxAgeMs, bundleStore, readOnly: true }),
@@ -134,7 +149,7 @@ export async function withAnonymousClient<T>(
   use: (log: Cipherlog) => Promise<T>,
   options: GuestOptions = {},
 ): Promise<T> {
-  const profile = await readProfile(context.directory)
+  const profile = await liveProfile(context)
   const { connectAsGuest } = await import('./admin/cluster/connect.ts')
   return using(await connectAsGuest(profile, options), use)
 }

@@ -11,6 +11,7 @@ import { readGenesis } from './host/config/genesis-file.ts'
 import { describeKeys, describeMember, generateNodeKeys, readNodeKeys, writeNodeKeys } from './host/config/keys.ts'
 import { createLogger, type NodeLogger } from './host/telemetry/logging.ts'
 import { nodeVersion, startNode, type RunningNode } from './host/node.ts'
+import { onDemandFlag, serveUsers, watchFolder } from './host/on-demand.ts'
 import { tellServiceManager } from './host/service-manager.ts'
 import { useSignatureTables } from './host/signature-tables.ts'
 import { addReloadCommand } from './reload-command.ts'
@@ -19,6 +20,8 @@ import { addReloadCommand } from './reload-command.ts'
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined)
 
 const program = new Command('cipherlog-node').version(nodeVersion).description('One replica of a Cipherlog cluster.')
+// It stands before `run`, because released commands recognise a node by the words `run --config`.
+program.addOption(new Option(onDemandFlag).hideHelp())
 
 const run = program.command('run', { isDefault: true }).description('run a replica until it is told to stop')
 run.option('--config <file>', 'configuration (TOML); every key can also be set by a flag or a CIPHERLOG_* variable')
@@ -26,19 +29,19 @@ const flags = addConfigFlags(run)
 run.action(async () => {
   const started: { node?: RunningNode } = {}
   let stopping = false
-  // Set before the start, which can take minutes: as the first process of a container, Node ignores a signal without a handler.
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-    process.on(signal, () => {
-      // A start can be interrupted at any point, as by a crash.
-      const { node } = started
-      if (node === undefined) process.exit(0)
-      if (stopping) return
-      stopping = true
-      void tellServiceManager('STOPPING=1', logger)
-      void node.stop().then(() => process.exit(0))
-    })
+  const stop = (): void => {
+    // A start can be interrupted at any point, as by a crash.
+    const { node } = started
+    if (node === undefined) process.exit(0)
+    if (stopping) return
+    stopping = true
+    void tellServiceManager('STOPPING=1', logger)
+    void node.stop().then(() => process.exit(0))
   }
-  const { config: file } = run.opts<{ config?: string }>()
+  // Set before the start, which can take minutes: as the first process of a container, Node ignores a signal without a handler.
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, stop)
+  const { config: file, onDemand = false } = run.optsWithGlobals<{ config?: string; onDemand?: boolean }>()
+  if (onDemand && file === undefined) run.error(`${onDemandFlag} needs --config`)
   const read = () => loadConfig({ file, env: process.env, flags: flags() })
   const { config, warnings } = await read()
   const logger = createLogger(config.log)
@@ -47,6 +50,12 @@ run.action(async () => {
     logger.warn(
       {},
       'WebAssembly has no SIMD here, so amounts and ballots are verified slowly: use a processor with SSE4.1',
+    )
+  if (onDemand)
+    watchFolder(config.keysFile, () =>
+      exitAtOnce(
+        new CipherlogError('ERR_KEYS_FILE', 'The folder of this node was moved or deleted, so the node ends.'),
+      ),
     )
   useSignatureTables(config, logger, exitAtOnce)
   const starting = startNode(config, { logger, processMetrics: true, onFatal: exitAtOnce })
@@ -61,6 +70,13 @@ run.action(async () => {
   })
   const node = await starting
   started.node = node
+  if (onDemand) {
+    const isAlone = (): boolean => {
+      const { voters, learners } = node.member.replicator.status().configuration
+      return voters.length + learners.length <= 1
+    }
+    await serveUsers(file!, { version: nodeVersion, apiUrl: node.apiUrl, isAlone, stop })
+  }
   // A supervisor reads this line to learn the ports.
   console.log(JSON.stringify({ event: 'up', api: node.apiUrl, peerId: node.peerId }))
   void tellServiceManager('READY=1', logger)

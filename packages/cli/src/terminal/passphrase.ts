@@ -30,11 +30,19 @@ interface Question {
  *   text; `ERR_FILE`
  */
 export async function readPassphrase(source: PassphraseSource, options: Question): Promise<string> {
+  return passphraseFrom(await readSource(source, options), source, options.confirm)
+}
+
+/** As {@link readPassphrase}, for a text that has been read. */
+export async function passphraseFrom(
+  text: string,
+  source: Pick<PassphraseSource, 'file' | 'variable' | 'output'>,
+  isNew: boolean,
+): Promise<string> {
   const { passphraseIn } = await import('@cipherlog/client/cluster-folder')
-  const text = await readSource(source, options)
   const lines = text.split(/[\r\n]/).filter((line) => passphraseIn(line) !== '')
   notEmpty(lines.join(''))
-  if (!options.confirm) {
+  if (!isNew) {
     if (hasLostBytes(lines[0]!))
       source.output.warn(
         'The passphrase is not UTF-8, so other words of its length fit too. Change it, or make a new kit.',

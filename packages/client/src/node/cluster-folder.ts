@@ -11,6 +11,7 @@ import type { ClientMemory } from '../verify/trusted-state.ts'
 import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { fileMemory } from './file-memory.ts'
+import { generatedPassphraseOf } from './generated-passphrase.ts'
 import type { TlsTrust } from './http2-session.ts'
 import { openKeyringFile } from './keyring-file.ts'
 import { decodeSecretText } from './passphrase.ts'
@@ -18,6 +19,7 @@ import { readProfile, tlsOf, type Profile } from './profile.ts'
 
 export { clusterAt } from './cluster-at.ts'
 export { replaceFile } from './file-memory.ts'
+export { generatedPassphraseCost, generatedPassphraseFile, generatedPassphraseOf } from './generated-passphrase.ts'
 export { decodeSecretText, openWithSecretText, passphraseIn } from './passphrase.ts'
 
 /**
@@ -53,7 +55,7 @@ export async function openProfile(profile: Profile, passphrase: string): Promise
 
 /**
  * Everything that an application needs from a folder.
- * @param given - the passphrase; default: the first line of `passphraseFile`, or else `CIPHERLOG_PASSPHRASE` of the environment
+ * @param given - the passphrase; default: the first line of `passphraseFile`, the folder's generated one, or `CIPHERLOG_PASSPHRASE`
  * @throws CipherlogError `ERR_DIRECTORY`, `ERR_PASSPHRASE` if there is none; as {@link openProfile}
  */
 export async function openFolder(
@@ -62,13 +64,19 @@ export async function openFolder(
   passphraseFile?: string,
 ): Promise<Credentials & { readonly memory: ClientMemory }> {
   const profile = await readProfile(folder)
-  const passphrase =
-    given ?? (passphraseFile === undefined ? process.env['CIPHERLOG_PASSPHRASE'] : await readSecretText(passphraseFile))
+  const generated =
+    (given ?? passphraseFile) === undefined ? await generatedPassphraseOf(profile.keyringFile) : undefined
+  const passphrase = generated ?? (await givenPassphrase(given, passphraseFile))
   if (passphrase === undefined || passphrase === '') {
     const message = `${profile.keyringFile} needs a passphrase: set CIPHERLOG_PASSPHRASE, or give the option passphrase.`
     throw new CipherlogError('ERR_PASSPHRASE', message)
   }
   return { ...(await openProfile(profile, passphrase)), memory: memoryOf(profile) }
+}
+
+/** The text that a program has got for its passphrase. */
+export async function givenPassphrase(given?: string, file?: string): Promise<string | undefined> {
+  return given ?? (file === undefined ? process.env['CIPHERLOG_PASSPHRASE'] : await readSecretText(file))
 }
 
 async function readSecretText(path: string): Promise<string> {

@@ -1,5 +1,6 @@
 /** Keyrings in files, sealed under a passphrase (scrypt, AES-256-GCM) and replaced as a whole. Node only. */
-import { readFile, stat } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile, rm, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { threadId } from 'node:worker_threads'
 import {
@@ -11,10 +12,11 @@ import {
   type OptionsOf,
   type Random,
 } from '@cipherlog/core'
-import { passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
+import { passphraseCostDefault, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
 import { replaceFile } from './file-memory.ts'
+import { generatedPassphraseFile } from './generated-passphrase.ts'
 import { withLock } from './lock.ts'
 import { openWithSecretText } from './passphrase.ts'
 
@@ -77,7 +79,7 @@ export async function openKeyringFile(path: string, options: KeyringFileOptions)
 
 /**
  * Seals a keyring file under another passphrase. Copies of the file keep the old one. A program that has the keyring open
- * gets `ERR_PASSPHRASE` when it next loads or saves it, and must be started again.
+ * gets `ERR_PASSPHRASE` when it next loads or saves it, and must be started again. The file of a generated passphrase is removed.
  * @throws as {@link openKeyringFile}; CipherlogError `ERR_LOCKED`.
  */
 export async function changeKeyringPassphrase(
@@ -88,8 +90,16 @@ export async function changeKeyringPassphrase(
   if (typeof options.newPassphrase !== 'string' || options.newPassphrase === '') {
     throw new TypeError('newPassphrase must be a string that is not empty')
   }
-  const file = new KeyringFile(path, options, await tokenOf(options))
+  const generated = generatedPassphraseFile(path)
+  // The low cost of a generated passphrase would not protect one that a person has chosen.
+  const { logN = existsSync(generated) ? passphraseCostDefault : undefined } = options
+  const file = new KeyringFile(
+    path,
+    { passphrase: options.passphrase, random: options.random, logN },
+    await tokenOf(options),
+  )
   await file.lock('save', async () => file.saveUnder(options.newPassphrase, await file.read()))
+  await rm(generated, { force: true })
   warnIfWeak(path, options.newPassphrase)
 }
 

@@ -34,7 +34,7 @@ export {
   sealCellName,
 } from './cell-name.ts'
 export { blindIdempotencyKey, contentSecretOf, privateContentHash } from './idempotency-key.ts'
-export { openWithPassphrase, passphraseCostOf, sealWithPassphrase } from './passphrase.ts'
+export { openWithPassphrase, passphraseCostDefault, passphraseCostOf, sealWithPassphrase } from './passphrase.ts'
 export {
   elgamalAmountMax,
   type ElgamalKeyPair,

@@ -20,6 +20,7 @@ import {
 
 const logNMin = 14
 const logNMax = 20
+export const passphraseCostDefault = 17
 const saltBytes = 16
 /** Key files hold keyrings; the largest secret in one is a BFV key of 640 kB. */
 const ciphertextBytesMax = 64 * 1024 * 1024
@@ -53,7 +54,7 @@ export async function sealWithPassphrase(input: {
   readonly random: Random
   readonly logN?: number
 }): Promise<Uint8Array> {
-  const logN = input.logN ?? 17
+  const logN = input.logN ?? passphraseCostDefault
   const salt = input.random.bytes(saltBytes)
   const header = encode(aad, [1, logN, salt])
   const ciphertext = aesGcmSeal(await keyOf(input.passphrase, salt, logN), nonceZero, header, input.plaintext)

@@ -201,9 +201,9 @@ async function circuitsFor(mode: keyof typeof modes): Promise<Circuit[]> {
   return mode === 'production' ? circuits.filter((circuit) => !isDevelopment(circuit)) : circuits
 }
 
-export async function requireEmpty(directory: string): Promise<void> {
+export async function requireEmpty(directory: string, option = '--dir'): Promise<void> {
   const names = (await unlessMissing(readdir(directory))) ?? []
   if (names.length > 0) {
-    throw new CipherlogError('ERR_DIRECTORY', `${directory} is not empty; choose another folder with --dir.`)
+    throw new CipherlogError('ERR_DIRECTORY', `${directory} is not empty; choose another folder with ${option}.`)
   }
 }

@@ -9,6 +9,7 @@
  *     generation            the newest generation that a restore has begun here; `unknown` after `kit recover`
  *     zones.json            zones of new replicas by peer id, until the first `up` has put them on the log
  *     kubernetes.json       for a cluster from the Helm chart: context, namespace and name of the release
+ *     on-demand             for a cluster that `open` has made: its users start the node
  *     nodes/<n>/            node.toml, node.keys, data/, node.log, node.pid
  *     nodes/<replica id>/   files of a removed replica: evidence, never started again
  *     hosts/<n>/            for a cluster on several hosts: node.toml, node.keys, genesis.cbor, to be moved to host n

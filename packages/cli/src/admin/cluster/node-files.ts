@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { readNodeKeys, writeNodeKeys } from '@cipherlog/server'
+import { freePorts, parseAddress, portProblem, readNodeKeys, writeNodeKeys } from '@cipherlog/server'
 import { syncFolder } from '@cipherlog/storage'
 import { parse, stringify, type TomlTable } from 'smol-toml'
 import { makeSecretFolder } from '../../git-ignore.ts'
@@ -151,6 +151,21 @@ export async function setUnlessSet(configFile: string, added: TomlTable): Promis
     settings[key] = isTable(value) && isTable(own) ? { ...value, ...own } : (own ?? value)
   }
   await replaceContent(configFile, stringify(settings))
+}
+
+/** Gives a stopped node other ports of the loopback interface in place of those that are taken. @returns whether it has any. */
+export async function replaceTakenPorts({ configFile }: NodeFiles): Promise<boolean> {
+  const settings = parse(decodeFileText(await readFile(configFile)).text)
+  const listen = (settings['listen'] ?? {}) as Record<string, string>
+  let isChanged = false
+  for (const name of ['api', 'peers']) {
+    const address = parseAddress(listen[name] ?? '')
+    if (address?.host !== loopback || (await portProblem(address.port)) === undefined) continue
+    listen[name] = peersAddress((await freePorts(1))[0]!)
+    isChanged = true
+  }
+  if (isChanged) await replaceContent(configFile, stringify(settings))
+  return isChanged
 }
 
 /** Replaces the endpoints in a profile. An interruption leaves the old profile or the new one. */

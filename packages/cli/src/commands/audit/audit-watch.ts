@@ -6,12 +6,12 @@ import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '
 import { Option } from 'commander'
 import { oneOf } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
-import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
 import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '../../services/monitor/log-watch.ts'
+import { liveProfile } from '../../session.ts'
 
 interface WatchOptions {
   readonly policy?: string
@@ -44,7 +44,7 @@ export function addAuditWatch(audit: CliCommand): void {
       const depth = oneOf(options.depth, depths, 'depth')
       const policyFile = options.policy ?? join(directory, clusterFiles.trustPolicy)
       const stateFile = resolve(options.state ?? join(dirname(policyFile), 'audit-watch.json'))
-      const endpoints = urls.length > 0 ? urls : (await readProfile(directory)).endpoints
+      const endpoints = urls.length > 0 ? urls : (await liveProfile({ directory, output })).endpoints
       const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
       if (wrong !== undefined) throw new UsageError(`${wrong} is not a URL such as https://10.0.0.1:7443.`)
       const plain = options.verifyCertificate && endpoints.find((url) => !url.startsWith('https://'))

@@ -10,14 +10,14 @@ import { toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { hexBytes } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
-import { formatProfile, readProfile, tlsOf } from '@cipherlog/client/profile'
+import { formatProfile, tlsOf } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, replaceContent, requireAbsent, writeNew } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { checkGrants, collectGrants, everything, isForPolls } from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
-import { changeAccess } from '../../session.ts'
+import { liveProfile, changeAccess } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 interface AddOptions {
@@ -206,7 +206,7 @@ async function addLocalClient(
   newPassphraseFile: string | undefined,
   registration: Registration,
 ): Promise<AddedClient> {
-  const profile = await readProfile(context.directory)
+  const profile = await liveProfile(context)
   const file = (name: keyof typeof clusterFiles): string => join(directory, clusterFiles[name])
   const made = ['profile', 'keyring', 'trustPolicy'] as const
   for (const name of made) await requireAbsent(file(name))
@@ -250,7 +250,7 @@ async function addClientWithSecret(
       '--secret cannot wait for the signatures of other operators; have the client run `cipherlog join`.',
     )
   }
-  const profile = await readProfile(context.directory)
+  const profile = await liveProfile(context)
   const tls = await tlsOf(profile)
   return changeAccess(context, async (operator, log) => {
     const { Keyring } = await import('@cipherlog/client')

@@ -17,7 +17,8 @@ import type { FetchedBackup } from '../../admin/backup/fetch-backup.ts'
 import type { Spared } from '../../admin/backup/kept-backups.ts'
 import type { BackupPoint } from '../../admin/backup/backup-barrier.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../admin/cluster/layout.ts'
-import { runningPid, stopRunning } from '../../admin/cluster/processes/pid-file.ts'
+import { stopForUsers } from '../../admin/cluster/local/on-demand.ts'
+import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { reviewPlan } from '../../admin/rescue/plan-text.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
@@ -521,7 +522,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
 /** Runs `work` while a node is stopped, and starts the node again if it ran. */
 export async function whileStopped<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
   const { startNodes } = await import('../../admin/cluster/processes/run-nodes.ts')
-  const ran = node !== undefined && (await stopRunning(node))
+  const ran = node !== undefined && (await stopForUsers(node))
   try {
     return await work()
   } finally {

@@ -12,6 +12,7 @@ import { unlessMissing } from '../../files.ts'
 import { style } from '../../terminal/output.ts'
 import { trailHealthText } from '../../terminal/trail-health.ts'
 import { shown } from '../../terminal/shown-path.ts'
+import { liveProfile } from '../../session.ts'
 
 export function addDoctor(program: CliCommand): void {
   program
@@ -45,7 +46,11 @@ function exitCodeOf(findings: readonly Finding[]) {
 
 /** @param probes - receives the answers of the replicas. */
 async function examineCluster(context: Context, probes: Probe[]): Promise<Finding[]> {
-  const profile = await readProfile(context.directory)
+  const profile = await liveProfile(context).catch((error: Error) => {
+    if (errorCode(error) !== 'ERR_NODE_START') throw error
+    context.output.warn(error.message)
+    return readProfile(context.directory)
+  })
   const { judge, peerPorts, unasked } = await import('../../admin/doctor/judge.ts')
   const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
   context.output.progress('Asking the replicas …')
@@ -126,6 +131,17 @@ async function examineFolder({ directory, keyringFile }: Profile): Promise<Findi
       subject: 'this machine',
       says: `other users of this machine can read ${shown(keyringFile)}, which only its passphrase protects then`,
       action: `chmod 600 ${shown(keyringFile)}`,
+    })
+  }
+  const { generatedPassphraseFile } = await import('@cipherlog/client/cluster-folder')
+  const generated = generatedPassphraseFile(keyringFile)
+  if ((await unlessMissing(stat(generated))) !== undefined) {
+    findings.push({
+      code: 'keys-beside-data',
+      severity: 'warning',
+      subject: 'this machine',
+      says: `the keys lie beside the data: anyone with a copy of this folder can read everything, because ${shown(generated)} opens the keyring`,
+      action: 'before you store real data, choose a passphrase with `cipherlog keys change-passphrase`',
     })
   }
   const hosts = join(directory, 'hosts')

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
+import { withStartLock } from '../../admin/cluster/local/on-demand.ts'
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from '../../admin/restore/generation.ts'
@@ -62,12 +63,13 @@ export function addRestore(program: CliCommand): void {
         const named = hosts.map((name) => ({ name }))
         await requireHosts(named, command.getOptionValueSource('nodes') === 'cli' ? options.nodes : undefined)
       }
-      if (options.dryRun !== true) {
+      if (options.dryRun === true) return restore(context, profile, paths, options)
+      await withStartLock(context.directory, async () => {
         await requireStopped(context.directory)
         await requireSilent(context, profile, options.allowRunning === true)
         await ignoreInGit(context.directory)
-      }
-      await restore(context, profile, paths, options)
+        await restore(context, profile, paths, options)
+      })
     })
 }
 

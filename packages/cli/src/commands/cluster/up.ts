@@ -12,8 +12,9 @@ import {
   nodeNumbered,
   type NodeFiles,
 } from '../../admin/cluster/layout.ts'
+import { stopForUsers, stopIfOnDemand, withStartLock } from '../../admin/cluster/local/on-demand.ts'
 import { logTail, type NodeProcess } from '../../admin/cluster/processes/node-process.ts'
-import { runningPid, stopRunning } from '../../admin/cluster/processes/pid-file.ts'
+import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { startWhatCan, stopNodes } from '../../admin/cluster/processes/run-nodes.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -28,6 +29,7 @@ interface UpOptions {
   readonly nodes?: number
   readonly basePort: number
   readonly detach?: boolean
+  readonly ifStopped?: boolean
 }
 
 export function addUp(program: CliCommand): void {
@@ -45,6 +47,7 @@ export function addUp(program: CliCommand): void {
       initDefaults.basePort,
     )
     .option('--detach', 'run the nodes in the background; `cipherlog down` stops them')
+    .option('--if-stopped', 'succeed also if all nodes are already running, as a script needs it')
     .handle(async (context, options: UpOptions, command: CliCommand) => {
       const isNew = !(await exists(join(context.directory, clusterFiles.profile)))
       const profile = isNew ? await init(context, options) : await readProfile(context.directory)
@@ -57,12 +60,16 @@ export function addUp(program: CliCommand): void {
       if (here.length === 0) {
         if (options.detach === true)
           context.output.warn('--detach has no effect, because no node runs on this machine.')
-        await waitForRemoteNodes(context, profile, stopSignal)
-        return
+        context.output.note(`No node runs on this machine; looking for those at ${profile.endpoints.join(', ')}.`)
+        return waitForNodes(context, profile, stopSignal)
       }
-      const nodes = await stoppedNodes(here)
-      context.output.progress(`Starting ${countOf(nodes.length)} …`)
-      const { running, failures } = await startWhatCan(nodes, { detached: options.detach === true })
+      const { running, failures } = await withStartLock(context.directory, async () => {
+        await stopIfOnDemand(context.directory)
+        const nodes = await stoppedNodes(here, options)
+        if (nodes.length > 0) context.output.progress(`Starting ${countOf(nodes.length)} …`)
+        return startWhatCan(nodes, { detached: options.detach === true })
+      })
+      if (running.length + failures.length === 0) return waitForNodes(context, profile, stopSignal)
       if (running.length === 0 || (isNew && failures.length > 0)) {
         await stopNodes(running)
         throw combined(failures)
@@ -109,13 +116,8 @@ async function nodesOf({ directory }: Context, { nodes: wanted }: UpOptions): Pr
   return nodes
 }
 
-/** All nodes run on other hosts. This command only waits for them and registers the client of this folder. */
-async function waitForRemoteNodes(
-  context: Context,
-  { name, endpoints }: Profile,
-  stopSignal: AbortSignal,
-): Promise<void> {
-  context.output.note(`No node runs on this machine; looking for those at ${endpoints.join(', ')}.`)
+/** There is no node to start, so this command only waits for a quorum and registers the client of this folder. */
+async function waitForNodes(context: Context, { name }: Profile, stopSignal: AbortSignal): Promise<void> {
   const problem = await problemOf(() => registerIfNew(context), stopSignal)
   if (problem !== undefined) throw problem
   if (stopSignal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted; nothing was started.')
@@ -123,11 +125,12 @@ async function waitForRemoteNodes(
 }
 
 /** The nodes to start: all of them, or those that have ended. @throws CipherlogError `ERR_ALREADY_RUNNING` */
-async function stoppedNodes(nodes: readonly NodeFiles[]): Promise<NodeFiles[]> {
+async function stoppedNodes(nodes: readonly NodeFiles[], { ifStopped }: UpOptions): Promise<NodeFiles[]> {
   const pids = await Promise.all(nodes.map(runningPid))
   const stopped = nodes.filter((_node, i) => pids[i] === undefined)
-  if (stopped.length === 0) {
-    const message = 'All nodes are already running; check `cipherlog status`, or stop them with `cipherlog down`.'
+  if (stopped.length === 0 && ifStopped !== true) {
+    const message =
+      'All nodes are already running; check `cipherlog status`, or stop them with `cipherlog down`. In a script, add --if-stopped.'
     throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { pids } })
   }
   return stopped
@@ -185,7 +188,7 @@ export function addDown(program: CliCommand): void {
     .handle(async ({ output, directory }, { node: number }: { node?: number }) => {
       const nodes = number === undefined ? await listNodes(directory) : [await nodeNumbered(directory, number)]
       const stopped = await Promise.all(
-        nodes.map(async (node) => ({ number: node.number, ran: await stopRunning(node) })),
+        nodes.map(async (node) => ({ number: node.number, ran: await stopForUsers(node) })),
       )
       const numbers = stopped.filter(({ ran }) => ran).map(({ number }) => number)
       output.result({ stopped: numbers }, numbers.length === 0 ? 'No node was running.' : `Stopped ${named(numbers)}.`)

@@ -1,13 +1,12 @@
 /** `cipherlog agent`: offers the log to programs in other languages. */
 import { once } from 'node:events'
 import { join, resolve } from 'node:path'
-import { readProfile } from '@cipherlog/client/profile'
 import type { Credentials } from '../../services/agent/credentials.ts'
 import { collect, integer } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
-import { sidecarSecret } from '../../session.ts'
+import { liveProfile, sidecarSecret } from '../../session.ts'
 import { printError } from '../../terminal/output.ts'
 import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-columns.ts'
 
@@ -109,7 +108,7 @@ async function credentialsOf(context: Context): Promise<Credentials> {
   const secret = sidecarSecret(context)
   if (secret !== undefined) return { secret }
   // A wrong folder is reported before the prompt.
-  await readProfile(context.directory)
+  await liveProfile(context)
   return { directory: context.directory, passphrase: await context.passphrase() }
 }
 

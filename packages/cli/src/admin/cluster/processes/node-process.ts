@@ -6,9 +6,11 @@
  */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { open, type FileHandle } from 'node:fs/promises'
+import { parse } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { CipherlogError } from '@cipherlog/core'
+import { onDemandFlag } from '@cipherlog/server/on-demand'
 import type { NodeFiles } from '../layout.ts'
 import { unlessMissing } from '../../../files.ts'
 
@@ -47,17 +49,35 @@ const nodeFlags = ['--max-semi-space-size=32']
  * Starts a node and waits until it serves.
  * @throws CipherlogError `ERR_NODE_START` with the last lines of the node's log
  */
-export async function startNodeProcess(
+export function startNodeProcess(node: NodeFiles, options: NodeProcessOptions = {}): Promise<NodeProcess> {
+  return spawnNode(node, options, false)
+}
+
+/** @param isOnDemand - the node ends soon after its last user. */
+export async function spawnNode(
   node: NodeFiles,
-  { detached = false, startWith = () => [], onSpawn }: NodeProcessOptions = {},
+  { detached = false, startWith = () => [], onSpawn }: NodeProcessOptions,
+  isOnDemand: boolean,
 ): Promise<NodeProcess> {
   const log = await open(node.logFile, 'a+')
   try {
     const from = (await log.stat()).size
     const program = fileURLToPath(import.meta.resolve('@cipherlog/server/bin'))
-    const run = [process.execPath, ...nodeFlags, program, 'run', '--config', node.configFile]
+    const run = [
+      nodeExecutable(isOnDemand),
+      ...nodeFlags,
+      program,
+      ...(isOnDemand ? [onDemandFlag] : []),
+      'run',
+      '--config',
+      node.configFile,
+    ]
     const [command, ...words] = [...startWith(node), ...run]
-    const child = spawn(command!, words, { stdio: ['ignore', log.fd, log.fd], detached, env: nodeEnvironment() })
+    // On Windows, a process keeps its working directory from being deleted.
+    const place = isOnDemand
+      ? { env: systemEnvironment(), cwd: parse(program).root, windowsHide: true }
+      : { env: nodeEnvironment() }
+    const child = spawn(command!, words, { stdio: ['ignore', log.fd, log.fd], detached, ...place })
     const exited = exitOf(child)
     try {
       if (child.pid !== undefined) onSpawn?.(child.pid)
@@ -111,6 +131,21 @@ function nodeEnvironment(): NodeJS.ProcessEnv {
       ([name]) => !name.startsWith('CIPHERLOG_') || ['CIPHERLOG_NATIVE', 'CIPHERLOG_MACHINES_DIR'].includes(name),
     ),
   )
+}
+
+/** An application may run in Bun or Deno, but a node does not. */
+const nodeExecutable = (isOnDemand: boolean): string =>
+  isOnDemand && ('bun' in process.versions || 'deno' in process.versions) ? 'node' : process.execPath
+
+const systemVariables =
+  /^(?:CIPHERLOG_\w+|PATH|HOME|SYSTEMROOT|TMPDIR|TE?MP|(?:DY)?LD_LIBRARY_PATH|NODE_COMPILE_CACHE)$/i
+
+/** The other variables of an application may hold its secrets, and its NODE_OPTIONS would load its own code into the node. */
+function systemEnvironment(): NodeJS.ProcessEnv {
+  // Under Yarn's Plug'n'Play, no import works without that variable.
+  const isNeeded = (name: string): boolean =>
+    systemVariables.test(name) || (name === 'NODE_OPTIONS' && 'pnp' in process.versions)
+  return Object.fromEntries(Object.entries(nodeEnvironment()).filter(([name]) => isNeeded(name)))
 }
 
 function exitOf(child: ChildProcess): Promise<number | NodeJS.Signals> {

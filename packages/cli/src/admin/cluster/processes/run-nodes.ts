@@ -1,7 +1,7 @@
 /** Starts several nodes of a cluster together, and stops them together. */
 import { CipherlogError, screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
-import { startNodeProcess, type NodeProcess, type NodeProcessOptions } from './node-process.ts'
+import { spawnNode, type NodeProcess, type NodeProcessOptions } from './node-process.ts'
 import { forgetEnded, writePid } from './pid-file.ts'
 
 interface StartOptions extends NodeProcessOptions {
@@ -57,19 +57,26 @@ export async function startWhatCan(
   }
 }
 
+/** Starts a stopped node that ends soon after its last user. @throws as {@link startNodes} */
+export const startOnDemand = (node: NodeFiles): Promise<NodeProcess> => startWithPidFile(node, { detached: true }, true)
+
 export async function stopNodes(processes: readonly NodeProcess[]): Promise<void> {
   await Promise.all(processes.map((process) => process.stop()))
 }
 
 /** The process id is recorded before the node serves, so that it can be stopped even if this command is interrupted. */
-async function startWithPidFile(node: NodeFiles, { detached, startWith }: NodeProcessOptions): Promise<NodeProcess> {
+async function startWithPidFile(
+  node: NodeFiles,
+  { detached, startWith }: NodeProcessOptions,
+  isOnDemand = false,
+): Promise<NodeProcess> {
   let hasPidFile = false
   const onSpawn = (pid: number) => {
     writePid(node, pid)
     hasPidFile = true
   }
   try {
-    return await startNodeProcess(node, { detached, startWith, onSpawn })
+    return await spawnNode(node, { detached, startWith, onSpawn }, isOnDemand)
   } catch (error) {
     if (hasPidFile) await forgetEnded(node)
     throw error

@@ -1,0 +1,58 @@
+/**
+ * The entry `cipherlog/internal/local`, which `cipherlog/app` loads for a local node. It takes and returns only plain values,
+ * because an application's bundle has its own copy of every class.
+ */
+import { rmSync } from 'node:fs'
+import { mkdtemp } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { listNodes } from '../layout.ts'
+import { createUnlessThere } from './create-local.ts'
+import { holdNode } from './hold-node.ts'
+import type { Warn } from './join-node.ts'
+import { stopForUsers } from './on-demand.ts'
+
+export interface HeldCluster {
+  /** Absolute. */
+  readonly directory: string
+  release(): Promise<void>
+}
+
+/** Creates or joins the cluster in a folder. @param chosen - returns the passphrase that a person has given, if any. */
+export async function holdCluster(
+  folder: string,
+  chosen: () => Promise<string | undefined>,
+  warn: Warn,
+): Promise<HeldCluster> {
+  const directory = resolve(folder)
+  await createUnlessThere(directory, chosen)
+  const release = await holdNode(directory, warn)
+  return { directory, release: () => Promise.resolve(release()) }
+}
+
+const temporaryFolders = new Set<string>()
+
+function removeTemporary(folder: string): void {
+  rmSync(folder, { recursive: true, force: true, maxRetries: 10 })
+  temporaryFolders.delete(folder)
+  if (temporaryFolders.size === 0) process.off('exit', removeAllTemporary)
+}
+
+/** A node ends when its folder is gone. */
+const removeAllTemporary = (): void => temporaryFolders.forEach(removeTemporary)
+
+/** A new cluster, which is deleted when it is released or this process exits. */
+export async function holdTemporaryCluster(warn: Warn): Promise<HeldCluster> {
+  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-temporary-'))
+  if (temporaryFolders.add(folder).size === 1) process.on('exit', removeAllTemporary)
+  const held = await holdCluster(join(folder, 'cluster'), () => Promise.resolve(undefined), warn)
+  const { directory } = held
+  return {
+    directory,
+    async release() {
+      await held.release()
+      for (const node of await listNodes(directory)) await stopForUsers(node)
+      removeTemporary(folder)
+    },
+  }
+}

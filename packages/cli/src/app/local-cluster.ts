@@ -1,0 +1,59 @@
+/** Connects as the owner of a local cluster, which is created, started and set up if needed. */
+import { join } from 'node:path'
+import { Cipherlog, type OpenOptions } from '@cipherlog/client'
+import { givenPassphrase } from '@cipherlog/client/cluster-folder'
+import { withLock } from '@cipherlog/client/lock'
+import { loadLocal } from './load-local.ts'
+
+export interface LocalCluster {
+  /** Absolute. */
+  readonly directory: string
+  /** Has the keys of the operator, and of a client with all grants. The caller closes it. */
+  readonly owner: Cipherlog
+  /** Lets the node end, and deletes a temporary cluster. Close all connections first. */
+  release(): Promise<void>
+}
+
+/** Lets one program at a time change the namespaces and clients of a local cluster. */
+export const withSetupLock = <T>(directory: string, work: () => Promise<T>): Promise<T> =>
+  withLock(join(directory, 'setup.lock'), work)
+
+/**
+ * @param folder - undefined: a temporary one.
+ * @throws CipherlogError `ERR_DIRECTORY`, `ERR_NODE_START`, `ERR_LOCKED`; as `Cipherlog.open`.
+ */
+export async function openLocalCluster(
+  folder: string | undefined,
+  options: OpenOptions,
+  warn: (text: string) => void,
+): Promise<LocalCluster> {
+  const { passphrase, passphraseFile } = options
+  const chosen = async (): Promise<string | undefined> => {
+    const text = await givenPassphrase(passphrase, passphraseFile)
+    if (text === undefined) return undefined
+    const { passphraseFrom } = await import('../terminal/passphrase.ts')
+    const file = passphrase === undefined ? passphraseFile : undefined
+    return passphraseFrom(text, { file, variable: 'the given text', output: { warn } }, true)
+  }
+  const { holdCluster, holdTemporaryCluster } = await loadLocal()
+  const held = await (folder === undefined ? holdTemporaryCluster(warn) : holdCluster(folder, chosen, warn))
+  let owner: Cipherlog | undefined
+  try {
+    owner = await Cipherlog.open(held.directory, options)
+    await register(held.directory, owner)
+    return { ...held, owner }
+  } catch (error) {
+    await owner?.close()
+    await held.release()
+    throw error
+  }
+}
+
+async function register(directory: string, owner: Cipherlog): Promise<void> {
+  if (owner.view.current.registry.client(owner.identity!.client) !== undefined) return
+  const { registerOwnClient } = await import('../admin/cluster/register.ts')
+  await withSetupLock(directory, async () => {
+    await owner.view.refresh()
+    await registerOwnClient(owner)
+  })
+}
