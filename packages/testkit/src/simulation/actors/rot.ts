@@ -18,6 +18,8 @@ export class Rot {
   readonly #world: OperatorWorld
   /** The replica on which a part of a log may be damaged. */
   readonly #owners = new Map<string, SimulatedReplica>()
+  /** Files of leaf records before their first damage. A damaged length would hide which leaves a later damage destroys. */
+  readonly #intact = new Map<string, Uint8Array>()
   #isActive = false
 
   constructor(world: OperatorWorld) {
@@ -67,7 +69,10 @@ export class Rot {
       const at = how === 'file' ? 0 : prng.between(0, bytes.length - 1)
       const from = how === 'sector' ? at - (at % sectorBytes) : at
       const to = how === 'bit' ? at + 1 : how === 'sector' ? Math.min(bytes.length, from + sectorBytes) : bytes.length
-      const { kind, parts } = partsIn(path, bytes, from, to)
+      const file = `${group} ${path}`
+      if (/^tile\/entries\/\d+$/.test(path) && bytes.length > (this.#intact.get(file)?.length ?? 0))
+        this.#intact.set(file, bytes.slice())
+      const { kind, parts } = partsIn(path, this.#intact.get(file) ?? bytes, from, to)
       if (
         !this.#claim(
           replica,
