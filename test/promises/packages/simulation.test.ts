@@ -43,9 +43,9 @@ describe('the whole system on virtual time', () => {
 })
 
 describe('clusters with a long history under wear', () => {
-  // In the first two, the snapshots of the running replicas differ when the third returns. In the last, a full node
-  // restarts with a damaged trail.
-  const few = [6, 16, 73_255]
+  // In the first two, the snapshots of the running replicas differ when the third returns. In the third, a full node
+  // restarts with a damaged trail. In the last, rot spoils one snapshot of the leader after the other.
+  const few = [6, 16, 73_255, 73_456]
   const pool = new SimulationPool(0, { wear: true })
   afterAll(() => pool.close())
 

@@ -105,7 +105,10 @@ export class NodeGroups {
       // The repaired pack may have bodies again that retention had dropped.
       onChange: ({ origin }, tile) =>
         sweepProgress.invalidate(generationOf(origin), tile * packLeaves, (tile + 1) * packLeaves),
-      onRepaired: (files, wasOpen) => void (wasOpen || onRepaired?.(files)),
+      onRepaired: (files, wasOpen, { origin, tile }) => {
+        if (!wasOpen) onRepaired?.(files)
+        this.members.find(({ ledger }) => ledger.origin === origin)?.ownSnapshots.repaired(tile)
+      },
       onFatal,
     })
     this.#retention = new NodeRetention({

@@ -46,7 +46,7 @@ export interface TrailRepairsOptions {
   /** Called before files of a tile may change, because a crash may follow, and again afterwards. */
   readonly onChange: (trail: LocalTrail, tile: number) => Promise<void>
   /** Called when damaged files have been replaced. */
-  readonly onRepaired: (files: number, wasOpen: boolean) => void
+  readonly onRepaired: (files: number, wasOpen: boolean, repaired: DamagedTile) => void
   readonly onFatal: (error: unknown) => void
 }
 
@@ -139,7 +139,7 @@ export class TrailRepairs {
       this.#known.delete(`${origin} ${tile}`)
       if (known.files.size === 0 || trail.store.marks.marked.get(tile) === 'unjudged') return
       logger.warn({ origin, files: [...known.files] }, 'damaged files of a trail were repaired')
-      onRepaired(known.files.size, known.wasOpen)
+      onRepaired(known.files.size, known.wasOpen, known)
     } catch (error) {
       const code = errorCode(error)
       const backoffMs = Math.min(retryMsMax, retryMsMin * 2 ** known.failures)

@@ -74,9 +74,9 @@ export class TrailScrubber {
     this.#options = options
     const { marker, clock, logger, onChange, onRepaired, onFatal } = options
     const { damaged, ...position } = marker.read() ?? firstPosition
-    const counted: typeof onRepaired = (files, wasOpen) => {
+    const counted: typeof onRepaired = (files, wasOpen, repaired) => {
       this.#counts.repairedFiles += files
-      onRepaired(files, wasOpen)
+      onRepaired(files, wasOpen, repaired)
     }
     this.#repairs = new TrailRepairs({ clock, logger, onChange, onRepaired: counted, onFatal }, damaged)
     this.#checker = new TrailChecker({ repairs: this.#repairs, clock, onFatal })

@@ -189,6 +189,12 @@ export class OwnSnapshots {
       this.request(true).catch(this.#options.onFatal)
   }
 
+  /** Repeats a failed snapshot as soon as its leaves are repaired, because a decaying disk damages them again during a pause. */
+  repaired(tile: number): void {
+    const isEdge = tile * tileWidthMax === trailFromOf(this.#options.applied().ledger.treeSize)
+    if (isEdge && this.#failed !== undefined) this.#failed = { ...this.#failed, until: -Infinity }
+  }
+
   /** Takes a snapshot soon, because the newest one holds bodies that were dropped from the trail. */
   renew(): void {
     this.#isOutdated = true
