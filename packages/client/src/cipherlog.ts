@@ -71,7 +71,7 @@ import {
 } from './values/erasures.ts'
 import { Kv, kvOptionKinds, type KvOptions } from './values/kv.ts'
 import { Machine } from './values/machine.ts'
-import { ProvenPuts } from './values/proven-puts.ts'
+import type { ProvenPuts } from './values/proven-puts.ts'
 import type { RewrapOptions, Rewrapped } from './values/rewrap.ts'
 import { eraseSubject } from './values/subject.ts'
 import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
@@ -203,10 +203,17 @@ export class Cipherlog {
       lookUp: (bytes) => this.#whileOpen((log) => log.lookUp(bytes)),
     })
     const prover = new LazyProver(options.prover)
-    const provenPuts = new ProvenPuts({ reader: this.#reader, prover, random })
+    // Loaded at the first put under a rule, which most programs never make.
+    let provenPuts: ProvenPuts | undefined
     this.#writer = new Writer({
       onWrite: soleReaderCheck(keyring, view, options.onKeyMissing),
-      provePut: (put, contentKey, deadline) => provenPuts.seal(put, contentKey, deadline),
+      provePut: async (put, contentKey, deadline) => {
+        if (provenPuts === undefined) {
+          const { ProvenPuts } = await import('./values/proven-puts.ts')
+          provenPuts ??= new ProvenPuts({ reader: this.#reader, prover, random })
+        }
+        return provenPuts.seal(put, contentKey, deadline)
+      },
       loadIndexes: async () => new (await import('./indexes/indexes.ts')).Indexes(this.#reader, this.#writer),
       identity,
       keyring,

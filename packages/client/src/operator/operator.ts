@@ -34,8 +34,8 @@ import {
 } from './access/remove-client.ts'
 import type { Warned } from './access/report.ts'
 import { setGrants, type ChangedGrants, type SetGrantsOptions } from './access/set-grants.ts'
-import type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions } from './call-types.ts'
-import { Calls } from './calls.ts'
+import type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions } from './calls/call-types.ts'
+import { Calls } from './calls/calls.ts'
 import { registerCircuit, type RegisterCircuitOptions, type RegisteredCircuit } from './circuits.ts'
 import {
   fieldsOf,
@@ -44,7 +44,7 @@ import {
   namespaceFields,
   optionsOf,
   wantedNamespaceFields,
-} from './definition-fields.ts'
+} from './calls/definition-fields.ts'
 import { addClients, type AddClientsOptions, type ListedClient, type RegisteredClient } from './client-list.ts'
 import { EventSender } from './event-sender.ts'
 import type { GenesisOptions } from './genesis.ts'
@@ -172,9 +172,9 @@ export class Operator {
   async addClients(
     clients: readonly ListedClient[],
     options: AddClientsOptions & CallOptions,
-  ): Promise<RegisteredClient[] & Warned> {
+  ): Promise<(RegisteredClient & Warned)[]> {
     checkOptions('addClients', options, optionsOf.addClients)
-    return this.#calls.warned(
+    return this.#calls.listed(
       ['addClients', [options.grants, fieldsOf.grants], [clients, fieldsOf.listedClient]],
       options,
       (_, events) => addClients(events, clients, options),
@@ -686,8 +686,8 @@ export class Operator {
    * @param requests - copies of one request, each signed by some of the operators.
    * @throws as {@link Operator.propose}; `ERR_REGISTRY_NUMBER` if another event was sent since: create a new request.
    */
-  submitSigned(requests: readonly string[], options: WaitOptions = {}): Promise<AppliedEvent[] & Warned> {
-    return this.#calls.warned(['submitSigned', [options, fieldsOf.wait]], options, (_, events) =>
+  submitSigned(requests: readonly string[], options: WaitOptions = {}): Promise<(AppliedEvent & Warned)[]> {
+    return this.#calls.listed(['submitSigned', [options, fieldsOf.wait]], options, (_, events) =>
       events.proposeAll(signedEvents(requests), options),
     )
   }

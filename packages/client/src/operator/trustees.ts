@@ -36,7 +36,7 @@ import type { Entry } from '../keys/keyring.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
 import { requireRules } from '../verify/namespaces.ts'
-import { optionsOf } from './definition-fields.ts'
+import { optionsOf } from './calls/definition-fields.ts'
 import { decodeLine } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 

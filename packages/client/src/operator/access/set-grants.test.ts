@@ -103,10 +103,10 @@ test('a draft takes the keys that its earlier calls have given', async () => {
     await draft.ensureNamespace({ name: 'plans', machine: 'kv' })
     await draft.setGrants(client, reading('pay'))
   })
-  await operator.submitSigned([
+  const [first] = await operator.submitSigned([
     signRequest(request, new Keyring([{ type: 'operator', cluster, ...testLog.genesis.operator }])),
   ])
-  expect(await opened()).toEqual(['pay'])
+  expect([await opened(), codesOf(first!)]).toEqual([['pay'], ['reader-without-client']])
 })
 
 test('revokeClient() says that the keys stay, and removeClient() takes them, however often it is called', async () => {

@@ -1,8 +1,8 @@
 /** The options and the result that most calls of an operator share. */
 import type { Warning } from '@cipherlog/core'
 import type { OperatorSigner } from '@cipherlog/registry'
-import type { CallOptions } from '../model/deadline.ts'
-import type { FollowingGroup } from '../verify/following.ts'
+import type { CallOptions } from '../../model/deadline.ts'
+import type { FollowingGroup } from '../../verify/following.ts'
 
 /** An applied key event. */
 export interface AppliedEvent {

@@ -1,12 +1,12 @@
 /** What every call of an operator has in common: the search for unknown options, the deadline, and the warnings. */
 import { screenUnknownOptions, type KnownOptions } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
-import { hasLimits, type CallOptions } from '../model/deadline.ts'
-import { Report, type Warned } from './access/report.ts'
+import { hasLimits, type CallOptions } from '../../model/deadline.ts'
+import { Report, type Warned } from '../access/report.ts'
 import type { AppliedEvent, OperatorOptions, SubmitOptions } from './call-types.ts'
 import { fieldsOf } from './definition-fields.ts'
-import type { EventSender } from './event-sender.ts'
-import type { Operator } from './operator.ts'
+import type { EventSender } from '../event-sender.ts'
+import type { Operator } from '../operator.ts'
 
 type Work<T> = (operator: Operator, events: EventSender) => Promise<T>
 
@@ -48,9 +48,15 @@ export class Calls {
       result: await work(operator, events),
       report: events.report!,
     }))
-    // A list must keep its keys, and the result of an inner call becomes a part of the outer one's.
-    const enumerable = !Array.isArray(result) && this.#events.report === undefined
+    // The result of an inner call becomes a part of the outer one's, which must not repeat the warnings.
+    const enumerable = this.#events.report === undefined
     return Object.defineProperty(result, 'warnings', { value: report.warnings, enumerable }) as T & Warned
+  }
+
+  /** Runs a call whose result is a list. Each item carries all warnings, but a long list must not print them each time. */
+  async listed<T extends object>(screened: Screened, options: CallOptions, work: Work<T[]>): Promise<(T & Warned)[]> {
+    const list = await this.warned(screened, options, work)
+    return list.map((item) => Object.defineProperty(item, 'warnings', { value: list.warnings }) as T & Warned)
   }
 
   /** Runs a call that is one event. */
