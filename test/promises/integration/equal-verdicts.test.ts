@@ -20,6 +20,7 @@ import {
   type AuditReport,
 } from '../../../packages/cli/src/export/audit-entry.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
 import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
 import { reportPage, savedReport } from '../../../packages/web/src/audit/saved-report.ts'
@@ -182,7 +183,7 @@ async function byPage(row: Row): Promise<string | undefined> {
 /** Appends a record, keeps every kind of evidence of it, and makes a backup that has it. */
 async function record(name: string, backup: string): Promise<void> {
   await using log = await Cipherlog.open(at('cluster'), { passphrase, memory: inMemory() })
-  await expect.poll(() => listGroups(log)).not.toEqual([])
+  await eventually(async () => expect(await listGroups(log)).not.toEqual([]))
   const done = await log.log('visits').append(name)
   const { bytes, bundle } = await done.receipt({ published: true })
   await writeFile(at(`${name}.receipt`), bytes)
