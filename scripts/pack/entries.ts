@@ -28,6 +28,7 @@ export interface Entry {
 /** The entries for applications, which docs/reference/api describes. */
 export const publicEntries: readonly Entry[] = [
   { name: '.', source: 'packages/client/src/index.ts', inBrowsers: true },
+  { name: './app', source: 'packages/cli/src/app/index.ts' },
   { name: './verify', source: 'packages/client/src/verify/index.ts', inBrowsers: true },
   { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },

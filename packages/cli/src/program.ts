@@ -1,6 +1,7 @@
 /** The command line: lists the commands, and turns every outcome into an exit code. */
 import { CommanderError } from 'commander'
 import { addAgent } from './commands/data/agent.ts'
+import { addApply } from './commands/data/apply.ts'
 import { addBridge } from './commands/data/bridge.ts'
 import { addAudit } from './commands/audit/audit.ts'
 import { addBackup } from './commands/cluster/backup.ts'
@@ -52,6 +53,7 @@ const dataCommands = [
   addSql,
   addSums,
   addWatch,
+  addApply,
   addNamespaces,
   addIndexes,
   addFiles,

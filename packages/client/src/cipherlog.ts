@@ -90,7 +90,7 @@ import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
 import { SentCommands } from './write/sent-commands.ts'
 import type { SessionOptions } from './write/session.ts'
-import { Writer } from './write/writer.ts'
+import { Writer, type RecordCheck } from './write/writer.ts'
 
 const readMsMaxDefault = 15_000
 /** Time to wait for the answer to a health check. */
@@ -332,6 +332,11 @@ export class Cipherlog {
       replicas.close()
       throw error
     }
+  }
+
+  /** @internal For `cipherlog/app`. */
+  static checkRecords(log: Cipherlog, check: RecordCheck): void {
+    log.#writer.checkRecord = check
   }
 
   /** Returns a handle for a `kv` namespace. `kv<Customer>('customers')` accepts and returns values of that type. */

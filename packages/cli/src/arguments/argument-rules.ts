@@ -52,6 +52,10 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
     { refuse: ['--sql-expiry-rewrite'], without: ['--sql-file'] },
   ],
+  apply: [
+    { refuse: ['--secret', '--request'], with: ['--plan'], advice: 'Give one of the two.' },
+    { warn: ['--yes'], with: ['--plan'] },
+  ],
   erase: [
     {
       refuse: ['NAMESPACE', '--partition'],
@@ -139,7 +143,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
 }
 
 /** The commands that write a signing request with `--request`. */
-export const draftingCommands = `namespaces create, namespaces keep, indexes create, indexes rebuild, indexes drop,
+export const draftingCommands =
+  `apply, namespaces create, namespaces keep, indexes create, indexes rebuild, indexes drop,
   circuits register, cluster groups on, cluster groups restore, cluster groups pause, cluster groups resume,
   cluster groups limits, cluster nodes zone, cluster nodes retire, cluster rules, rules raise, clients add, clients grant,
   clients change-key, clients revoke, keys create, keys rotate, keys revoke, keys rotate-names, keys destroy,

@@ -17,7 +17,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog get': ['cipherlog get orders order-42', 'cipherlog get orders order-42 --at 17.0'],
   'cipherlog list': ['cipherlog list orders --prefix order-4 --limit 20', 'cipherlog list revenue'],
   'cipherlog sql': [
-    'cipherlog sql --namespace cars "select count(*) from cars"',
+    'cipherlog sql "select count(*) from cars"',
     'cipherlog sql --namespace cars --column cars.km=integer --file cars.db',
     'cipherlog sql --namespace cars --search cars.model --words "volvo 240"',
   ],
@@ -30,6 +30,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog log': ['cipherlog log --namespace orders --since 2h', 'cipherlog log --backwards --limit 10'],
   'cipherlog watch': ['cipherlog watch --namespace orders', 'cipherlog watch --after 17.0 --json'],
 
+  'cipherlog apply': ['cipherlog apply schema.ts --plan', 'cipherlog apply schema.ts --secret api'],
   'cipherlog namespaces': ['cipherlog namespaces list'],
   'cipherlog namespaces create': [
     'cipherlog namespaces create orders --machine kv',

@@ -4,15 +4,8 @@
  * A change stores new definitions under their hash, and a key event then makes them valid. Once the groups of the
  * namespace have that event, they reject every write that does not keep the new indexes. A scan adds the older records.
  */
-import { CipherlogError, counted, DecodeError, encode, equalBytes, errorCode, toHex, utf8 } from '@cipherlog/core'
-import { readPolicies } from '@cipherlog/format'
-import {
-  definitionsIdOf,
-  fieldsPerIndexMax,
-  indexDefinitions,
-  indexesMax,
-  type IndexDefinition,
-} from '@cipherlog/format/indexes'
+import { CipherlogError, counted, DecodeError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
+import { definitionsIdOf, indexDefinitions, indexesMax, type IndexDefinition } from '@cipherlog/format/indexes'
 import { indexesSince } from '@cipherlog/registry'
 import { exposedIndexCount } from '@cipherlog/registry/access'
 import { unknownIndex, type Definitions } from '../indexes/definitions.ts'
@@ -25,9 +18,9 @@ import type { Value } from '../model/content.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import { groupsSynced } from '../verify/following.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { lockedOutByIndex } from './access/held-keys.ts'
 import type { EventSender } from './event-sender.ts'
-import { isKit } from './kit/coverage.ts'
-import { keysetsOf } from './readers.ts'
+import { checkedFields, shapeOf } from './schema/index-shape.ts'
 
 /** An interrupted scan repeats the work of at most this time. */
 const saveEveryMs = 2_000
@@ -96,7 +89,6 @@ export class IndexAdmin {
     const isChanged = await this.#change((all) => {
       const other = all.find((each) => each.name === name)
       if (other === undefined) return [...all, this.#fresh(wanted)]
-      const shapeOf = (of: typeof wanted) => JSON.stringify([of.fields, of.unique, of.ignoreCase])
       if (shapeOf(other) === shapeOf(wanted)) return undefined
       const present = `fields ${other.fields.join(', ')}; unique ${other.unique}; ignoreCase ${other.ignoreCase}`
       const message = `${this.#namespace} has an index ${name} with other fields or options (${present}); give these, drop it first, or choose another name.`
@@ -164,19 +156,9 @@ export class IndexAdmin {
     return { id: random.bytes(8), name, fields, unique, ignoreCase, key: random.bytes(32) }
   }
 
-  /** A writer must open the definitions, and the records that it replaces. */
   #checkWritersRead(): void {
-    const { view, identity } = this.#events.log
-    const { registry, batchRecord } = view.current
-    const { name, keyset, readPolicy } = registry.namespace(this.#namespace)!
-    const lockedOut = registry.clients().filter((client) => {
-      const may = (operation: string) =>
-        registry.grantFor(client.id, name, operation, batchRecord.logTime) !== undefined
-      const isOwn = identity !== undefined && equalBytes(identity.client, client.id)
-      if (isOwn || isKit(client) || !(may('put') || may('delete')) || may('read')) return false
-      const hasKey = client.reader && keysetsOf(registry, client.reader).some(({ id }) => equalBytes(id, keyset))
-      return hasKey !== true || readPolicy !== readPolicies.public
-    })
+    const name = this.#namespace
+    const lockedOut = lockedOutByIndex(this.#events.log, name)
     if (lockedOut.length === 0) return
     const names = lockedOut.slice(0, 20).map(({ id, label }) => label ?? toHex(id))
     throw new CipherlogError(
@@ -356,18 +338,4 @@ function unlessDamaged(error: unknown): undefined {
   // The same error about an answer of a replica says nothing about the definitions.
   if (error instanceof DecodeError && isProblemOfValue(error)) return undefined
   throw error
-}
-
-/** @throws TypeError, RangeError on an invalid name or path. */
-function checkedFields(name: string, fields: readonly string[]): string[] {
-  if (!/^[a-z0-9][\w.-]{0,63}$/i.test(name)) {
-    throw new RangeError('the name of an index has 1 to 64 letters, digits, dots, dashes and underscores, as in email')
-  }
-  if (!Array.isArray(fields) || fields.length === 0 || fields.length > fieldsPerIndexMax) {
-    throw new RangeError(`an index has 1 to ${fieldsPerIndexMax} fields`)
-  }
-  return Array.from(fields as unknown[], (path) => {
-    if (typeof path === 'string' && path.isWellFormed() && path !== '' && utf8(path).length <= 256) return path
-    throw new RangeError('a field is a path of 1 to 256 bytes, such as email or owner.id')
-  })
 }

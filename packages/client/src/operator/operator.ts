@@ -604,7 +604,8 @@ export class Operator {
     work: (admin: IndexAdmin) => Promise<IndexReport>,
   ): Promise<IndexReport> {
     const { IndexAdmin } = await import('./indexes.ts')
-    const indexes = await Kv.indexesOf(this.#log.kv(namespace))
+    // All partitions have the same indexes, and a schema may demand that a handle names one.
+    const indexes = await Kv.indexesOf(this.#log.kv(namespace, { partition: 'any' }))
     return this.#events.within(options, (events) => work(new IndexAdmin(events, indexes, namespace, options)))
   }
 

@@ -1,6 +1,7 @@
 /** The handle that `AppendLog.replicate` returns (docs/coding/replicate.md). */
 import { CipherlogError } from '@cipherlog/core'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
+import type { Value } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { checkKeyText, writeOptionKinds } from '../write/idempotency-key.ts'
 import type { Instance, InstanceContext } from './instance.ts'
@@ -51,6 +52,7 @@ export class Replicated<State, Command, Result> {
     // The last snapshot must include every command that this instance has answered.
     if (this.#closing !== undefined)
       throw new CipherlogError('ERR_CLOSED', 'This instance is closing; use another one.')
+    this.#context.writer.checkRecord?.(this.#context.records, command as Value)
     const record = ['propose', this.#instance.newId(), command] as const
     return (await withDeadline(this.#context.log.clock, options, (deadline) =>
       this.#instance.send(key === undefined ? record : [...record, key], deadline),

@@ -62,7 +62,23 @@ function entriesOf<T>(what: string, record: Readonly<Record<string, T>>): [strin
   return Object.entries(record)
 }
 
-export function collision(table: string, { name, type, path }: Omit<Column, 'isSearched'>, other: string): RangeError {
+export const builtInOf = (isLog: boolean) => ({
+  id: 'integer primary key',
+  [isLog ? 'tags' : 'name']: 'text',
+  partition: 'text',
+  value: 'text',
+  position: 'text',
+  time: 'integer',
+  expires: 'integer',
+})
+
+/** @throws RangeError if a declared column has the name of a built-in one. */
+export function requireFreeNames(table: string, isLog: boolean, columns: readonly Column[]): void {
+  const taken = columns.find(({ name }) => ['rowid', ...Object.keys(builtInOf(isLog))].includes(foldCase(name)))
+  if (taken !== undefined) throw collision(table, taken, `the built-in column ${foldCase(taken.name)}`)
+}
+
+function collision(table: string, { name, type, path }: Omit<Column, 'isSearched'>, other: string): RangeError {
   const field = JSON.stringify(path.length === 1 ? path[0] : path)
   return new RangeError(
     `the column ${name} of ${table} collides with ${other}; rename it, as in my_${name}: { type: '${type}', field: ${field} }, or for the command ${table}.my_${name}=${type}:${path.length === 1 ? path[0] : field}`,

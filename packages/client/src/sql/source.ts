@@ -26,13 +26,17 @@ export interface Source extends Pick<SqlOptions, 'onProblem' | 'onMisfit' | 'onW
 /** @throws PolicyError `ERR_POLICY_NAMESPACE` unless each namespace has records of the application. */
 export async function requireNamespaces({ context: { view }, namespaces }: Source): Promise<void> {
   for (const namespace of namespaces) {
-    const { machine, application } =
+    const found =
       (await view.find(({ registry }) => registry.namespace(namespace))) ?? (await findNamespace(view, namespace, 'kv'))
-    const holdsIndexes = view.current.registry.indexesOf(namespace)?.companion === namespace
-    if ((machine === 'kv' || machine === 'log') && application === undefined && !holdsIndexes) continue
+    if (canBeTable(view.current, found)) continue
     const message = `A view holds the records of kv and log namespaces, and ${namespace} has none; leave it out.`
     throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
   }
+}
+
+export function canBeTable({ registry }: ProvenView, { name, machine, application }: NamespaceDefinition): boolean {
+  const holdsIndexes = registry.indexesOf(name)?.companion === name
+  return (machine === 'kv' || machine === 'log') && application === undefined && !holdsIndexes
 }
 
 /** Undefined if a record that does not fit must fail the queries of its table. */
@@ -52,7 +56,7 @@ export function layoutsOf(source: Source): TableLayout[] {
 }
 
 export function mayRead(
-  { context: { self } }: Source,
+  { context: { self } }: { readonly context: Pick<LogContext, 'self'> },
   { registry, batchRecord }: ProvenView,
   namespace: string,
 ): boolean {

@@ -13,7 +13,7 @@ import { isBytes } from '../model/realm.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import { columnTypes } from './column-types.ts'
-import { cellsOf, collision, foldCase, type Column } from './columns.ts'
+import { builtInOf, cellsOf, requireFreeNames, type Column } from './columns.ts'
 import { isFaultOfSql, type Database } from './database.ts'
 import { quoted } from './query.ts'
 import type { SqlValue } from './sql-view.ts'
@@ -73,16 +73,6 @@ const namesOf = (namespace: string) => ({
   gone: quoted(`_gone ${namespace}`),
 })
 
-const builtInOf = (isLog: boolean) => ({
-  id: 'integer primary key',
-  [isLog ? 'tags' : 'name']: 'text',
-  partition: 'text',
-  value: 'text',
-  position: 'text',
-  time: 'integer',
-  expires: 'integer',
-})
-
 export class Table {
   /** The declared columns whose field no record has had since the load began. */
   readonly unseen: Set<string>
@@ -97,8 +87,7 @@ export class Table {
     const { rows, keys, gone } = namesOf(namespace)
     const named = (kind: string): string => quoted(`_${kind} ${namespace}`)
     const builtIn = builtInOf(isLog)
-    const taken = columns.find(({ name }) => ['rowid', ...Object.keys(builtIn)].includes(foldCase(name)))
-    if (taken !== undefined) throw collision(namespace, taken, `the built-in column ${foldCase(taken.name)}`)
+    requireFreeNames(namespace, isLog, columns)
     const definitions = [
       ...Object.entries(builtIn).map((each) => each.join(' ')),
       ...columns.map(({ name, type }) => `${quoted(name)} ${columnTypes[type].affinity}`),

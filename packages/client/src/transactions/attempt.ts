@@ -303,7 +303,9 @@ export class Attempt {
   #write<T>(kv: Kv<T>, name: string, op: 'put' | 'delete', value: Value, given: TransactionPutOptions): void {
     const entry = this.#entryOf(kv, name)
     // Wrong arguments fail here, where the stack shows the call.
-    const content = this.#writer.encode(checkedName(name), value, kv.partition)
+    const stored = checkedName(name)
+    const content =
+      op === 'put' ? this.#writer.encodeRecord(kv, stored, value) : this.#writer.encode(stored, null, kv.partition)
     const explicit = subjectAndExpiryAfter(undefined, given)
     subjectOfWrite(this.#writer, explicit)
     expiryOf(explicit)

@@ -77,6 +77,8 @@ const exportOptionKinds: OptionKinds<ExportOptions> = {
 export interface AppendLogContext extends ExportContext {
   readonly files: (namespace: string, partition: string) => Files
   readonly writer: Writer
+  /** The records wrap the commands of a replicated machine, which checks those itself. */
+  readonly isOfMachine?: true
 }
 
 /** A handle for a `log` namespace, or for one of its partitions. It holds sealed records of type `T` in order. */
@@ -101,9 +103,11 @@ export class AppendLog<T = Value> {
    */
   async append(value: WrittenValue<T>, options: AppendOptions = {}): Promise<Done> {
     checkOptions('append', options, appendOptionKinds)
-    const { writer } = this.#context
+    const { writer, isOfMachine } = this.#context
     const tags = checkedTags(options.tags)
-    const content = writer.encode('', value as Value, this.partition, tags)
+    const content = isOfMachine
+      ? writer.encode('', value as Value, this.partition, tags)
+      : writer.encodeRecord(this, '', value as Value, tags)
     const subject = subjectOfWrite(writer, options)
     const place = { namespace: this.namespace, machine: 'log', op: appendOperation, subject } as const
     const { idempotencyKey } = options
@@ -148,7 +152,8 @@ export class AppendLog<T = Value> {
     options: ReplicateOptions = {},
   ): Promise<Replicated<State, Command, Result>> {
     const { startMachine } = await import('../replicate/start.ts')
-    const started = await startMachine(this as AppendLog<unknown>, this.#context, machine, options)
+    const records = new AppendLog<unknown>(this.namespace, { ...this.#context, isOfMachine: true }, this.partition)
+    const started = await startMachine(records, this.#context, machine, options)
     return started as Replicated<State, Command, Result>
   }
 
@@ -203,7 +208,7 @@ export class AppendLog<T = Value> {
     }
     checkOptions('append', options, recordOptionKinds)
     const tags = checkedTags(options.tags)
-    const content = writer.encode('', value, handle.partition, tags)
+    const content = writer.encodeRecord(handle, '', value, tags)
     const subject = subjectOfWrite(writer, options)
     return async () => {
       if (!handle.#isReady) await retryTransient(writer.done.replicas, ofReads, () => handle.#untilReady())

@@ -430,7 +430,7 @@ export class Kv<T = Value> {
       'put',
       name,
       stored,
-      this.#writer.encode(stored, value as Value, this.partition),
+      this.#writer.encodeRecord(this, stored, value as Value),
       options,
       expiryOf(options),
     )

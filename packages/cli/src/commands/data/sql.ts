@@ -22,7 +22,7 @@ const formats = ['table', 'csv', 'json'] as const
 const pieceLength = 65_536
 
 interface SqlFlags {
-  readonly namespace: readonly string[]
+  readonly namespace?: readonly string[]
   readonly format?: (typeof formats)[number]
   readonly file?: string
   readonly column?: readonly string[]
@@ -46,7 +46,11 @@ export function addSql(program: CliCommand): void {
       '[parameter...]',
       'one for each ? of the query: a number, true, false, null, or text; digits within double quotes are text',
     )
-    .requiredOption('--namespace <name>', 'a kv or log namespace, which becomes a table; repeatable', collect)
+    .option(
+      '--namespace <name>',
+      'a kv or log namespace, which becomes a table; repeatable; default: all that you can read',
+      collect,
+    )
     .option('--column <column>', columnHelp, collect)
     .option('--search <column>', searchHelp, collect)
     .option('--words <words>', 'instead of a query: print the rows that have all these words, the best match first')
@@ -66,7 +70,8 @@ async function runSql(context: Context, query: string | undefined, texts: string
   const { output } = context
   if (output.json && flags.format !== undefined) throw new UsageError('Give --json or --format, not both.')
   const { checkQuery, realParameter, searchQueryOf } = await importQueries()
-  const { columns, search = {} } = columnOptionsOf(flags.namespace, flags.column, flags.search)
+  const namespaces = flags.namespace ?? (await (await import('./sql-tables.ts')).findTables(context))
+  const { columns, search = {} } = columnOptionsOf(namespaces, flags.column, flags.search)
   let parameters = texts.map((text) => parameterOf(text, realParameter))
   if (flags.words !== undefined) {
     const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
@@ -81,7 +86,7 @@ async function runSql(context: Context, query: string | undefined, texts: string
   const callbacks = callbacksOf(flags, 'Skipped', (message) => output.warn(message))
   await withReadOnlyLog(context, async (log) => {
     output.progress('Loading …')
-    const view = await log.sql(flags.namespace, { file: flags.file, columns, search, schema, ...callbacks })
+    const view = await log.sql(namespaces, { file: flags.file, columns, search, schema, ...callbacks })
     output.progress(undefined)
     const run = (text: string) =>
       print(context, (visit) => view.each(text, parameters, visit).catch(blameParameters), flags).finally(() =>

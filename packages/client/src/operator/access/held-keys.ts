@@ -4,7 +4,7 @@
  * Invariant: each key that should be taken is rotated, or is named in a warning.
  */
 import { equalBytes, RefusedError, toHex, type Warning } from '@cipherlog/core'
-import type { KeysetMember } from '@cipherlog/format'
+import { readPolicies, type KeysetMember } from '@cipherlog/format'
 import type { ClientEntry, KeysetEntry, Registry } from '@cipherlog/registry'
 import { accessOf, nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
@@ -45,6 +45,19 @@ export function openedBy(log: Cipherlog, client: Uint8Array, registry = log.view
     .keysets()
     .filter(({ id }) => opened.some((keyset) => equalBytes(keyset, id)))
     .map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
+}
+
+/** The writers that cannot open the definitions of a namespace's indexes, or the records that they replace. It need not exist yet. */
+export function lockedOutByIndex({ view, identity }: Cipherlog, name: string): ClientEntry[] {
+  const { registry, batchRecord } = view.current
+  const namespace = registry.namespace(name)
+  return registry.clients().filter((client) => {
+    const may = (operation: string) => registry.grantFor(client.id, name, operation, batchRecord.logTime) !== undefined
+    const isOwn = identity !== undefined && equalBytes(identity.client, client.id)
+    if (isOwn || isKit(client) || !(may('put') || may('delete')) || may('read')) return false
+    if (client.reader === undefined || namespace?.readPolicy !== readPolicies.public) return true
+    return !keysetsOf(registry, client.reader).some(({ id }) => equalBytes(id, namespace.keyset))
+  })
 }
 
 interface Taking {

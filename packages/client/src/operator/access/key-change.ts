@@ -83,10 +83,22 @@ export class KeyChange {
     return this.#keysetsOf((name) => this.#allows(before, name, 0) && !this.#allows(this.grants, name))
   }
 
+  /** The namespaces whose keys the client would be given. */
+  get opened(): string[] {
+    const given = this.#wish.read ? this.#wanted.filter((each) => !this.#isReaderOf(each)) : []
+    return given.flatMap(({ id }) => this.#named(id).namespaces)
+  }
+
+  /** Says, for each wanted keyset with older data that the client cannot open, how to change that. */
+  async closedData(): Promise<Warning[]> {
+    const warnings: Warning[] = []
+    for (const entry of this.#wanted) await this.#olderData(entry, (warning) => warnings.push(warning))
+    return warnings
+  }
+
   /** The namespaces that the given keys would open although no grant allows it, because they share a keyset. */
   get openedBeyond(): string[] {
-    const given = this.#wish.read ? this.#wanted.filter((each) => !this.#isReaderOf(each)) : []
-    return given.flatMap(({ id }) => this.#named(id).namespaces).filter((name) => !this.#allows(this.grants, name))
+    return this.opened.filter((name) => !this.#allows(this.grants, name))
   }
 
   /** Whether the client can read a namespace once its keys follow its grants. */

@@ -3,7 +3,7 @@
  *
  * Invariant: the call succeeds only if the proven registry has the wanted definition, and it never changes an existing one.
  */
-import { RefusedError, Semaphore, encode, errorCode, formatDuration, toHex } from '@cipherlog/core'
+import { Semaphore, encode, errorCode } from '@cipherlog/core'
 import {
   namespaceDefinition,
   readPolicies,
@@ -21,6 +21,7 @@ import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
 import { readersFor } from '../readers.ts'
+import { requireSame } from './compare.ts'
 
 /** A definition of which only the name and the machine are required. */
 export type WantedNamespace = Pick<NamespaceDefinition, 'name' | 'machine'> & Partial<Omit<NamespaceDefinition, 'poll'>>
@@ -37,6 +38,7 @@ const suiteOfMachine = new Map<string, Suite>([
   ['log', suites.hpkeXwing],
   ['counter', suites.elgamalBjj],
   ['vector', suites.bfv4096],
+  ['tally', suites.elgamalBjj],
 ])
 
 /** Calls with one keyring take turns, because each call that loses a race leaves a permanent keyset. */
@@ -93,7 +95,18 @@ async function findOrCreate(
 }
 
 async function newKeyset(operator: Operator, events: EventSender, wanted: WantedNamespace): Promise<Uint8Array> {
-  const { keyring, view } = events.log
+  const { log } = events
+  const suite = await checkNewNamespace(log, wanted, events.registry)
+  const members = otherReadersFor(log, wanted.name, suite, events.registry)
+  return (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset
+}
+
+/** Throws if the log would refuse a namespace with a keyset of its own. @returns the suite of that keyset. */
+export async function checkNewNamespace(
+  { view }: Cipherlog,
+  wanted: WantedNamespace,
+  registry = view.current.registry,
+): Promise<Suite> {
   const usual = wanted.application === undefined ? suiteOfMachine.get(wanted.machine) : suites.hpkeXwing
   if (usual === undefined) {
     const known = [...suiteOfMachine.keys()].join(', ')
@@ -104,12 +117,11 @@ async function newKeyset(operator: Operator, events: EventSender, wanted: Wanted
   const suite = (wanted.suite ?? usual) as Suite
   const { readPolicy = readPolicies.public } = wanted
   const circuit = wanted.circuit ?? (suite === suites.elgamalBjj ? await defaultCircuit(view) : undefined)
-  const definition = { ...wanted, suite, readPolicy, circuit, keyset: new Uint8Array(16) }
+  const definition = { ...withoutSpeltOutDefaults(wanted), suite, readPolicy, circuit, keyset: new Uint8Array(16) }
   // The log would refuse these mistakes too, but keep the keyset.
   encode(namespaceDefinition, definition)
-  checkDefinition(events.registry, definition)
-  const members = otherReadersFor(events.log, wanted.name, suite, events.registry)
-  return (await operator.createKeyset({ suite, readers: [keyring], members })).keyset
+  checkDefinition(registry, definition)
+  return suite
 }
 
 /** The readers of a new namespace besides the log's keyring. @throws RangeError if its key has no room for them. */
@@ -126,52 +138,4 @@ export function otherReadersFor(
   throw new RangeError(
     `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} supports ${readersMax[suite] - 1} readers besides you; narrow their grants first`,
   )
-}
-
-function requireSame(existing: NamespaceDefinition, wanted: WantedNamespace): void {
-  const [has, wants] = [factsOf(existing), factsOf(withDefaults(wanted, existing))]
-  const fields = Object.keys(has).filter((field) => has[field] !== wants[field])
-  if (fields.length === 0) return
-  const differences = fields.map(
-    (field) => `${field} is ${has[field] ?? 'not set'}, but ${wants[field] ?? 'none'} was given`,
-  )
-  const remedy =
-    fields.join() === 'retention'
-      ? 'Give the present retention, or change it first with `cipherlog namespaces keep` (`setRetention`).'
-      : 'A definition is permanent, so give the present one or choose another name.'
-  throw new RefusedError(
-    'ERR_REGISTRY_ID_USED',
-    `The namespace ${existing.name} exists with another definition: ${differences.join('; ')}. ${remedy}`,
-    { details: { namespace: existing.name, fields } },
-  )
-}
-
-/** Two defaults depend on the rules, and a schema must still apply after the rules were raised. */
-function withDefaults(wanted: WantedNamespace, existing: NamespaceDefinition): NamespaceDefinition {
-  const { suite = existing.suite, keyset = existing.keyset, readPolicy = readPolicies.public, application } = wanted
-  const usualCircuit = existing.circuit === 'sealed-amount-32' ? existing.circuit : 'range-32'
-  const circuit = wanted.circuit ?? (['counter', 'tally'].includes(wanted.machine) ? usualCircuit : undefined)
-  const isolated = application?.isolated ?? existing.application?.isolated !== undefined
-  return { ...wanted, suite, keyset, readPolicy, circuit, application: application && { ...application, isolated } }
-}
-
-type Fact = string | number | boolean | undefined
-
-/** Each field in a form that is equal whenever its meaning is. The type fails to compile if a definition gains a field. */
-function factsOf(definition: NamespaceDefinition): Record<string, Fact> {
-  const { application: own, vector, retention, readPolicy } = definition
-  return {
-    machine: definition.machine,
-    suite: definition.suite,
-    keyset: toHex(definition.keyset),
-    readPolicy: Object.entries(readPolicies).find(([, each]) => each === readPolicy)?.[0] ?? readPolicy,
-    circuit: definition.circuit,
-    parameter: definition.parameter ?? 0,
-    vector: vector && `length ${vector.length} with maxAbs ${vector.maxAbs} and maxCount ${vector.maxCount}`,
-    application:
-      own && `version ${own.version} of code ${toHex(own.code)} ${own.isolated ? 'with' : 'without'} isolation`,
-    ordered: definition.ordered ?? false,
-    noDelete: definition.noDelete ?? false,
-    retention: retention?.keepMs === undefined ? 'all' : `${retention.keepMs} ms (${formatDuration(retention.keepMs)})`,
-  } satisfies Record<Exclude<keyof NamespaceDefinition, 'name' | 'poll'>, Fact>
 }

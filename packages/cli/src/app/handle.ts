@@ -1,0 +1,103 @@
+/** Binds a connection to a schema. The result is the same object, so it is accepted wherever a `Cipherlog` is. */
+import {
+  Cipherlog,
+  type AppendLog,
+  type Counter,
+  type Files,
+  type Kv,
+  type KvOptions,
+  type Poll,
+  type SqlOptions,
+  type SqlView,
+  type Value,
+  type Vector,
+  type Warning,
+} from '@cipherlog/client'
+import type { Grant } from '@cipherlog/format'
+import { checkRecord, partitionMissing } from './schema/check-record.ts'
+import type { CheckedSchema } from './schema/define-schema.ts'
+import type { Schema, StandardSchema } from './schema/types.ts'
+
+type NameOf<S extends Schema, Machine> = {
+  [Name in keyof S['namespaces'] & string]: [Machine & S['namespaces'][Name]['machine']] extends [never] ? never : Name
+}[keyof S['namespaces'] & string]
+
+type ValueOf<Declared> = Declared extends { readonly value: StandardSchema<infer Input> } ? Input : Value
+
+type PartitionOf<Declared> = true extends (Declared extends { readonly partitioned: true } ? true : false)
+  ? [options: { readonly partition: string } | { readonly withoutPartition: true }]
+  : [options?: KvOptions]
+
+/** A `Cipherlog` with the names and values of a schema. The signatures that take `never` only keep it assignable to that class. */
+export interface App<S extends Schema = Schema> extends Cipherlog {
+  kv(namespace: never): never
+  kv<Name extends NameOf<S, 'kv'>>(
+    namespace: Name,
+    ...options: PartitionOf<S['namespaces'][Name]>
+  ): Kv<ValueOf<S['namespaces'][Name]>>
+  log(namespace: never): never
+  log<Name extends NameOf<S, 'log'>>(
+    namespace: Name,
+    ...options: PartitionOf<S['namespaces'][Name]>
+  ): AppendLog<ValueOf<S['namespaces'][Name]>>
+  files(namespace: never): never
+  files<Name extends NameOf<S, 'files'>>(namespace: Name, ...options: PartitionOf<S['namespaces'][Name]>): Files
+  counter(namespace: NameOf<S, 'counter' | 'tally'>): Counter
+  vector(namespace: NameOf<S, 'vector'>): Vector
+  poll(namespace: NameOf<S, 'poll'>): Poll
+  /** Opens a view of all `kv` and `log` namespaces that the schema lets this client read, with their declared columns. */
+  sql(options?: SqlOptions): Promise<SqlView>
+  sql(namespaces: readonly NameOf<S, 'kv' | 'log'>[], options?: SqlOptions): Promise<SqlView>
+}
+
+export interface Binding {
+  readonly schema: CheckedSchema
+  /** The rights that the schema gives this client. */
+  readonly grants: readonly Grant[]
+  readonly warn: (warning: Warning) => void
+  /** Runs once, after the connection has closed. */
+  readonly release?: () => Promise<void>
+}
+
+type HandleOptions = KvOptions & { readonly withoutPartition?: boolean }
+
+export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): App<S> {
+  const { namespaces } = binding.schema
+  const plain = Cipherlog.prototype
+  Cipherlog.checkRecords(log, ({ namespace, partition }, value) => {
+    const declared = namespaces.get(namespace)
+    if (declared !== undefined) checkRecord(declared, partition, value)
+  })
+  const checked = (machine: string, name: string, given: HandleOptions | undefined): KvOptions | undefined => {
+    const declared = namespaces.get(name)
+    // Files are stored through `kv` handles.
+    if (declared === undefined || (machine === 'kv' && declared.machine === 'files')) return given
+    if (declared.machine !== machine)
+      throw new TypeError(
+        `the schema gives ${name} the machine ${declared.machine}; use a namespace with the machine ${machine}`,
+      )
+    if (declared.partitioned !== true || given?.partition !== undefined) return given
+    const { withoutPartition, ...others } = given ?? {}
+    if (withoutPartition !== true) throw partitionMissing(name)
+    return others
+  }
+  let closing: Promise<void> | undefined
+  Object.assign(log, {
+    kv: (name: string, options?: HandleOptions) => plain.kv.call(log, name, checked('kv', name, options)),
+    log: (name: string, options?: HandleOptions) => plain.log.call(log, name, checked('log', name, options)),
+    files(name: string, options?: HandleOptions) {
+      const files = plain.files.call(log, name, checked('files', name, options))
+      // The records of a file always have partitions, so the check of records cannot tell.
+      if (options?.withoutPartition === true) files.put = () => Promise.reject(partitionMissing(name))
+      return files
+    },
+    async sql(first?: readonly string[] | SqlOptions, second?: SqlOptions) {
+      const { openView } = await import('./view.ts')
+      return Array.isArray(first) || second !== undefined
+        ? openView(log, binding, first as readonly string[] | undefined, second)
+        : openView(log, binding, undefined, first as SqlOptions | undefined)
+    },
+    close: () => (closing ??= plain.close.call(log).finally(binding.release)),
+  })
+  return log as App<S>
+}

@@ -1,0 +1,67 @@
+/** `open` without a secret: applies the schema as the owner of a local cluster, and connects as the chosen client. */
+import { Cipherlog, type OpenOptions, type SecretOptions, type Warning } from '@cipherlog/client'
+import { generatedPassphraseOf } from '@cipherlog/client/cluster-folder'
+import { readProfile } from '@cipherlog/client/profile'
+import { CipherlogError } from '@cipherlog/core'
+import { ClientKeyrings } from './client-keyrings.ts'
+import { openLocalCluster, withSetupLock, type LocalCluster } from './local-cluster.ts'
+import { applySchema } from './plan/apply.ts'
+import { planTasks } from './plan/plan.ts'
+import type { CheckedSchema } from './schema/define-schema.ts'
+import type { Schema } from './schema/types.ts'
+
+interface Opening {
+  readonly schema: Schema
+  readonly checked: CheckedSchema
+  /** Undefined: a temporary one. */
+  readonly folder: string | undefined
+  readonly as: string | undefined
+  readonly ofOwner: OpenOptions
+  readonly ofConnection: SecretOptions
+  readonly warn: (warning: Warning) => void
+}
+
+export async function openLocally(opening: Opening): Promise<{ log: Cipherlog; release: () => Promise<void> }> {
+  const { folder, ofOwner, ofConnection, warn } = opening
+  const cluster = await openLocalCluster(folder, ofOwner, (message) =>
+    warn({ code: 'local-node', severity: 'warning', message }),
+  )
+  const { owner, directory } = cluster
+  const release = () => cluster.release()
+  try {
+    const secret = await setUp(cluster, opening)
+    if (secret === undefined) return { log: owner, release }
+    await owner.close()
+    return { log: await Cipherlog.fromSecret(secret, ofConnection), release }
+  } catch (error) {
+    await owner.close().finally(release)
+    if (folder === undefined || !(error instanceof CipherlogError) || !error.code.startsWith('ERR_SCHEMA_')) throw error
+    const message = `${error.message} Commands find this cluster with \`--dir ${directory}\`.`
+    throw new CipherlogError(error.code, message, { details: error.details })
+  }
+}
+
+/** @returns the secret of the client `as`. */
+async function setUp(
+  { owner, directory }: LocalCluster,
+  { schema, checked, as, ofOwner: { signal }, warn }: Opening,
+): Promise<string | undefined> {
+  const stored = new ClientKeyrings(directory, owner)
+  let keyring = as === undefined ? undefined : await stored.find(as)
+  const keyrings = () => keyring && { [as!]: keyring }
+  const hasSteps = async () =>
+    (await planTasks(owner, checked, { keyrings: keyrings() })).steps.some(({ risk }) => risk !== 'manual')
+  if ((as !== undefined && keyring === undefined) || (await hasSteps())) {
+    const isGenerated = (await generatedPassphraseOf((await readProfile(directory)).keyringFile)) !== undefined
+    const onWarning = (warning: Warning): void => {
+      // The keys of such a folder lie beside its data, which `doctor` reports.
+      if (!isGenerated || warning.code !== 'only-copy') warn(warning)
+    }
+    await withSetupLock(directory, async () => {
+      await owner.keyring.reload()
+      if (as !== undefined) keyring = await stored.findOrCreate(as)
+      await applySchema(owner, schema, { keyrings: keyrings(), onWarning, signal })
+    })
+  }
+  return keyring && stored.secretOf(keyring)
+}

@@ -1,0 +1,122 @@
+/**
+ * Takes the steps of a plan.
+ *
+ * Invariant: nothing is changed if one step is impossible or lacks consent. The safe steps alone could give the key of a new
+ * namespace to a client whose grant the schema takes away.
+ */
+import type { Cipherlog, Warning } from '@cipherlog/client'
+import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
+import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
+import { CipherlogError, emitWarning } from '@cipherlog/core'
+import { checkSchema } from '../schema/define-schema.ts'
+import type { Schema } from '../schema/types.ts'
+import { findNewerRegistry, planTasks, type PlanOptions } from './plan.ts'
+import { listOf, stepOf, type Plan, type Step, type Task } from './step.ts'
+
+export interface ApplyOptions extends PlanOptions, OperatorOptions {
+  /** Consents to all destructive steps, or only to those of a plan that somebody has reviewed. */
+  readonly allowDestructive?: boolean | readonly Step[] | undefined
+  /** Returns a signing request instead of sending key events. Once it is submitted, repeat the call until it returns none. */
+  readonly draft?: boolean | undefined
+  /** Called before each step. */
+  readonly onStep?: ((step: Step) => void) | undefined
+  readonly signal?: AbortSignal | undefined
+}
+
+/** The result of {@link applySchema}. `steps` has those that were taken or drafted. */
+export interface AppliedSchema extends Plan {
+  /** The manual steps, and those that must wait for the request. */
+  readonly left: readonly Step[]
+  /** The text for `signRequest`. */
+  readonly request: string | undefined
+  readonly warnings: readonly Warning[]
+}
+
+const applyOptionKinds: OptionKinds<ApplyOptions> = {
+  keyrings: ['object'],
+  signers: ['Array'],
+  onWarning: ['function'],
+  allowDestructive: ['boolean', 'Array'],
+  draft: ['boolean'],
+  onStep: ['function'],
+  signal: ['object'],
+}
+
+/**
+ * Brings a cluster in line with a schema. Whatever the schema does not declare stays. If the call ends early, repeat it.
+ * @param log - a connection with an operator's keyring, which gets the keys of new namespaces. Back that keyring up.
+ * @throws CipherlogError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed; otherwise
+ *   as the calls of `Operator`.
+ */
+export async function applySchema(log: Cipherlog, schema: Schema, options: ApplyOptions = {}): Promise<AppliedSchema> {
+  checkOptions('applySchema', options, applyOptionKinds)
+  const { signers, signal, draft = false, onWarning = emitUnlessInfo } = options
+  const checked = checkSchema(schema)
+  await findNewerRegistry(log)
+  const { steps, undeclared } = await planTasks(log, checked, options)
+  requireApplicable(steps, options.allowDestructive)
+
+  const warnings: Warning[] = []
+  const warn = (warning: Warning): void => {
+    // The plan has a step for older data.
+    if (warning.code === 'older-data-closed' || warnings.some(({ message }) => message === warning.message)) return
+    warnings.push(warning)
+    onWarning(warning)
+  }
+  const { Operator } = await import('@cipherlog/client/operator')
+  const operator = new Operator(log, { signers, onWarning: warn })
+  const take = (tasks: readonly Task[], outer: Operator) =>
+    Operator.asOneCall(outer, 'The keyring', async (each) => {
+      for (const task of tasks) {
+        options.onStep?.(stepOf(task))
+        await task.run!(each, { signal })
+      }
+    })
+  const due = steps.filter(({ run }) => run !== undefined)
+  const drafted = draft ? draftable(due) : []
+  const taken = drafted.length > 0 ? drafted : due
+  let request: string | undefined
+  if (drafted.length > 0) request = await operator.draft((each) => take(drafted, each), { signal })
+  else {
+    await take(due, operator)
+    for (const warning of (await operator.checkAccess({ signal })).warnings) warn(warning)
+  }
+  const left = steps.filter((step) => !taken.includes(step))
+  return { steps: taken.map(stepOf), left: left.map(stepOf), undeclared, request, warnings }
+}
+
+export function emitUnlessInfo(warning: Warning): void {
+  if (warning.severity === 'warning') emitWarning(warning)
+}
+
+/** A change of indexes stores definitions in its namespace, so all that comes before it there must be on the log. */
+function draftable(due: readonly Task[]): Task[] {
+  const signed = due.filter(({ isUnsigned }) => isUnsigned !== true)
+  const others = signed.filter(({ indexed }) => indexed === undefined)
+  return others.length > 0
+    ? others
+    : signed.filter((task) => task === signed.find(({ indexed }) => indexed === task.indexed))
+}
+
+function requireApplicable(steps: readonly Task[], consent: ApplyOptions['allowDestructive'] = false): void {
+  const refuse = (code: `ERR_${string}`, what: string, refused: readonly Task[], advice: string): void => {
+    if (refused.length === 0) return
+    throw new CipherlogError(code, `${what}, so nothing was changed:${listOf(refused)}\n${advice}`, {
+      details: { steps: refused.map(stepOf) },
+    })
+  }
+  refuse(
+    'ERR_SCHEMA_CONFLICT',
+    'The cluster cannot have this schema',
+    steps.filter(({ risk }) => risk === 'impossible'),
+    'Resolve that, or change the schema.',
+  )
+  const isAllowed = ({ message }: Step) =>
+    typeof consent === 'boolean' ? consent : consent.some((each) => each.message === message)
+  refuse(
+    'ERR_SCHEMA_CONSENT',
+    'The schema has steps that need consent',
+    steps.filter((step) => step.risk === 'destructive' && !isAllowed(step)),
+    'To take them, run `cipherlog apply FILE --yes` with a file that exports the schema (`allowDestructive` of `applySchema`).',
+  )
+}

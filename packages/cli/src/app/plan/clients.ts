@@ -1,0 +1,173 @@
+/** Plans the declared clients. `KeyChange` says which keys follow from their grants, and the operator's calls change them. */
+import type { Cipherlog, Keyring } from '@cipherlog/client'
+import { KeyChange, logTimeOf } from '@cipherlog/client/access'
+import { findSecret } from '@cipherlog/client/schema'
+import { CipherlogError, equalBytes } from '@cipherlog/core'
+import type { Grant } from '@cipherlog/format'
+import { formatGrant } from '@cipherlog/format/grant-operations'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import { covers, type ClientEntry } from '@cipherlog/registry'
+import { isMarkedAsKit } from '@cipherlog/registry/access'
+import { allows } from '../schema/rights.ts'
+import { impossible, type Task } from './step.ts'
+
+interface Wanted {
+  readonly label: string
+  readonly grants: readonly Grant[]
+  /** The client's own keyring, if the caller has it. */
+  readonly keyring: Keyring | undefined
+}
+
+export async function planClient(log: Cipherlog, wanted: Wanted): Promise<Task[]> {
+  const { label: target, grants, keyring } = wanted
+  let client: ClientEntry | undefined
+  let change: KeyChange
+  try {
+    client = findClient(log, wanted)
+    change = new KeyChange(log, {
+      client: client?.id ?? new Uint8Array(16),
+      named: grants,
+      add: false,
+      read: readsAny(grants),
+    })
+  } catch (error) {
+    return [impossible('set-grants', target, error)]
+  }
+  if (client === undefined) return [planAddition(log, wanted, change)]
+  const steps = planGrants(client, wanted, change)
+  const older = { action: 'give-older-keys', target } as const
+  if (keyring === undefined) {
+    for (const { message } of await change.closedData()) steps.push({ ...older, risk: 'manual', message })
+  } else if (await lacksKeys(log, keyring, grants)) {
+    const message = `Add the keys of older data to the keyring of ${target}.`
+    // An invitation adds to the present grants.
+    steps.push({ ...older, risk: 'safe', message, isUnsigned: true, run: inviting(log, keyring, target, []) })
+  }
+  return steps
+}
+
+const readsAny = (grants: readonly Grant[]): boolean => grants.some(({ operations }) => operations.includes('read'))
+
+/** @throws RangeError unless the label clearly means a new client, or one that a schema may change. */
+function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: Wanted): ClientEntry | undefined {
+  const { registry } = view.current
+  if (!registry.readersChange)
+    throw new RangeError('a declared client needs rules 3; raise them with `cipherlog cluster rules`')
+  const [client, other] = registry.clients().filter((each) => each.label === label && each.revoked === undefined)
+  if (other !== undefined) throw new RangeError('several active clients have this label; revoke all but one')
+  if (
+    client !== undefined &&
+    (isMarkedAsKit(client) || (identity !== undefined && equalBytes(client.id, identity.client)))
+  )
+    throw new RangeError('this is the label of your own client, or of a recovery kit; choose another name')
+  const held = keyring?.of('client', cluster)[0]
+  if (keyring === undefined || (held && registry.client(held.client)) === client) return client
+  throw new RangeError(
+    client === undefined
+      ? 'its keyring belongs to a revoked or another client; give an empty one'
+      : `this client exists, and its keys are not here. Use its secret, or run \`cipherlog clients revoke ${label}\` to make room for a new one`,
+  )
+}
+
+const sentence = (start: string, items: readonly string[]): string =>
+  items.length === 0 ? '' : ` ${start} ${items.join('; ')}.`
+
+const sharedKeysOf = (change: KeyChange): string =>
+  sentence('Through a shared key, it can also decrypt', change.openedBeyond)
+
+function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change: KeyChange): Task {
+  const step = { action: 'add-client', target: label } as const
+  const rights = sentence('It gets', grants.map(describe)) + sharedKeysOf(change)
+  if (keyring === undefined) {
+    return {
+      ...step,
+      risk: 'manual',
+      message: `Add the client ${label} with \`cipherlog apply FILE --secret ${label}\`.${rights}`,
+    }
+  }
+  const risk = change.openedBeyond.length > 0 ? 'destructive' : 'safe'
+  return { ...step, risk, message: `Add the client ${label}.${rights}`, run: inviting(log, keyring, label, grants) }
+}
+
+function planGrants(client: ClientEntry, { label, grants }: Wanted, change: KeyChange): Task[] {
+  const lost = beyond(client.grants, grants)
+  const taken = change.surplus.flatMap(({ namespaces }) => namespaces)
+  const changes = [
+    sentence('It gets', beyond(grants, client.grants)),
+    sentence('It loses', lost),
+    sentence('It gets the keys of', change.opened),
+    sentence('It can no longer decrypt new values of', taken),
+    sharedKeysOf(change),
+  ].join('')
+  if (changes === '') return []
+  const [takeKeys, force] = [lost.length + taken.length > 0, change.openedBeyond.length > 0]
+  const run: Task['run'] = async (operator, { signal }) => {
+    const { lacking } = await operator.setGrants(client.id, grants, { read: readsAny(grants), takeKeys, force, signal })
+    if (lacking.length > 0)
+      throw unfinished(`${label} has its new grants, but keeps a key that this keyring cannot take away.`)
+  }
+  return [
+    {
+      action: 'set-grants',
+      target: label,
+      risk: takeKeys || force ? 'destructive' : 'safe',
+      message: `Change the client ${label}.${changes}`,
+      run,
+    },
+  ]
+}
+
+const unfinished = (what: string): CipherlogError =>
+  new CipherlogError('ERR_KEY_MISSING', `${what} Have a reader of that key apply the schema.`)
+
+const limitsOf = ({ proofsPerMinute, bytesPerMinute, notAfter }: Grant): string =>
+  JSON.stringify({ proofsPerMinute, bytesPerMinute, notAfter })
+
+const describe = (grant: Grant): string =>
+  `${formatGrant(grant)}${limitsOf(grant) === '{}' ? '' : ` with ${limitsOf(grant)}`}`
+
+/** The parts of some grants that no other one has with the same limits. So lifting a quota or an end counts as a loss too. */
+function beyond(grants: readonly Grant[], others: readonly Grant[]): string[] {
+  return grants.flatMap((grant) => {
+    const covering = others.filter(
+      (other) => covers(other.namespaces, grant.namespaces) && limitsOf(other) === limitsOf(grant),
+    )
+    const operations = grant.operations.filter((name) => !covering.some((other) => other.operations.includes(name)))
+    return operations.length === 0 ? [] : [describe({ ...grant, operations })]
+  })
+}
+
+/** Whether an invitation would bring the keyring a key. */
+async function lacksKeys(log: Cipherlog, keyring: Keyring, grants: readonly Grant[]): Promise<boolean> {
+  const { cluster } = log
+  const { registry } = log.view.current
+  if (keyring.nameKey(cluster) === undefined) return true
+  for (const { name, keyset, poll } of registry.namespaces()) {
+    if (poll !== undefined || !allows(grants, name, 'read', logTimeOf(log))) continue
+    const entry = registry.keyset(keyset)!
+    for (const version of entry.versions.values()) {
+      if ((version.end ?? keyEnds.decryptOnly) !== keyEnds.decryptOnly) continue
+      const isIn = async (holder: Keyring) => (await findSecret(holder, cluster, entry, version)) !== undefined
+      if (!(await isIn(keyring)) && (await isIn(log.keyring))) return true
+    }
+  }
+  return false
+}
+
+/** The keyring is saved before the log learns of it, so a kill leaves no client without its keys. */
+function inviting(
+  { cluster, random }: Cipherlog,
+  keyring: Keyring,
+  label: string,
+  grants: readonly Grant[],
+): Task['run'] {
+  return async (operator, { signal }) => {
+    const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
+    const request = await requestToJoin(keyring, cluster, random)
+    await keyring.save()
+    const { invitation, lacking } = await operator.invite(request, { label, grants, signal })
+    await acceptInvitation(keyring, invitation)
+    await keyring.save()
+    if (lacking.length > 0) throw unfinished(`${label} has its grants, but lacks a key that this keyring cannot give.`)
+  }
+}

@@ -1,0 +1,111 @@
+/** Plans namespaces, their retention and their indexes. A cluster that has them all loads no code of the operator. */
+import type { Cipherlog } from '@cipherlog/client'
+import { requireSame, shapeOf } from '@cipherlog/client/schema'
+import { formatDuration, toHex } from '@cipherlog/core'
+import { indexesSince } from '@cipherlog/registry'
+import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
+import { impossible, type Task, type Tasks } from './step.ts'
+
+const importAccess = () => import('@cipherlog/client/access')
+
+export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, plan: Tasks): Promise<void> {
+  const { wanted, keep } = declared
+  const target = wanted.name
+  const existing = log.view.current.registry.namespace(target)
+  try {
+    if (existing === undefined) return void plan.steps.push(await planCreation(log, declared))
+    requireSame(existing, { ...wanted, retention: existing.retention })
+    const [before, after] = [existing.retention?.keepMs, wanted.retention?.keepMs]
+    if (before === after) return
+    if (keep === undefined) return void plan.undeclared.push({ kind: 'retention', target })
+    await (await importAccess()).checkNewNamespace(log, wanted)
+    const isShorter = (after ?? Infinity) < (before ?? Infinity)
+    const present = before === undefined ? 'all' : before === 0 ? 'newest' : formatDuration(before)
+    plan.steps.push({
+      action: 'set-retention',
+      target,
+      risk: isShorter ? 'destructive' : 'safe',
+      message: `Change the retention of ${target} from ${present} to ${keep}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
+      run: (operator, options) => operator.setRetention(target, after, options),
+    })
+  } catch (error) {
+    plan.steps.push(impossible(existing ? 'change-namespace' : 'create-namespace', target, error))
+  }
+}
+
+async function planCreation(
+  log: Cipherlog,
+  { machine, wanted, keep = 'all', ordered }: CheckedNamespace,
+): Promise<Task> {
+  const step = { action: 'create-namespace', target: wanted.name } as const
+  if (machine === 'poll') {
+    return {
+      ...step,
+      risk: 'manual',
+      message: `Create the poll ${wanted.name} with \`cipherlog polls create\`, once its trustees have made a key.`,
+    }
+  }
+  await (await importAccess()).checkNewNamespace(log, wanted)
+  return {
+    ...step,
+    risk: 'safe',
+    message: `Create the ${machine} namespace ${wanted.name}${keep === 'all' ? '' : `, with the retention ${keep}`}.${ordered ? ' Servers see its names.' : ''}`,
+    run: (operator, options) => operator.ensureNamespace(wanted, options),
+  }
+}
+
+/** @throws CipherlogError `ERR_KEY_MISSING`, `ERR_POLICY_READ` if the client cannot read the definitions of the indexes. */
+export async function planIndexes(
+  log: Cipherlog,
+  schema: CheckedSchema,
+  namespace: string,
+  plan: Tasks,
+): Promise<void> {
+  const { registry } = log.view.current
+  const { indexes = {} } = schema.namespaces.get(namespace)!
+  // All partitions have the same indexes, and a schema may demand that a handle names one.
+  const present =
+    registry.indexesOf(namespace)?.definitions === undefined
+      ? []
+      : await log.kv(namespace, { partition: 'any' }).indexes()
+  for (const name of new Set(present.map((index) => index.name))) {
+    if (!Object.hasOwn(indexes, name)) plan.undeclared.push({ kind: 'index', target: `${namespace}:${name}` })
+  }
+  for (const [name, index] of Object.entries(indexes)) {
+    const step = { target: `${namespace}:${name}`, indexed: namespace }
+    const what = `index ${name} of ${namespace}`
+    const named = present.filter((each) => each.name === name)
+    const isDefined = named.some((each) => shapeOf(each) === shapeOf(index))
+    if (isDefined && named.some(({ ready }) => ready)) continue
+    if (registry.rulesVersion < indexesSince) {
+      const message = `The ${what} needs newer rules; run \`cipherlog cluster rules ${indexesSince}\`.`
+      plan.steps.push({ ...step, action: 'create-index', risk: 'impossible', message })
+      continue
+    }
+    if (named.length > 0 && !isDefined) {
+      plan.steps.push({
+        ...step,
+        action: 'drop-index',
+        risk: 'destructive',
+        message: `Drop the ${what}, which has other fields or options. Its lookups fail until it is built again.`,
+        run: (operator, options) => operator.dropIndex(namespace, name, options),
+      })
+    }
+    // The declared writers are readers by then.
+    const lockedOut = (isDefined ? [] : (await importAccess()).lockedOutByIndex(log, namespace))
+      .filter(({ label = '' }) => !schema.clients.has(label))
+      .map(({ id, label }) => label ?? toHex(id))
+    const lockOutWriters = lockedOut.length > 0
+    const loss = lockOutWriters
+      ? ` These clients cannot read there, and so can no longer write: ${lockedOut.join(', ')}.`
+      : ''
+    plan.steps.push({
+      ...step,
+      action: 'create-index',
+      risk: lockOutWriters ? 'destructive' : 'safe',
+      message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}.${loss}`,
+      isUnsigned: isDefined,
+      run: (operator, { signal }) => operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }),
+    })
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * Compares a schema with a cluster.
+ *
+ * Invariant: a plan follows from the log and the given keyrings alone, so the plan after an interruption has what is left.
+ */
+import type { Cipherlog, Keyring } from '@cipherlog/client'
+import { checkArgument, checkOptions } from '@cipherlog/client/schema'
+import { toHex } from '@cipherlog/core'
+import { checkSchema, grantsOfClient, type CheckedSchema } from '../schema/define-schema.ts'
+import type { Schema } from '../schema/types.ts'
+import { planIndexes, planNamespace } from './namespaces.ts'
+import { stepOf, type Plan, type Tasks } from './step.ts'
+
+export interface PlanOptions {
+  /** The keyrings of declared clients. A new client is added only if it has one here, which may be empty, and which gets its keys. */
+  readonly keyrings?: Readonly<Record<string, Keyring>> | undefined
+}
+
+/**
+ * Returns the steps that {@link applySchema} would take, and changes nothing.
+ * @param log - its client must be able to read the declared namespaces that have indexes.
+ */
+export async function planSchema(log: Cipherlog, schema: Schema, options: PlanOptions = {}): Promise<Plan> {
+  checkOptions('planSchema', options, { keyrings: ['object'] })
+  const checked = checkSchema(schema)
+  await findNewerRegistry(log)
+  const { steps, undeclared } = await planTasks(log, checked, options)
+  return { steps: steps.map(stepOf), undeclared }
+}
+
+/** Asks every replica, because one may not have published the last key events yet. @returns whether there were any. */
+export async function findNewerRegistry({ view }: Cipherlog): Promise<boolean> {
+  const head = () => view.current.registry.head.number
+  const first = head()
+  for (let known = -1; known < head();) {
+    const number = (known = head())
+    await view.find(({ registry }) => registry.head.number > number || undefined)
+  }
+  return head() > first
+}
+
+/** Plans on the registry as the connection knows it. */
+export async function planTasks(log: Cipherlog, schema: CheckedSchema, { keyrings = {} }: PlanOptions): Promise<Tasks> {
+  const held = new Map(Object.entries(keyrings))
+  for (const [label, keyring] of held) {
+    grantsOfClient(schema, label)
+    checkArgument(`the keyring of ${label}`, keyring, 'object')
+  }
+  const plan: Tasks = { steps: [], undeclared: [] }
+  // Clients come first, because the readers of a new namespace follow from the grants.
+  for (const [label, grants] of schema.clients) {
+    const { planClient } = await import('./clients.ts')
+    plan.steps.push(...(await planClient(log, { label, grants, keyring: held.get(label) })))
+  }
+  // In a signing request, an invitation cannot follow a rotation.
+  plan.steps.sort((a, b) => Number(b.action === 'add-client') - Number(a.action === 'add-client'))
+  for (const declared of schema.namespaces.values()) await planNamespace(log, declared, plan)
+  for (const name of schema.namespaces.keys()) await planIndexes(log, schema, name, plan)
+
+  const { registry } = log.view.current
+  for (const { name } of registry.namespaces()) {
+    if (!schema.namespaces.has(name) && registry.indexesOf(name)?.companion !== name)
+      plan.undeclared.push({ kind: 'namespace', target: name })
+  }
+  const own = log.identity && registry.client(log.identity.client)
+  for (const client of registry.clients()) {
+    if (client === own || client.revoked !== undefined || schema.clients.has(client.label ?? '')) continue
+    plan.undeclared.push({ kind: 'client', target: client.label ?? toHex(client.id) })
+  }
+  return plan
+}

@@ -1,0 +1,64 @@
+/** The steps that bring a cluster in line with a schema. */
+import type { CallOptions } from '@cipherlog/client'
+import type { Operator } from '@cipherlog/client/operator'
+import { CipherlogError, RefusedError } from '@cipherlog/core'
+
+/** One difference between a schema and a cluster. */
+export interface Step {
+  readonly action:
+    | 'create-namespace'
+    | 'change-namespace'
+    | 'set-retention'
+    | 'create-index'
+    | 'drop-index'
+    | 'add-client'
+    | 'set-grants'
+    | 'give-older-keys'
+  /** A namespace, a client, or `NAMESPACE:INDEX`. */
+  readonly target: string
+  /**
+   * A `destructive` step can lose data or access, or opens more than the schema says, and needs consent. An `impossible` one stops
+   * the whole plan. A `manual` one is left to a person.
+   */
+  readonly risk: 'safe' | 'destructive' | 'impossible' | 'manual'
+  readonly message: string
+}
+
+export interface Plan {
+  /** In the order in which they are taken. */
+  readonly steps: readonly Step[]
+  /** What the cluster has and the schema does not mention. It stays. */
+  readonly undeclared: readonly {
+    readonly kind: 'namespace' | 'retention' | 'index' | 'client'
+    readonly target: string
+  }[]
+}
+
+export interface Task extends Step {
+  /** Absent if the step is impossible or manual. */
+  readonly run?: (operator: Operator, options: CallOptions) => Promise<unknown>
+  /** It sends no key event. */
+  readonly isUnsigned?: boolean
+  /** The namespace whose indexes it changes. */
+  readonly indexed?: string
+}
+
+export interface Tasks {
+  readonly steps: Task[]
+  readonly undeclared: Plan['undeclared'][number][]
+}
+
+export const stepOf = ({ action, target, risk, message }: Task): Step => ({ action, target, risk, message })
+
+export const listOf = (steps: readonly Pick<Step, 'message'>[]): string =>
+  steps.map(({ message }) => `\n- ${message}`).join('')
+
+/** The step for a refusal by one of the library's checks. Any other error is thrown again. */
+export function impossible(action: Step['action'], target: string, error: unknown): Task {
+  const isRefusal =
+    error instanceof RangeError ||
+    error instanceof RefusedError ||
+    (error instanceof CipherlogError && error.code === 'ERR_KEY_MISSING')
+  if (!isRefusal) throw error
+  return { action, target, risk: 'impossible', message: `${target}: ${error.message.replace(/\.?$/, '.')}` }
+}

@@ -1,0 +1,80 @@
+/**
+ * Judges a value before it is sealed.
+ *
+ * Invariant: the value is never changed. A default could make the repetition of a write differ from the first one, and an update
+ * would transform a value twice, or drop the fields of a newer schema.
+ */
+import type { Value } from '@cipherlog/client'
+import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
+import { cellsOf, columnTypes } from '@cipherlog/client/schema'
+import { CipherlogError } from '@cipherlog/core'
+import type { CheckedNamespace } from './define-schema.ts'
+import type { StandardSchema } from './types.ts'
+
+interface Issue {
+  /** The names and indexes that lead from the value to the field. */
+  readonly path: readonly PropertyKey[]
+  readonly message: string
+}
+
+const namedIssuesMax = 10
+
+/** A value fails the validator or the columns of its namespace (`ERR_SCHEMA_VALUE`). It was not sent. */
+export class InvalidValueError extends CipherlogError {
+  override readonly name = 'InvalidValueError'
+  readonly #issues: readonly Issue[]
+
+  /** @param mayQuote - whether the issues may repeat parts of the value. The message then omits their texts, because errors are logged. */
+  constructor(namespace: string, issues: readonly Issue[], mayQuote: boolean) {
+    const named = issues.slice(0, namedIssuesMax).map(({ path, message }) => {
+      const steps = path.map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
+      return `value${steps.join('')}${mayQuote ? '' : ` (${message})`}`
+    })
+    const message = `The value does not fit the schema of ${namespace}, and was not sent. Correct ${named.join(', ') || 'it'}.`
+    super('ERR_SCHEMA_VALUE', mayQuote ? `${message} The property issues of this error has the reasons.` : message, {
+      details: { namespace, path: issues[0]?.path ?? [] },
+    })
+    this.#issues = issues
+  }
+
+  /** Each wrong field, with the validator's text, which may quote the value. */
+  get issues(): readonly Issue[] {
+    return this.#issues
+  }
+}
+
+export function partitionMissing(namespace: string): TypeError {
+  return new TypeError(`${namespace} is partitioned; name a partition, as in { partition: 'tenant-1' }`)
+}
+
+/** @throws InvalidValueError; TypeError if the namespace takes no such write. */
+export function checkRecord(declared: CheckedNamespace, partition: string | undefined, value: Value): void {
+  const { name } = declared.wanted
+  if (declared.machine === 'files' && !isPartitionOfFiles(partition ?? ''))
+    throw new TypeError(`${name} holds files; write them through files('${name}')`)
+  if (declared.partitioned === true && partition === undefined) throw partitionMissing(name)
+  if (declared.value !== undefined) validate(name, declared.value, value)
+  const issues = cellsOf(declared.allColumns, value).misfits.map((column) => ({
+    path: column.path,
+    message: `the column ${column.name} takes ${columnTypes[column.type].takes}`,
+  }))
+  if (issues.length > 0) throw new InvalidValueError(name, issues, false)
+}
+
+function validate(namespace: string, { '~standard': validator }: StandardSchema, value: Value): void {
+  const verdict = validator.validate(value)
+  if ('then' in verdict) {
+    // The write is refused whatever the result, which must not end the process later.
+    verdict.then(undefined, () => undefined)
+    throw new TypeError(
+      `the validator of ${namespace} is asynchronous or has thrown, so nothing was sent; run such checks before the write`,
+    )
+  }
+  if (!verdict.issues) return
+  const issues = Array.from(verdict.issues, ({ path = [], message }) => ({
+    path: Array.from(path, (step) => (typeof step === 'object' ? step.key : step)),
+    message,
+  }))
+  // The texts of zod name only types and limits.
+  throw new InvalidValueError(namespace, issues, validator.vendor !== 'zod')
+}

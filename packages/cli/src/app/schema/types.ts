@@ -1,0 +1,81 @@
+/** The types of a schema (docs/reference/schema.md). */
+import type { SqlColumn } from '@cipherlog/client'
+import type { Grant, NewIndex } from '@cipherlog/client/operator'
+
+/** A validator of any library that follows [Standard Schema](https://standardschema.dev), such as zod or Valibot. */
+export interface StandardSchema<Input = unknown> {
+  readonly '~standard': {
+    readonly version: 1
+    readonly vendor: string
+    readonly validate: (value: unknown) => Verdict | Promise<Verdict>
+    readonly types?: { readonly input: Input } | undefined
+  }
+}
+
+interface Verdict {
+  readonly value?: unknown
+  readonly issues?:
+    | readonly {
+        readonly message: string
+        readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
+      }[]
+    | undefined
+}
+
+/** The options of all machines. */
+export interface NamespaceOptions {
+  /** Judges each value before it is written. The value is stored as it was given, and reads are not checked. */
+  readonly value?: StandardSchema | undefined
+  /** The columns of `sql()`. Each written value must fit them. */
+  readonly columns?: Readonly<Record<string, SqlColumn>> | undefined
+  /** The columns in which `search` of a view looks. */
+  readonly search?: readonly string[] | undefined
+  readonly indexes?: Readonly<Record<string, Omit<NewIndex, 'lockOutWriters'>>> | undefined
+  /** The retention: a duration such as `400d`, `newest` or `all`. Default: the present one, or `all` for a new namespace. */
+  readonly keep?: string | undefined
+  /** If true, each handle and each search must name a partition. */
+  readonly partitioned?: boolean | undefined
+  /** Who may fetch the ciphertext. Default: `public`. */
+  readonly readPolicy?: 'public' | 'granted' | undefined
+  /** If true, names are stored in plaintext and in order. */
+  readonly ordered?: boolean | undefined
+  readonly noDelete?: boolean | undefined
+  /** The circuit of amounts, or the registered rule of a `kv` namespace. */
+  readonly circuit?: string | undefined
+  /** A public number for the rule. */
+  readonly parameter?: number | undefined
+  readonly vector?: { readonly length: number; readonly maxAbs: number; readonly maxCount: number }
+}
+
+type Of<M, Names extends keyof NamespaceOptions> = { readonly machine: M } & Pick<NamespaceOptions, Names> & {
+    readonly [Name in Exclude<keyof NamespaceOptions, Names>]?: undefined
+  }
+
+/** A namespace, with the options of its machine. */
+export type NamespaceSchema =
+  | Of<'kv', Exclude<keyof NamespaceOptions, 'vector'>>
+  | Of<'log', 'readPolicy' | 'keep' | 'partitioned' | 'value' | 'columns' | 'search'>
+  | Of<'files', 'readPolicy' | 'keep' | 'partitioned'>
+  | Of<'counter' | 'tally', 'readPolicy' | 'circuit'>
+  | (Of<'vector', 'readPolicy' | 'vector'> & Required<Pick<NamespaceOptions, 'vector'>>)
+  | Of<'poll', never>
+
+/** The rights of a client. A list has declared namespaces, or patterns such as `*` and `eu/*`. */
+export interface ClientSchema<Name extends string = string> {
+  /** The client gets the keys of these. */
+  readonly read?: readonly (Name | '*' | `${string}/*`)[] | undefined
+  /** Does not include reading. */
+  readonly write?: readonly (Name | '*' | `${string}/*`)[] | undefined
+  /** True means all namespaces, as the erasure of a subject needs. */
+  readonly erase?: boolean | readonly (Name | '*' | `${string}/*`)[] | undefined
+  /** Further grants, for single operations, quotas and undeclared namespaces. */
+  readonly grants?: readonly Grant[] | undefined
+}
+
+export type Namespaces = Readonly<Record<string, NamespaceSchema>>
+
+/** The namespaces of an application, and its clients by their labels. */
+export interface Schema<N extends Namespaces = Namespaces, Client extends string = string> {
+  readonly namespaces: N
+  readonly clients?: Readonly<Record<Client, ClientSchema>> | undefined
+}

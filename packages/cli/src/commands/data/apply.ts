@@ -1,0 +1,135 @@
+/** `cipherlog apply`: shows how a cluster differs from a schema, and changes it. */
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import type { Cipherlog, Keyring } from '@cipherlog/client'
+import { counted } from '@cipherlog/core'
+import type { Plan, Schema } from '../../app/index.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
+import { exitCodes, UsageError } from '../../exit-codes.ts'
+import { readBytes, requireAbsent, writeNew } from '../../files.ts'
+import { withLog } from '../../session.ts'
+import { confirm } from '../../terminal/confirm.ts'
+import { onOneLine } from '../../terminal/format-value.ts'
+
+interface ApplyFlags {
+  readonly plan?: true
+  readonly yes?: true
+  readonly secret?: string
+}
+
+/** A cluster may have thousands of voters. */
+const namedMax = 20
+
+const aboutApplying = `
+The command runs the file, so keep the schema apart from your program. Whatever
+the schema does not declare stays. If the command is interrupted, run it again.
+
+With --request, submit the signed request and run the command again, until it
+writes no further one.
+`
+
+export function addApply(program: CliCommand): void {
+  program
+    .command('apply')
+    .description('give the cluster the namespaces and clients of a schema')
+    .argument('<file>', 'a JavaScript or TypeScript module that exports the schema, by default or as `schema`')
+    .option('--plan', 'only show the steps')
+    .option('--yes', 'do not ask before steps that can lose data or access')
+    .option('--secret <client>', 'add this declared client, and print its keys as one line, for CIPHERLOG_SECRET')
+    .addHelpText('after', aboutApplying)
+    .handle(async (context, file: string, flags: ApplyFlags) => {
+      const schema = await loadSchema(file, flags.secret)
+      if (context.requestFile !== undefined) await requireAbsent(context.requestFile)
+      await withLog(context, (log) => apply(context, log, schema, flags))
+    })
+}
+
+async function loadSchema(file: string, client: string | undefined): Promise<Schema> {
+  const { checkSchema, grantsOfClient } = await import('../../app/schema/define-schema.ts')
+  await readBytes(file)
+  try {
+    type Exports = { default?: Schema & Exports; schema?: Schema }
+    const loaded = (await import(pathToFileURL(resolve(file)).href)) as Exports
+    // A module that was compiled to CommonJS has its exports in `default`.
+    const schema = loaded.schema ?? loaded.default?.schema ?? loaded.default?.default ?? loaded.default
+    if (schema === undefined) throw new TypeError('it exports no schema; write `export default defineSchema({ … })`')
+    const checked = checkSchema(schema)
+    if (client !== undefined) grantsOfClient(checked, client)
+    return schema
+  } catch (error) {
+    throw new UsageError(
+      `${file} cannot be applied: ${(error instanceof Error ? error.message : String(error)).replace(/\.?$/, '.')}`,
+    )
+  }
+}
+
+async function apply(context: Context, log: Cipherlog, schema: Schema, flags: ApplyFlags): Promise<void> {
+  const { output, directory, requestFile } = context
+  const { secret: client } = flags
+  const { Keyring } = await import('@cipherlog/client')
+  const { applySchema, planSchema } = await import('../../app/index.ts')
+  const { withSetupLock } = await import('../../app/local-cluster.ts')
+  const stored = new (await import('../../app/client-keyrings.ts')).ClientKeyrings(directory, log)
+  let keyring = client === undefined ? undefined : ((await stored.find(client)) ?? new Keyring())
+  const keyrings = (): Record<string, Keyring> | undefined => keyring && { [client!]: keyring }
+
+  const plan = await planSchema(log, schema, { keyrings: keyrings() })
+  const has = (risk: string): boolean => plan.steps.some((step) => step.risk === risk)
+  if (flags.plan) {
+    output.result(plan, linesOf(plan).join('\n'))
+    throw new CommandEnded(has('impossible') ? exitCodes.refused : exitCodes.done)
+  }
+  for (const line of linesOf(plan)) output.note(line)
+  const agrees =
+    has('destructive') &&
+    !has('impossible') &&
+    (flags.yes ?? (await confirm(context, 'Take the destructive steps too?')))
+  const { request, steps, left, undeclared } = await withSetupLock(directory, async () => {
+    if (client !== undefined && !has('impossible')) keyring = await stored.findOrCreate(client)
+    return applySchema(log, schema, {
+      keyrings: keyrings(),
+      allowDestructive: agrees && plan.steps,
+      draft: requestFile !== undefined,
+      onStep: ({ action, target }) => output.progress(`${action} ${target} …`),
+      onWarning: ({ message }) => output.warn(message),
+    })
+  })
+  const result = { steps, left, undeclared }
+  if (request !== undefined) {
+    await writeNew(requestFile!, request)
+    return output.result(
+      { ...result, request: requestFile },
+      `No key event was sent. Have operators sign: \`cipherlog operators sign ${requestFile}\`. Once it is submitted, run this command again.`,
+    )
+  }
+  if (left.length > 0) output.warn(`The plan leaves ${counted(left.length, 'manual step')} to you.`)
+  const done = steps.length === 0 ? 'Nothing was changed.' : `Applied ${counted(steps.length, 'step')}.`
+  if (client === undefined) return output.result(result, done)
+
+  const secret = await stored.secretOf(keyring!)
+  output.result({ ...result, secret }, secret)
+  // The programs of a local node need the keyring for the option `as`.
+  const isKept = existsSync((await import('../../admin/cluster/local/on-demand.ts')).onDemandMarker(directory))
+  output.note(
+    `${done} Store the line above as CIPHERLOG_SECRET: it ${isKept ? '' : 'is the only copy of its keys, and '}is not encrypted.`,
+  )
+  if (isKept) return
+  output.flush()
+  const failure = await new Promise((written) => context.stdout.write('', written))
+  if (!failure) await stored.remove(client)
+}
+
+function linesOf({ steps, undeclared }: Plan): string[] {
+  const lines = steps.map(({ risk, message }) => `${risk.padEnd(11)}  ${message}`)
+  for (const [kind, all] of Map.groupBy(undeclared, (each) => each.kind)) {
+    const more = all.length > namedMax ? `, and ${all.length - namedMax} more, which --json lists` : ''
+    lines.push(
+      `undeclared   Keep the ${kind === 'retention' ? 'retention of' : kind}: ${all
+        .slice(0, namedMax)
+        .map(({ target }) => target)
+        .join(', ')}${more}.`,
+    )
+  }
+  return [...(steps.length === 0 ? ['The cluster has this schema.'] : []), ...lines].map(onOneLine)
+}

@@ -1,0 +1,10 @@
+/** The checks that `cipherlog/app` shares with the SDK. They load neither the operator nor SQLite. */
+export { openOptionKinds } from '../../connect-options.ts'
+export { checkMayWrite } from '../../keys/identity.ts'
+export { findSecret } from '../../keys/key-shares.ts'
+export { checkArgument, checkOptions, type Kind, type OptionKinds } from '../../model/arguments.ts'
+export { kindOf } from '../../model/realm.ts'
+export { columnTypes } from '../../sql/column-types.ts'
+export { cellsOf, declaredColumns, requireFreeNames, type Column } from '../../sql/columns.ts'
+export { requireSame } from './compare.ts'
+export { checkedFields, shapeOf } from './index-shape.ts'
