@@ -14,7 +14,7 @@ import { namespace, SealedCluster } from './sealed.ts'
 const value = 'a cold value'
 
 /** Loaded before each program. It writes the CPU time of all threads, in milliseconds, as the last line of stderr. */
-const meter = `process.on('exit', () => {
+export const meter = `process.on('exit', () => {
   const { user, system } = process.cpuUsage()
   require('node:fs').writeSync(2, '\\n' + (user + system) / 1000)
 })`

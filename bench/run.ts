@@ -18,6 +18,7 @@ import { audit } from './audit.ts'
 import { client } from './client.ts'
 import { codec } from './codec.ts'
 import { cold } from './cold.ts'
+import { firstPut } from './local/first-put.ts'
 import { costs } from './costs.ts'
 import { etcd } from './etcd/etcd.ts'
 import { idle } from './etcd/idle.ts'
@@ -64,6 +65,7 @@ const benches: readonly Bench[] = [
   client,
   fastPaths,
   cold,
+  firstPut,
   agent,
   files,
   load,

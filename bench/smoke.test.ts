@@ -66,6 +66,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['fast-paths', 1],
     ['versions', 1, '--only', '1/16,list'],
     ['cold', 1],
+    ['first-put', 1],
     ['agent', 1],
     ['files', 1, '--release', 'a354453f'],
     ['follow', 1],

@@ -1,6 +1,6 @@
 /**
- * Writes docs/figures/page.png: the page of a node after the README's example. It runs the README's own blocks, on the
- * ports that the README names. It waits until the page says that the cluster is healthy, so run it while the machine has
+ * Writes docs/figures/page.png: the page of a node after the README's example. It runs the README's own blocks.
+ * It waits until the page says that the cluster is healthy, so run it while the machine has
  * little else to do.
  *
  *     npm run page-figure
@@ -9,6 +9,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readProfile } from '@cipherlog/client/profile'
 import { startBrowser } from '../test/support/browser.ts'
 import { linkPackage } from '../test/support/manual.ts'
 import { dist, root } from './pack/entries.ts'
@@ -25,8 +26,8 @@ await mkdir(join(application, 'node_modules/.bin'))
 await symlink(join(dist, 'bin/cipherlog.js'), join(application, 'node_modules/.bin/cipherlog'))
 await writeFile(join(application, 'first-steps.mjs'), blockOf('first-steps'))
 try {
-  run(`${blockOf('start')}node first-steps.mjs`)
-  await takePicture(fromReadme(/The page above is now at `(.+?)`/))
+  run(`${blockOf('start')}${blockOf('grow')}node first-steps.mjs`)
+  await takePicture((await readProfile(join(application, '.cipherlog'))).endpoints[0]!)
 } finally {
   run('npx cipherlog down')
   await rm(application, { recursive: true })
@@ -50,7 +51,7 @@ async function takePicture(address: string): Promise<void> {
   await using browser = await startBrowser()
   const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1040, height: 672 } })
   await page.goto(address)
-  await page.getByText('add in revenue').waitFor()
+  await page.getByText('add in revenue').first().waitFor()
   await page.getByText('collecting samples').waitFor({ state: 'hidden', timeout: waitMsMax })
   await page.getByRole('heading', { name: 'The cluster is healthy', exact: true }).waitFor({ timeout: waitMsMax })
   await page.screenshot({ path: join(root, 'docs/figures/page.png') })

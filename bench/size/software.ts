@@ -37,7 +37,7 @@ export async function loadSoftware({ choices, folder, quick }: BenchContext): Pr
 }
 
 /** A package is bundled, and its speed can differ from that of its sources. So a release is compared with a package. */
-async function packCheckout(folder: string): Promise<Software> {
+export async function packCheckout(folder: string): Promise<Software> {
   await promisify(execFile)('npm', ['pack', '--pack-destination', folder], { cwd: join(import.meta.dirname, '../..') })
   const tarball = join(folder, `cipherlog-${nodeVersion}.tgz`)
   return { name: 'checkout', ...(await unpackPackage(tarball, join(folder, 'packed'))) }

@@ -20,6 +20,8 @@ import {
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { pollUntil, systemClock } from '../../packages/core/src/index.ts'
+import { commandLine } from '../../packages/core/src/node/processes.ts'
 import { root } from '../../scripts/pack/entries.ts'
 import { npmCommand } from '../../scripts/pack/npm.ts'
 import { markedBlock } from '../support/marked-block.ts'
@@ -53,30 +55,41 @@ const npm = (args: readonly string[], cwd = app): string => run(...npmCommand(ar
 /** Without npx, which is slow in an emulator. The step `npx` shows that npx finds the command. */
 const cipherlog = (...args: string[]): string => node(join('node_modules', 'cipherlog/dist/bin/cipherlog.js'), ...args)
 
-/** Runs the lines of a block of the README. @param up - further arguments of `cipherlog up`. */
-function follow(block: string, up: readonly string[] = []): string {
+const firstNode = (): number => Number(readFileSync(join(app, '.cipherlog/nodes/1/node.pid'), 'utf8'))
+
+/** Runs the lines of a block of the README. */
+function follow(block: string): string {
   let out = ''
   for (const line of markedBlock(readme, block).trim().split('\n')) {
     const [program, first = '', ...rest] = line.split(' ')
-    if (program === 'export') env[first.split('=')[0]!] = first.split('=')[1]
+    if (program === 'kill') process.kill(firstNode(), 'SIGKILL')
     else if (program === 'node') out += node(first, ...rest)
-    else if (program === 'npx' && first === 'cipherlog') out += cipherlog(...rest, ...(rest[0] === 'up' ? up : []))
+    else if (program === 'npx' && first === 'cipherlog') out += cipherlog(...rest)
     else throw new Error(`This script cannot run the README's line "${line}".`)
   }
   return out
 }
 
-/** The README's commands and example, and then a second `up` and `down` of the same cluster. */
-function example(nodes: number): void {
+/** The README's example twice, on one node or with its further commands, and then `up` and `down` of the same cluster. */
+async function example(nodes: 1 | 3): Promise<void> {
   for (const name of ['.cipherlog', 'order-42.disclosure']) rmSync(join(app, name), { recursive: true, force: true })
   writeFileSync(join(app, 'first-steps.mjs'), markedBlock(readme, 'first-steps'))
   try {
-    follow('start', ['--nodes', String(nodes), '--base-port', '0'])
-    assert.throws(() => cipherlog('up', '--detach'), /ERR_ALREADY_RUNNING/)
-    const out = follow('finish')
-    for (const expected of [/total: 1999/, /revenue 1999n/, /^valid$/m]) assert.match(out, expected)
+    const first = follow('start')
+    for (const expected of [/total: 1999/, /revenue 1999n/]) assert.match(first, expected)
+    if (nodes === 1) {
+      assert.match(follow('start'), /revenue 3998n/)
+      const pid = firstNode()
+      assert.ok(
+        await pollUntil(systemClock, { msMax: 60_000, pollMs: 500 }, async () => (await commandLine(pid)) === ''),
+      )
+    } else {
+      follow('grow')
+      assert.match(follow('finish'), /revenue 3998n[^]*^valid$/m)
+    }
     const started = JSON.parse(cipherlog('up', '--detach', '--json')) as { nodes: { pid: number }[] }
     assert.equal(started.nodes.length, nodes)
+    assert.throws(() => cipherlog('up', '--detach'), /ERR_ALREADY_RUNNING/)
     assert.match(cipherlog('get', 'orders', 'order-42'), /1999/)
     assert.equal((JSON.parse(cipherlog('down', '--json')) as { stopped: number[] }).stopped.length, nodes)
   } catch (error) {
@@ -88,7 +101,7 @@ function example(nodes: number): void {
   }
 }
 
-const steps: Readonly<Record<string, () => void>> = {
+const steps: Readonly<Record<string, () => void | Promise<void>>> = {
   pack: () => void npm(['pack', '--pack-destination', folder], root),
   install() {
     writeFileSync(join(app, 'package.json'), '{}')
@@ -115,7 +128,7 @@ if (unknown !== undefined)
 mkdirSync(app, { recursive: true })
 for (const name of chosen) {
   console.log(`${name} in ${folder}`)
-  steps[name]!()
+  await steps[name]!()
   console.log(`${name}: passed on ${process.platform}-${process.arch} with Node ${process.version}`)
 }
 // After a failure the folder stays, with the logs of the nodes.

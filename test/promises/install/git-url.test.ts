@@ -17,7 +17,6 @@ test("the package installs from a local git URL, and runs the README's example",
   commitWorkingTree(repository)
   await shell(install.replace('URL', pathToFileURL(repository).href))
   await writeFile(join(app, 'first-steps.mjs'), markedBlock(readme, 'first-steps'))
-  const start = markedBlock(readme, 'start').replace('up --detach', 'up --detach --base-port 0')
-  const out = await shell(start + markedBlock(readme, 'finish'))
+  const out = await shell(['start', 'grow', 'finish'].map((name) => markedBlock(readme, name)).join(''))
   for (const expected of [/total: 1999/, /revenue 1999n/, /^valid$/m]) expect(out).toMatch(expected)
 }, 1_800_000)

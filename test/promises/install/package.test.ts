@@ -1,11 +1,13 @@
 /**
  * What an application gets: the packages are built, packed and installed into an empty folder far from this repository,
- * as docs/coding/install.md says. The README's commands and example then run there, word for word except for the ports.
+ * as docs/coding/install.md says. The README's commands and example then run there, word for word.
  *
  * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
  */
+import { existsSync } from 'node:fs'
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { commandLine } from '@cipherlog/core/processes'
 import { suites } from '@cipherlog/format'
 import { freePorts } from '@cipherlog/server'
 import { byForm } from '@cipherlog/testkit/long-form'
@@ -174,10 +176,8 @@ test('a bundler for browsers finds the build that needs no Node', async () => {
 /** Runs the README's commands and example in a folder, with the commands of its package manager. */
 async function expectReadmeRuns(folder: string, { setUp = '', npx = 'npx', node = 'node', more = '' } = {}) {
   await writeFile(join(folder, 'first-steps.mjs'), markedBlock(readme, 'first-steps'))
-  const up = 'npx cipherlog up --detach'
-  const [start, finish] = [markedBlock(readme, 'start'), markedBlock(readme, 'finish')]
-  expect(start).toContain(`${up}\n`)
-  const commands = `trap 'npx cipherlog down' EXIT\n${start.replace(up, `${up} --base-port 0`)}\n${more}\n${finish}`
+  const [start, grow, finish] = ['start', 'grow', 'finish'].map((name) => markedBlock(readme, name))
+  const commands = ["trap 'npx cipherlog down' EXIT", start, grow, more, finish].join('\n')
   const out = await shell(`cd '${folder}'\n${setUp}\n${commands.replaceAll('npx', npx).replaceAll(/^node/gm, node)}`)
   expect(out).toContain('total: 1999')
   expect(out).toContain('revenue 1999n')
@@ -185,6 +185,46 @@ async function expectReadmeRuns(folder: string, { setUp = '', npx = 'npx', node 
 }
 
 test("the README's commands and example run in an application", () => expectReadmeRuns(app))
+
+test("the README's links lead to files of the package", () => {
+  const links = [...readme.matchAll(/\]\((?!https?:)([^)#]+)/g)].map(([, path]) => path!)
+  expect(links).toContain('docs/start.md')
+  expect(links.filter((path) => !existsSync(join(app, 'node_modules/cipherlog', path)))).toEqual([])
+})
+
+test('the example keeps its sum in a bundle and after an upgrade of the package, and leaves no process', async () => {
+  const folder = join(app, 'upgraded')
+  const node = async () =>
+    JSON.parse(await readFile(join(folder, '.cipherlog/nodes/1/node.users'), 'utf8')) as {
+      pid: number
+      version: string
+    }
+  const run = (file: string) => shell(`cd upgraded; node ${file} 2>&1`)
+  const newer = join(folder, 'node_modules/cipherlog')
+  await cp(join(app, 'node_modules/cipherlog'), newer, { recursive: true })
+  for (const name of ['cli', 'server']) {
+    const manifest = join(newer, 'dist/packages', name, 'package.json')
+    await writeFile(manifest, (await readFile(manifest, 'utf8')).replace(version, '10.0.0'))
+  }
+  await cp(join(app, 'first-steps.mjs'), join(folder, 'newer.mjs'))
+  await using build = await rolldown({
+    input: join(app, 'first-steps.mjs'),
+    platform: 'node',
+    external: ['@cipherlog/prover'],
+  })
+  await build.write({ dir: join(app, 'bundled'), entryFileNames: 'main.mjs', chunkFileNames: '[name]-[hash].mjs' })
+  expect((await build.watchFiles).join()).not.toContain('classic-level')
+
+  expect(await run('../bundled/main.mjs')).toContain('revenue 1999n')
+  expect(await node()).toMatchObject({ version })
+  expect(await run('newer.mjs')).toContain('revenue 3998n')
+  expect(await node()).toMatchObject({ version: '10.0.0' })
+  const last = await run('../first-steps.mjs')
+  expect(last).toContain('revenue 5997n')
+  expect(last).not.toContain('CipherlogWarning')
+  const { pid } = await node()
+  await expect.poll(() => commandLine(pid), { timeout: 60_000 }).toBe('')
+})
 
 const otherManagers = [
   {
@@ -217,8 +257,8 @@ test.each(byForm([], otherManagers))(
 
 test('with the prover installed as well, a counter can use Groth16', async () => {
   await shell(markedBlock(installPage, 'prover'))
-  const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse
-    npx cipherlog up --detach
+  const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=groth16
+    npx cipherlog up --detach --base-port 0
     npx cipherlog namespaces create small --machine counter --circuit sealed-amount-32
     npx cipherlog add small 7
     npx cipherlog read small

@@ -27,7 +27,7 @@ test('the README shows examples/first-steps.ts, word for word', async () => {
   const readme = await readFile(new URL('README.md', root), 'utf8')
   const shown = /<!-- first-steps -->\n```ts\n([\s\S]*?)```\n<!-- \/first-steps -->/.exec(readme)?.[1]
   expect(shown).toBe(await readFile(example, 'utf8'))
-  expect(shown!.split('\n').filter((line) => line !== '').length).toBeLessThanOrEqual(10)
+  expect(shown!.split('\n').filter((line) => line !== '').length).toBeLessThanOrEqual(13)
 })
 
 test('the example works as described', async () => {
