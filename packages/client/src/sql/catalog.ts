@@ -3,6 +3,7 @@ import type { DatabaseSync } from 'node:sqlite'
 import { foldCase, type Column, type DeclaredColumns } from './columns.ts'
 import { factsOf, type Facts, type Form } from './parameters/forms.ts'
 import { tokensOf, unquoted } from './tokens.ts'
+import type { TextIndexes } from './words.ts'
 
 interface Description {
   readonly columns: readonly { readonly name: string; readonly facts: Facts; readonly isHidden: boolean }[]
@@ -62,6 +63,17 @@ export class Catalog {
       .some(({ sql }) =>
         tokensOf(sql).some(({ text }) => foldCase(unquoted(text)).replace(ownName, '$1') === namespace),
       )
+  }
+
+  /** Whose text indexes these tables include. @param tables - default: all. */
+  textIndexesAmong(tables?: ReadonlySet<string>): TextIndexes {
+    const indexes = this.#objects.filter(
+      ({ name, sql }) => /^CREATE VIRTUAL.*\bfts\d\b/is.test(sql) && (tables?.has(name) ?? true),
+    )
+    return {
+      ofSearch: indexes.some(({ name }) => ownName.test(name)),
+      ofSchema: indexes.some(({ name }) => !ownName.test(name)),
+    }
   }
 
   #find(table: string): SchemaObject | undefined {

@@ -75,3 +75,24 @@ export function allWords(text: string): string {
     )
   return `"${phrases.join('" "')}"`
 }
+
+/** Whether a query reads an index of the option `search`, and whether one of the application's schema. */
+export interface TextIndexes {
+  readonly ofSearch: boolean
+  readonly ofSchema: boolean
+}
+
+/** The SQL function `words`. An index of the schema holds unfolded text, and has a tokenizer of its own. */
+export function wordsFor(text: string, indexes: TextIndexes | undefined): string {
+  // This also checks the limits.
+  const folded = allWords(text)
+  if (indexes?.ofSchema !== true) return folded
+  const words = new Set(
+    text
+      .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
+      .normalize('NFC')
+      .split(/[\s\0]+/),
+  )
+  const written = [...words].map((word) => `"${word.replaceAll('"', '""')}"`).join(' ')
+  return indexes.ofSearch && written.toLowerCase() !== folded ? `(${folded} OR ${written})` : written
+}

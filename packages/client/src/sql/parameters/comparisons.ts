@@ -2,15 +2,28 @@
  * Decides what happens where a parameter meets other values, and writes the statement with those conversions.
  *
  * Invariant: wherever a time from a parameter is compared, all sides have one form that sorts by time, or one side is a column
- * of text, or the query is refused. Declared columns stay bare where they can, so that their indexes serve.
+ * of text, or a [trial](./trial.ts) examines the values, or the query is refused. Declared columns stay bare where they can, so that their indexes serve.
  */
 import { isBytes } from '../../model/realm.ts'
 import { columnTypes } from '../column-types.ts'
-import type { CheckedQuery } from '../query.ts'
+import { quoted, type CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
 import { convert, refusal, type Conversion } from './conversions.ts'
 import { factsOf, hasOnly, hasTimes, isNumeric, isSpelledAsCell, sortsByTime, unite, type Facts } from './forms.ts'
 import type { Expression, Span } from './syntax.ts'
+import { mixedSpellings, Sample, type Trial } from './trial.ts'
+
+/** Where a trial finds values: in an expression of the statement, or in a stored column. Undefined if it cannot find them. */
+export type Origin =
+  | { readonly expression: Expression; readonly name?: string; readonly aliasAt?: number }
+  | { readonly table: string; readonly name: string }
+  | undefined
+
+interface Insertion {
+  readonly at: number
+  readonly rank: number
+  readonly text: string
+}
 
 export interface Operand extends Facts {
   /** Undefined if the statement has no expression that could be converted, as for `*`. */
@@ -30,6 +43,7 @@ export class Comparisons {
   readonly #changes = new Map<Expression, (Change | undefined)[]>()
   /** The calls of `min`, `max` and `nullif` that must compare converted values. */
   readonly #choosers = new Map<Span, Change>()
+  readonly #sampled: { readonly sample: Sample; readonly origins: readonly NonNullable<Origin>[] }[] = []
 
   constructor(query: CheckedQuery) {
     this.#query = query
@@ -62,25 +76,44 @@ export class Comparisons {
     return unite(converted)
   }
 
-  /** One of the operands becomes the result after SQLite has compared them, as in `max`. */
-  chooseByComparing(operands: readonly Operand[], call?: Span): Facts {
+  /** One of the operands becomes the result after SQLite has compared them, as in `max`, or without a call in `using`. */
+  chooseByComparing(
+    operands: readonly Operand[],
+    call?: Span,
+    origins: readonly Origin[] = operands.map(({ node }) => node && { expression: node }),
+  ): Facts {
     this.#requireTimes(operands, unite(operands))
     const chosen = this.choose(operands)
     // An aggregate has one operand, and cannot be replaced.
     const isReplaceable =
       call !== undefined && operands.length > 1 && /^\w+\s*\(/.test(this.#query.text.slice(call.start, call.end))
-    const change = this.#forSorting(chosen, isReplaceable)
+    const change = isReplaceable ? this.#forSorting(chosen) : undefined
     if (change !== undefined) this.#choosers.set(call!, change)
+    if (!isReplaceable) this.sortUnchanged({ facts: chosen, origins }, call !== undefined)
     return chosen
   }
 
-  /** The values of one operand are compared with each other, as in `order by` and `distinct`. */
+  /** The values of one expression are only compared with each other, as in `order by`. */
   sort(operand: Operand): void {
-    const change = this.#forSorting(operand, operand.node !== undefined)
+    const change = this.#forSorting(operand)
     if (change !== undefined) this.useAs(change.conversion, operand)
   }
 
-  #forSorting(facts: Facts, canConvert: boolean): Change | undefined {
+  /** Values are compared with each other and are also results, as in `distinct`. */
+  sortUnchanged(
+    { facts, origins }: { readonly facts: Facts; readonly origins: readonly Origin[] },
+    isOrdered: boolean,
+  ): void {
+    const parameter = this.#forSorting(facts)?.parameter
+    if (parameter === undefined) return
+    if (!origins.every((each) => each !== undefined)) throw mixedSpellings(parameter)
+    this.#sampled.push({
+      sample: new Sample(parameter, facts.forms.has('date') ? 'date' : 'instant', isOrdered),
+      origins,
+    })
+  }
+
+  #forSorting(facts: Facts): Change | undefined {
     const { timeParameter, forms } = facts
     const isMixed = forms.has('milliseconds') ? !isNumeric(facts) : hasTimes(facts) && !sortsByTime(facts)
     if (timeParameter === undefined || !isMixed) return undefined
@@ -88,12 +121,7 @@ export class Comparisons {
       this.useAsText(facts)
       return undefined
     }
-    if (canConvert)
-      return { conversion: forms.has('milliseconds') ? 'milliseconds' : 'orderedInstant', parameter: timeParameter }
-    throw refusal(
-      timeParameter,
-      'is a time, but is sorted among values that may be spelled differently; declare those as a column of the type date, or apply unixepoch() to all of them',
-    )
+    return { conversion: forms.has('milliseconds') ? 'milliseconds' : 'orderedInstant', parameter: timeParameter }
   }
 
   useAs(conversion: Conversion, operand: Operand): void {
@@ -108,9 +136,9 @@ export class Comparisons {
   }
 
   /** The statement and its values, with all conversions. */
-  apply(): { readonly text: string; readonly values: readonly SqlValue[] } {
+  apply(): { readonly text: string; readonly values: readonly SqlValue[]; readonly trial: Trial } {
     const values = [...this.#query.values]
-    const insertions: { at: number; rank: number; text: string }[] = []
+    const insertions: Insertion[] = []
     for (const [node, changes] of this.#changes) {
       const change = changes.find((each) => each !== undefined)
       if (change === undefined) continue
@@ -119,9 +147,7 @@ export class Comparisons {
         continue
       }
       const [before, after] = node.kind === 'query' ? aroundQuery(changes, node.isTable) : around(change)
-      // At one offset, inner expressions close first, and then outer ones open first.
-      insertions.push({ at: node.end, rank: -node.start, text: after })
-      insertions.push({ at: node.start, rank: 1 + this.#query.text.length - node.end, text: before })
+      insertions.push(...this.#enclosing(node, before, after))
     }
     for (const [{ start }, { conversion, parameter }] of this.#choosers) {
       insertions.push({ at: start, rank: Infinity, text: '_converted_' })
@@ -131,9 +157,45 @@ export class Comparisons {
         text: `'${conversion}', ${parameter}, `,
       })
     }
-    insertions.sort((a, b) => a.at - b.at || a.rank - b.rank)
+    return { text: this.#textWith(insertions), values, trial: this.#trial(insertions, values) }
+  }
+
+  #trial(conversions: readonly Insertion[], values: readonly SqlValue[]): Trial {
+    const statements: Trial['statements'][number][] = []
+    const calls: Insertion[] = []
+    const aliases = new Map<number, Insertion>()
+    for (const [i, { origins }] of this.#sampled.entries()) {
+      for (const origin of origins) {
+        if ('table' in origin) {
+          statements.push({
+            text: `select _collected(${quoted(origin.name)}, ${i}) from ${quoted(origin.table)}`,
+            values: [],
+          })
+          continue
+        }
+        const { expression, name, aliasAt: at } = origin
+        calls.push(...this.#enclosing(expression, ' _collected(', `, ${i})`))
+        // An outer query may use the name of the result.
+        if (at !== undefined) aliases.set(at, { at, rank: 0, text: ` as ${quoted(name!)} ` })
+      }
+    }
+    if (calls.length > 0)
+      statements.push({ text: this.#textWith([...conversions, ...calls, ...aliases.values()]), values })
+    return { statements, samples: this.#sampled.map(({ sample }) => sample) }
+  }
+
+  /** At one offset, inner expressions close first, and then outer ones open first. */
+  #enclosing({ start, end }: Span, before: string, after: string): Insertion[] {
+    return [
+      { at: end, rank: -start, text: after },
+      { at: start, rank: 1 + this.#query.text.length - end, text: before },
+    ]
+  }
+
+  #textWith(unsorted: readonly Insertion[]): string {
+    const insertions = unsorted.toSorted((a, b) => a.at - b.at || a.rank - b.rank)
     const pieces = insertions.map(({ at, text }, i) => this.#query.text.slice(insertions[i - 1]?.at, at) + text)
-    return { text: pieces.join('') + this.#query.text.slice(insertions.at(-1)?.at), values }
+    return pieces.join('') + this.#query.text.slice(insertions.at(-1)?.at)
   }
 
   #forTimes(operands: readonly Operand[], all: Facts, isOrdered: boolean): (each: Operand) => Conversion | undefined {

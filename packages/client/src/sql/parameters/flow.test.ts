@@ -1,7 +1,7 @@
 import { DatabaseSync } from 'node:sqlite'
 import { systemClock } from '@cipherlog/core'
 import fc from 'fast-check'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { declaredColumns } from '../columns.ts'
 import { Database } from '../database.ts'
 import { checkQuery } from '../query.ts'
@@ -39,6 +39,7 @@ for (const [i, out] of times.entries()) {
     back: back && spell(back),
     paid: spell(paid),
     ms: paid,
+    seen: i === 0 ? null : iso(out).replace('.000', ''),
     fine: `2033-03-09 00:00:00.00000${i}Z`,
   }
   const record = { name: iso(out), value, position: `log#${i}.0`, client: new Uint8Array(16) }
@@ -67,6 +68,8 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     'select rank() over (order by iif(id > 3, T, P)) from S order by id',
     'select count(*) from (select T from S union select ?)',
     'select count(distinct iif(id > 3, T, P)) from S',
+    'select id from (select iif(id > 3, T, P), id from S order by 1, 2 limit 3) order by id',
+    'select id from S where T = (select max(iif(id > 3, T, P)) from S) order by id',
     'select id from S join (select ? as out) using (out) order by id',
   ],
   S: [
@@ -120,7 +123,7 @@ test('a generated query gives the rows that plain SQLite gives on milliseconds, 
       expect(select(text, ...parameters), `${text} ${JSON.stringify(parameters)}`).toEqual(expected)
     } catch (error) {
       if (!(error instanceof TypeError && error.message.includes('is sorted among'))) throw error
-      expect(text).toMatch(/union select|distinct|using/)
+      expect(text).toMatch(/union select|distinct|using|by 1|max\(iif/)
       refused++
     }
   }
@@ -141,6 +144,12 @@ test.each<[string, SqlParameter, number[]]>([
   ['out in (select j.value from json_each(?) j)', JSON.stringify([midnight]), [3]],
   ['(with t as not materialized (select ?) select out in t)', midnight, [3]],
   ['coalesce(back, 0) < ?', midnight, [1, 6]],
+  [
+    'id in (select "id:1" from (select * from trips a join trips b on b.id = a.id + 1) where "out:1" = ?)',
+    midnight,
+    [3],
+  ],
+  ['exists (select 1 from (select 1 a, ? a) where "a:1" > out)', midnight, [1, 2]],
   ["coalesce(back, 'never') = ?", 'never', [6]],
   ['name = ?', '2033-03-09T00:00:00.000Z', [3]],
   ['name = ?', midnight, []],
@@ -166,9 +175,45 @@ test.each<[string, SqlParameter]>([
   ['out > cast(? as date)', midnight],
   ["value->>'ms' > ?", midnight],
   ['name > ?', new Date(0)],
-  ['exists (select 1 from (select 1 a, ? a) where "a:1" > out)', midnight],
+  ['(with t as (select at > ?) select (select * from t) from (select out at))', midnight],
+  ["(with t as (select v->>'id' = ?) select (select * from t) from (select value v))", Uint8Array.of(7)],
 ])('%s with %j is refused', (condition, parameter) => {
   expect(() => select(`select id from trips where ${condition}`, parameter)).toThrow('parameter')
+})
+
+const seen = "value->>'seen'"
+
+test.each<[string, SqlValue[]]>([
+  [`select count(at) from (select (at) from (select ${seen} at from trips) union select ? order by at)`, [5]],
+  [`select count(*) from (select distinct ifnull(${seen}, ?) from trips)`, [5]],
+  [`select count(distinct ifnull(${seen}, ?)) from trips`, [5]],
+  [`with t as (select id, ${seen} at from trips) select id from t join (select ? at) using (at)`, [4]],
+  [`select id from (select ifnull(${seen}, ?), id from trips order by 1, 2 limit 3)`, [2, 3, 1]],
+  [`select min(ifnull(${seen}, ?)) from trips`, ['2033-03-08T22:00:00Z']],
+])('%s is refused only if the spellings mislead SQLite', (text, cells) => {
+  expect(select(text, '2033-03-09T01:00:00Z')).toEqual(cells)
+  expect(() => select(text, '2033-03-08T17:00:00-08:00')).toThrow('is sorted among')
+})
+
+test('words() suits the index of search, an index of the schema, and both in one query', () => {
+  const own = new Database(undefined)
+  onTestFinished(() => own.close())
+  const declared = declaredColumns(['stops'], { columns: { stops: { street: 'text' } }, search: { stops: ['street'] } })
+  const stops = new Store(own, systemClock)
+  const stemmed = `create virtual table stemmed using fts5(street, tokenize = porter);
+    create trigger stem after insert on stops begin insert into stemmed (rowid, street) values (new.id, new.street); end;
+    create trigger unstem after delete on stops begin delete from stemmed where rowid = old.id; end`
+  stops.reset([{ namespace: 'stops', isLog: false, columns: declared.get('stops')! }], stemmed, '')
+  const record = { name: 'a', value: { street: 'Große Søgade 서울' }, position: 'log#1.0', client: new Uint8Array(16) }
+  stops.change(() => stops.tables.get('stops')!.put({ key: 'a', record, time: 0, expires: undefined }))
+  for (const from of ['stemmed(W)', '"search stops"(W)', 'stemmed(W), "search stops"(W)']) {
+    const counts: SqlValue[] = []
+    for (const words of ['søgade große 서울', 'große torv']) {
+      const text = `select count(*) from ${from.replaceAll('W', `words('${words}')`)}`
+      own.select(checkQuery(text, [], declared), (row) => counts.push(...row))
+    }
+    expect(counts, from).toEqual([1, 0])
+  }
 })
 
 test('conversions keep the indexes of declared columns, and the names of results', () => {

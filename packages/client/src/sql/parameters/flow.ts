@@ -4,10 +4,12 @@
  *
  * Invariant: every construct in which SQLite compares values is reported to {@link Comparisons}.
  */
+import { isBytes } from '../../model/realm.ts'
 import type { Catalog } from '../catalog.ts'
+import { columnTypes } from '../column-types.ts'
 import type { CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
-import { Comparisons, type Operand } from './comparisons.ts'
+import { Comparisons, type Operand, type Origin } from './comparisons.ts'
 import { refusal } from './conversions.ts'
 import { factsOf, factsOfParameter, formOf, unite, type Facts } from './forms.ts'
 import { resultOf } from './functions.ts'
@@ -21,10 +23,12 @@ import {
   type Query,
   type Select,
 } from './syntax.ts'
+import type { Trial } from './trial.ts'
 
 export interface PlannedQuery {
   readonly text: string
   readonly values: readonly SqlValue[]
+  readonly trial: Trial
   /** The tables that the query reads, in lower case. Undefined if they are not known. */
   readonly tables: ReadonlySet<string> | undefined
 }
@@ -32,6 +36,7 @@ export interface PlannedQuery {
 interface Column {
   readonly name: string
   facts: Facts
+  origins: readonly Origin[]
   table?: string | undefined
   /** No `*` includes it. */
   readonly isHidden?: boolean
@@ -67,14 +72,22 @@ export function planQuery(query: CheckedQuery, catalog: Catalog): PlannedQuery {
     flow.query(parse(query.text), outermost)
   } catch (error) {
     if (!(error instanceof NotUnderstood)) throw error
-    const { timeParameter } = unite(query.values.map(factsOfParameter))
-    if (timeParameter === undefined) return { ...flow.comparisons.apply(), tables: undefined }
+    const parameter = query.values.findIndex((value) => mayNeedConversion(value, query))
+    if (parameter === -1) return { ...flow.comparisons.apply(), tables: undefined }
     throw refusal(
-      timeParameter,
-      `is a time, and the view cannot tell what it is compared with; reword the query near ${error.message}`,
+      parameter,
+      `may need a conversion, and the view cannot tell what it is compared with; reword the query near ${error.message}`,
     )
   }
   return { ...flow.comparisons.apply(), tables: flow.tables }
+}
+
+function mayNeedConversion(value: SqlValue, { text, columns }: CheckedQuery): boolean {
+  if (typeof value !== 'string') return isBytes(value) && /->>|_extract/i.test(text)
+  if (factsOfParameter(value, 0).timeParameter !== undefined) return true
+  return [...columns.values()]
+    .flat()
+    .some(({ type }) => (type === 'bytes' || type === 'boolean') && columnTypes[type].cellOf(value) !== undefined)
 }
 
 class Flow {
@@ -99,13 +112,17 @@ class Flow {
     if (all.some(({ length }) => length !== first.length)) throw new NotUnderstood('*')
     const columns = first.map(({ name }, i): Column => {
       const operands = all.map((outputs) => ({ ...outputs[i]!.facts, node: outputs[i]!.node }))
-      const facts = this.comparisons.choose(operands)
-      if (comparesRows) this.comparisons.sort(facts)
-      return { name, facts }
+      const column = {
+        name,
+        facts: this.comparisons.choose(operands),
+        origins: all.flatMap((outputs) => outputs[i]!.origins),
+      }
+      if (comparesRows) this.comparisons.sortUnchanged(column, false)
+      return column
     })
     for (const key of selects.length === 1 ? [] : order) {
       const named = outputOf(key, columns, columns)
-      for (const { facts } of named === undefined ? columns : [named]) this.comparisons.sort(facts)
+      for (const each of named === undefined ? columns : [named]) this.comparisons.sortUnchanged(each, true)
     }
     for (const each of limits) this.#row(each, scope)
     return columns
@@ -127,6 +144,7 @@ class Flow {
       known = columns.map((each, i) => ({
         name: names?.[i] ?? each.name,
         facts: unite([each.facts, known?.[i]?.facts ?? factsOf()]),
+        origins: each.origins,
       }))
     }
     const count = () =>
@@ -159,17 +177,28 @@ class Flow {
       const { expression, name, isAlias } = result
       const { forms, parameters, timeParameter } = this.#scalar(expression, inner)
       const isShared = isAlias && pending.conditions.length + groups.length > 0
-      return [{ name, isAlias, facts: { forms, parameters, timeParameter }, node: isShared ? undefined : expression }]
+      return [
+        {
+          name,
+          isAlias,
+          facts: { forms, parameters, timeParameter },
+          origins: [result],
+          node: isShared ? undefined : expression,
+        },
+      ]
     })
     const scope = { ...inner, aliases: outputs.filter(({ isAlias }) => isAlias) }
     for (const each of pending.conditions) this.#row(each, scope)
-    const sort = (key: Expression, names: readonly Column[]): void =>
-      this.comparisons.sort(outputOf(key, outputs, names)?.facts ?? this.#scalar(key, scope))
-    for (const key of [...groups, ...windowKeys]) sort(key, [])
+    const sort = (key: Expression, names: readonly Column[], isOrdered: boolean): void => {
+      const output = outputOf(key, outputs, names)
+      if (output === undefined) this.comparisons.sort(this.#scalar(key, scope))
+      else this.comparisons.sortUnchanged(output, isOrdered)
+    }
+    for (const key of [...groups, ...windowKeys]) sort(key, [], false)
     // Only here does an alias hide a column.
     const hiding = scope.aliases.filter(({ name }) => columns.some((each) => each.name === name))
-    for (const key of order) sort(key, hiding)
-    if (select.isDistinct === true) for (const { facts } of outputs) this.comparisons.sort(facts)
+    for (const key of order) sort(key, hiding, true)
+    if (select.isDistinct === true) for (const each of outputs) this.comparisons.sortUnchanged(each, false)
     return outputs
   }
 
@@ -184,7 +213,10 @@ class Flow {
         const left = columns.find(({ name, isHidden }) => name === right.name && !(isNatural && isHidden))
         if (left === undefined) continue
         right.isJoined = true
-        pending.steps.push(() => (left.facts = this.comparisons.chooseByComparing([left.facts, right.facts])))
+        pending.steps.push(() => {
+          left.origins = [...left.origins, ...right.origins]
+          left.facts = this.comparisons.chooseByComparing([left.facts, right.facts], undefined, left.origins)
+        })
       }
       columns.push(...added)
       if (on !== undefined) pending.conditions.push(on)
@@ -212,12 +244,14 @@ class Flow {
     const { columns, viewSql } = this.#catalog.describe(table, this.#query.columns)
     if (viewSql === undefined) {
       this.tables.add(table)
-      return columns
+      // Hidden columns take the arguments of a function such as `json_each`, which has no rows without them.
+      const isFunction = columns.some(({ isHidden }) => isHidden)
+      return columns.map((each) => ({ ...each, origins: [isFunction ? undefined : { table, name: each.name }] }))
     }
     // A view has no parameters, so nothing in its text gets converted.
     const results = this.query(parse(viewSql), outermost)
     if (results.length !== columns.length) throw new NotUnderstood(table)
-    return columns.map(({ name }, i) => ({ name, facts: results[i]!.facts }))
+    return columns.map(({ name }, i) => ({ name, facts: results[i]!.facts, origins: [{ table, name }] }))
   }
 
   #scalar(node: Expression, scope: Scope): Operand {
@@ -251,7 +285,9 @@ class Flow {
     for (const each of conditions) this.#row(each, scope)
     for (const each of keys) this.comparisons.sort(this.#scalar(each, scope))
     const rows = operands.map((each) => this.#row(each, scope))
-    if (isDistinct === true) for (const [each] of rows) this.comparisons.sort({ ...each!, node: undefined })
+    if (isDistinct === true)
+      for (const [i, expression] of operands.entries())
+        this.comparisons.sortUnchanged({ facts: rows[i]![0]!, origins: [{ expression }] }, false)
     if (name !== '=' && name !== '<') return resultOf(call, rows.flat(), this.comparisons)
     if (rows.some(({ length }) => length !== rows[0]!.length)) throw new NotUnderstood('*')
     for (const i of rows[0]!.keys())
@@ -271,6 +307,9 @@ function resolve(table: string | undefined, name: string, innermost: Scope): Fac
   }
   if (['rowid', 'oid', '_rowid_', 'docid'].includes(name)) return factsOf('number')
   if (['true', 'false'].includes(name)) return factsOf()
+  // SQLite numbers the repeated names of a subquery, as in `id:1`, and sees the tables inside a join that has an alias.
+  const candidates = innermost.columns.filter((each) => each.name === name.replace(/:\d+$/, ''))
+  if (candidates.length > 0) return unite(candidates.map(({ facts }) => facts))
   throw new NotUnderstood(name)
 }
 

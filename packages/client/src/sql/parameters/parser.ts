@@ -132,7 +132,7 @@ class Parser {
     let named = expression
     while (named.kind === 'call' && named.name === 'collate') named = named.operands[0]!
     const name = alias ?? (named.kind === 'column' ? named.name : foldCase(this.#sql.slice(start, end)))
-    return { expression, name, isAlias: alias !== undefined }
+    return { expression, name, isAlias: alias !== undefined, ...(alias === undefined && { aliasAt: end }) }
   }
 
   #joins(): Join[] {

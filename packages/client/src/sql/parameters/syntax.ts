@@ -50,7 +50,8 @@ export interface Join {
 }
 
 export type Result =
-  | { readonly expression: Expression; readonly name: string; readonly isAlias: boolean }
+  /** `aliasAt` is the offset at which a missing alias could stand. */
+  | { readonly expression: Expression; readonly name: string; readonly isAlias: boolean; readonly aliasAt?: number }
   | { readonly allOf: string | undefined }
 
 /** One `select` of a compound, or one row of `values`. */
