@@ -1,7 +1,7 @@
 /** The checks that must pass after any sequence of steps. They run in this order. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readdirSync } from 'node:fs'
+import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
 import { listNodes } from '@cipherlog/cli/cluster'
@@ -128,6 +128,10 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
       assert.deepEqual(copy?.value, command.value, 'a value after export and import')
       assert.equal(copy?.expiresAt !== undefined, command.expiresAt !== undefined, 'an expiry after export and import')
     }
+    const table = join(scene.folder, 'gaps.csv')
+    writeFileSync(table, 'id,n,team,land\ngaps,NA,NA,"NA"\n')
+    await cluster.command('import', 'copy', table, '--name-field', 'id', '--number-field', 'n', '--null', 'NA')
+    assert.deepEqual((await log.kv('copy').get('gaps'))?.value, { n: null, team: null, land: 'NA' }, 'missing values')
     if (!values.some(({ subject }) => subject === 'ada')) return
     await log.eraseSubject('ada')
     for (const command of values) {

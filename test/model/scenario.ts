@@ -42,7 +42,18 @@ const costly = [
 /** Half of the runs use only the operations of one subject and a few others, because some faults need five steps in one order. */
 const subjects: Readonly<Record<string, readonly string[]>> = {
   custody: ['request', 'submit', 'rotate', 'rotateDue', 'revokeKey', 'destroyKey', 'olderKeyring', 'backup', 'restore'],
-  rights: ['invite', 'revoke', 'writer', 'roll', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
+  rights: [
+    'putFromSecret',
+    'invite',
+    'revoke',
+    'writer',
+    'roll',
+    'revokeKey',
+    'eraseSubject',
+    'rotateNames',
+    'backup',
+    'restore',
+  ],
   access: ['regrant', 'invite', 'revoke', 'rotate', 'rewrap', 'kit', 'rotateNames', 'split', 'backup', 'restore'],
   nodes: [
     'split',
@@ -73,6 +84,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   ],
   views: [
     'view',
+    'viewOfMisfits',
     'viewFile',
     'viewOfLiar',
     'append',

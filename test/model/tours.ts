@@ -35,6 +35,8 @@ export const tour: readonly Step[] = [
   { op: 'newPoll', voter: 'ana', choice: 'pasta' },
   { op: 'addRule' },
   { op: 'view' },
+  { op: 'viewOfMisfits', by },
+  { op: 'putFromSecret', namespace: 'people', name: 'dan', subject: 'bob' },
   { op: 'underRule', by, call: 'put', name: 'ada', subject: 'bob' },
   { op: 'importUnderRule', name: 'bob' },
   { op: 'merge', by, device: 'phone', add: 'milk' },

@@ -39,6 +39,22 @@ export const views = {
     await checkView(scene, running.get(log)!)
   }),
 
+  /** No team is an integer. Each record must keep its row, and each with a team must be reported. */
+  viewOfMisfits: operation('write', 2, { by }, async (scene, step) => {
+    const reported = new Set<unknown>()
+    const withMisfit = { ...columns, misfit: { type: 'integer', field: 'team' } } as const
+    await using view = await (
+      await scene.handle(step.by)
+    ).sql(namespaces, {
+      ...declared,
+      columns: Object.fromEntries(namespaces.map((name) => [name, withMisfit])),
+      onMisfit: ({ error }) => void reported.add(error.details['position']),
+    })
+    await checkView(scene, view)
+    for (const { position, team } of await view.query<Row>(everyRow))
+      assert.equal(reported.has(position), Boolean(team), `whether ${position} is reported as a misfit`)
+  }),
+
   /** @param killedAfter - the file is first left as a kill would leave it, after this many turns of the event loop. */
   viewFile: operation('write', 5, { by, killedAfter: oneOf(undefined, undefined, 5, 30, 200) }, async (scene, step) => {
     const [log, file] = [await scene.handle(step.by), fileOf(scene)]

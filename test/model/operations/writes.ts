@@ -1,6 +1,7 @@
 /** Writes of every kind. Each must get the verdict that the model gives. */
 import assert from 'node:assert/strict'
-import { CommandOutcomeUnknownError, type Cipherlog, type Done, type Value } from '@cipherlog/client'
+import { CommandOutcomeUnknownError, Keyring, type Cipherlog, type Done, type Value } from '@cipherlog/client'
+import { encodeSecret } from '@cipherlog/client/client-secret'
 import { set, sync, type MergingSet } from '@cipherlog/client/merging'
 import { subjectOfSet, targetOf, type Keyed, type Target, type Write } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
@@ -31,6 +32,21 @@ export const writes = {
     return send(scene, step, [write], async (log) => [
       await kvOf(log, step).put(step.name, write.value as Value, options),
     ])
+  }),
+
+  /** Two requests of a function without a disk. Each connects from a secret, and so looks for an envelope of its client. */
+  putFromSecret: operation('write', 6, { ...target, subject }, async (scene, step) => {
+    for (const name of [step.name, 'cy']) {
+      const write = putOf(scene, { ...step, name })
+      const { keyring, trustPolicy, replicas } = await scene.handle('fresh')
+      const keys = new Keyring(keyring.entries.filter(({ type }) => type !== 'contentKey'))
+      const log = await scene.cluster.openSecret(
+        encodeSecret({ endpoints: replicas.addresses, trustPolicy, keyring: keys }),
+      )
+      await send(scene, { by: 'fresh' }, [write], async () => [
+        await kvOf(log, step).put(name, write.value as Value, { subject: step.subject }),
+      ]).finally(() => scene.cluster.close([log]))
+    }
   }),
 
   delete: operation('write', 4, { by, ...target, condition, key }, (scene, step) => {
