@@ -93,7 +93,7 @@ export async function rotateKey(
 
 async function nextVersion(
   events: EventSender,
-  { keyset, readers: keyrings, members: chosen }: Rotation,
+  { keyset, readers: keyrings, members: chosen, recoverable = false }: Rotation,
 ): Promise<Extract<KeyOperation, { type: 'addKeyVersion' }>> {
   const { cluster } = events.log
   const entry = await events.keyset(keyset)
@@ -103,12 +103,21 @@ async function nextVersion(
   const endorser = endorserOf(entry, present)
   const staying = stayingMembers(entry, events.registry, present)
   const wanted = typeof chosen === 'function' ? chosen(staying ?? [...entry.readers.values()]) : chosen
-  const named = withKits(entry, events.registry, present, wanted ?? staying)
+  const unchanged = recoverable ? [...entry.readers.values()] : undefined
+  const named = withKits(entry, events.registry, present, wanted ?? staying ?? unchanged)
   const members = named ?? entry.members
   const readers = localReaders(keyrings, cluster, members)
   const { suite } = entry
   const shared = named !== undefined
-  const version = await savedVersion(events, keyrings, { keyset, keyEpoch, suite, members, readers, shared })
+  const version = await savedVersion(events, keyrings, {
+    keyset,
+    keyEpoch,
+    suite,
+    members,
+    readers,
+    shared,
+    recoverable,
+  })
   const signingKey = signingKeyOf(endorser, cluster, entry.members)
   const endorsement: [number, Uint8Array] = [
     endorser.member,

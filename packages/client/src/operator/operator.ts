@@ -341,6 +341,11 @@ export class Operator {
       readonly readers: readonly Keyring[]
       readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])
       readonly graceMs: number
+      /**
+       * Seals the new secret on the log to a sole reader too, so that every copy of its keyring can open it. Such a version cannot
+       * be destroyed. Requires rules 3.
+       */
+      readonly recoverable?: boolean | undefined
     },
   ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent } & Warned> {
     checkOptions('rotateKey', options, optionsOf.rotateKey)

@@ -100,6 +100,8 @@ export async function makeKeyVersion(input: {
   readonly readers: readonly LocalReader[]
   /** Whether suite 1 uses one shared secret too, and the version lists its members. Requires rules 3. */
   readonly shared?: boolean
+  /** Whether a sole member gets a share on the log too. For suite 1 it requires `shared`. */
+  readonly recoverable?: boolean
   /** Whether names of cells can be sealed to a BFV key. Requires rules 3. */
   readonly cellNames?: boolean
   readonly random: Random
@@ -112,6 +114,7 @@ export async function makeKeyVersion(input: {
     members: true,
     readers: true,
     shared: true,
+    recoverable: true,
     cellNames: true,
     random: true,
   } satisfies OptionsOf<typeof input>)
@@ -130,11 +133,12 @@ export async function makeKeyVersion(input: {
   const { secretKey } = made
   // A keyset names its first members itself.
   const publicPart = shared && keyEpoch > 1 ? { ...made.publicPart, members: [...members] } : made.publicPart
+  const isOnlyCopy = members.length === 1 && input.recoverable !== true
   for (const { keyring } of readers) {
-    if (members.length === 1) keyring.add(entryOf(secretKey))
+    if (isOnlyCopy) keyring.add(entryOf(secretKey))
     else keyring.addShared(entryOf(secretKey))
   }
-  if (members.length === 1) return publicPart
+  if (isOnlyCopy) return publicPart
   const shares = []
   for (const [member, { kemKey }] of members.entries()) {
     shares.push({

@@ -64,6 +64,7 @@ interface Taking {
   readonly client: Uint8Array
   readonly keysets: readonly NamedKeyset[]
   readonly graceMs?: number | undefined
+  readonly recoverable?: boolean
   /** Whether the failure of a rotation becomes a warning. Default: every failure is thrown. */
   readonly tolerates?: (error: unknown) => boolean
 }
@@ -72,7 +73,7 @@ interface Taking {
 export async function takeKeys(
   operator: Operator,
   events: EventSender,
-  { client: id, keysets, graceMs = 0, tolerates }: Taking,
+  { client: id, keysets, graceMs = 0, recoverable, tolerates }: Taking,
 ): Promise<RemovedReader> {
   const { keyring, cluster, view } = events.log
   const client = events.registry.client(id)!
@@ -94,7 +95,7 @@ export async function takeKeys(
       giveUp('Only another reader of that key can take it away, so have one repeat this change.')
     } else {
       try {
-        const { keyEpoch } = await operator.rotateKey({ keyset, readers: [keyring], members, graceMs })
+        const { keyEpoch } = await operator.rotateKey({ keyset, readers: [keyring], members, graceMs, recoverable })
         rotated.push({ keyset, keyEpoch })
       } catch (error) {
         if (tolerates?.(error) !== true) throw error

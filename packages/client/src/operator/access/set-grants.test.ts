@@ -50,12 +50,19 @@ async function scene(grants: Grant[]) {
 
 test('setGrants() takes the key of a lost grant, and names a key that another grant still needs', async () => {
   const { operator, client, opened, pay } = await scene(reading('*'))
-  const changed = await operator.setGrants(client, reading('audit'))
+  const changed = await operator.setGrants(client, reading('audit'), { takeKeys: true })
   expect(await opened()).toEqual(['orders', 'audit'])
   expect(changed).toMatchObject({ rotated: [{ keyset: pay, keyEpoch: 2 }], lacking: [] })
   expect(codesOf(changed)).toEqual(expect.arrayContaining(['only-copy', 'keyset-shared']))
-  const again = await operator.setGrants(client, reading('audit'))
+  const again = await operator.setGrants(client, reading('audit'), { takeKeys: true })
   expect([again.rotated, codesOf(again)]).toEqual([[], expect.arrayContaining(['only-copy'])])
+})
+
+test('a key that setGrants() makes unasked outlives a temporary copy of the keyring', async () => {
+  const { operatorWith, keyring, client, opened, pay, testLog } = await scene(reading('pay'))
+  const changed = await (await operatorWith(new Keyring(keyring.entries))).setGrants(client, [])
+  expect([await opened(), codesOf(changed)]).toEqual([[], []])
+  await expect(secretOfVersion(keyring, testLog.ledger.registry, pay, 2)).resolves.toBeDefined()
 })
 
 test('setGrants() takes a key for which the client never had a grant only with takeKeys', async () => {

@@ -67,7 +67,9 @@ export async function setGrants(
   // A key that was given just before the event is taken too.
   const after = new KeyChange(events.log, { client, named: grants, add: false, read: false }, events.registry)
   const keysets = takes === undefined ? after.lost(before.grants) : takes ? after.surplus : []
-  const taken = await takeKeys(operator, events, { client, keysets, tolerates: isRefusal })
+  // A caller that has not asked for a rotation may be about to throw its copy of the keyring away.
+  const recoverable = takes === undefined
+  const taken = await takeKeys(operator, events, { client, keysets, recoverable, tolerates: isRefusal })
   const closed = before.reader === undefined ? after.closedSince(before.grants) : []
   if (closed.length > 0) events.warn(keysUnknown(events, before, closed))
   const given = await change.giveKeys(operator, (warning) => events.warn(warning))

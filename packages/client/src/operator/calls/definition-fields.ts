@@ -70,6 +70,7 @@ export const optionsOf = {
     readers: ['Array'],
     members: ['Array', 'function'],
     graceMs: ['number'],
+    recoverable: ['boolean'],
     event: ['object'],
     warnings: ['Array'],
     keyEpoch: ['number'],
