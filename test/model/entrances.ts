@@ -77,7 +77,10 @@ export function libraryEntrance(scene: Scene): Entrance {
   }
   const addresses = async () => [...(await readProfile(scene.cluster.directory)).endpoints]
   const invite = (label: string, grants: Grants, request: string, reads = true) =>
-    run({}, async (operator) => (await operator.invite(request, { label, grants: parse(grants), reads })).invitation)
+    run(
+      {},
+      async (operator) => (await operator.invite(request, { label, grants: parseGrants(grants), reads })).invitation,
+    )
   const listed = new Map<string, Identity>()
   let removals = 0
   return {
@@ -98,7 +101,7 @@ export function libraryEntrance(scene: Scene): Entrance {
           listed.set(name, listed.get(name) ?? { client: randomBytes(16), secretKey: randomBytes(32) })
         await operator.addClients(
           names.map((label) => ({ label, ...listed.get(label)! })),
-          { grants: parse(grants) },
+          { grants: parseGrants(grants) },
         )
         const keyring = new Keyring([
           { type: 'client', cluster, ...listed.get(names[0]!)! },
@@ -109,7 +112,7 @@ export function libraryEntrance(scene: Scene): Entrance {
     setGrants: (name, grants, keys, step) =>
       run(step, async (operator, log) => {
         const options = keys === 'follow' ? { read: true, force: true } : { takeKeys: false }
-        const { given, warnings } = await operator.setGrants(idOf(log, name), parse(grants), options)
+        const { given, warnings } = await operator.setGrants(idOf(log, name), parseGrants(grants), options)
         return { given, text: warnings.map(({ message }) => message).join('\n') }
       }),
     remove: (name, step) =>
@@ -142,7 +145,7 @@ export function libraryEntrance(scene: Scene): Entrance {
   }
 }
 
-function parse(grants: Grants): Grant[] {
+export function parseGrants(grants: Grants): Grant[] {
   return grants
     .map((text) => text.split(':'))
     .map(([pattern, list]) => ({ namespaces: pattern!, operations: list!.split(',') }))

@@ -133,6 +133,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'regrant', reads: ['people'] },
   { op: 'backup', killedAfter },
   { op: 'regrant', reads: ['prices'], keys: 'options', rewraps: true, killedAfter },
+  { op: 'applyFile', reads: ['people', 'prices'], days: 30, killedAfter },
   { op: 'writer' },
   { op: 'revokeKey', namespace: 'sorted', meanwhile: 'read' },
   { op: 'restore', survives: 'list' },

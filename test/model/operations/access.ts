@@ -50,7 +50,7 @@ export const access = {
 }
 
 /** `envelope` lets the service confirm a rewrap. The last grant only keeps the list from being empty. */
-const grantsFor = (reads: readonly string[]): string[] => [
+export const grantsFor = (reads: readonly string[]): string[] => [
   ...reads.map((name) => `${name}:read,envelope`),
   'unused:read',
 ]

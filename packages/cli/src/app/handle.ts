@@ -42,7 +42,7 @@ export interface App<S extends Schema = Schema> extends Cipherlog {
   ): AppendLog<ValueOf<S['namespaces'][Name]>>
   files(namespace: never): never
   files<Name extends NameOf<S, 'files'>>(namespace: Name, ...options: PartitionOf<S['namespaces'][Name]>): Files
-  counter(namespace: NameOf<S, 'counter' | 'tally'>): Counter
+  counter(namespace: NameOf<S, 'counter'>): Counter
   vector(namespace: NameOf<S, 'vector'>): Vector
   poll(namespace: NameOf<S, 'poll'>): Poll
   /** Opens a view of all `kv` and `log` namespaces that the schema lets this client read, with their declared columns. */

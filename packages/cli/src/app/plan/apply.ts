@@ -8,6 +8,7 @@ import type { Cipherlog, Warning } from '@cipherlog/client'
 import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError, emitWarning } from '@cipherlog/core'
+import { requestedEventsMax } from '@cipherlog/format/signing-request'
 import { checkSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
 import { findNewerRegistry, planTasks, type PlanOptions } from './plan.ts'
@@ -91,11 +92,12 @@ export function emitUnlessInfo(warning: Warning): void {
 
 /** A change of indexes stores definitions in its namespace, so all that comes before it there must be on the log. */
 function draftable(due: readonly Task[]): Task[] {
-  const signed = due.filter(({ isUnsigned }) => isUnsigned !== true)
+  const signed = due.filter(({ eventsMax }) => eventsMax !== 0)
   const others = signed.filter(({ indexed }) => indexed === undefined)
-  return others.length > 0
-    ? others
-    : signed.filter((task) => task === signed.find(({ indexed }) => indexed === task.indexed))
+  const isFirstOfNamespace = (task: Task) => task === signed.find(({ indexed }) => indexed === task.indexed)
+  const ready = others.length > 0 ? others : signed.filter(isFirstOfNamespace)
+  let events = 0
+  return ready.filter(({ eventsMax = 1 }, i) => (events += eventsMax) <= requestedEventsMax || i === 0)
 }
 
 function requireApplicable(steps: readonly Task[], consent: ApplyOptions['allowDestructive'] = false): void {

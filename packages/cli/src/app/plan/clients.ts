@@ -41,7 +41,7 @@ export async function planClient(log: Cipherlog, wanted: Wanted): Promise<Task[]
   } else if (await lacksKeys(log, keyring, grants)) {
     const message = `Add the keys of older data to the keyring of ${target}.`
     // An invitation adds to the present grants.
-    steps.push({ ...older, risk: 'safe', message, isUnsigned: true, run: inviting(log, keyring, target, []) })
+    steps.push({ ...older, risk: 'safe', message, eventsMax: 0, run: inviting(log, keyring, target, []) })
   }
   return steps
 }
@@ -86,7 +86,13 @@ function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change
     }
   }
   const risk = change.openedBeyond.length > 0 ? 'destructive' : 'safe'
-  return { ...step, risk, message: `Add the client ${label}.${rights}`, run: inviting(log, keyring, label, grants) }
+  return {
+    ...step,
+    risk,
+    message: `Add the client ${label}.${rights}`,
+    eventsMax: 1 + change.opened.length,
+    run: inviting(log, keyring, label, grants),
+  }
 }
 
 function planGrants(client: ClientEntry, { label, grants }: Wanted, change: KeyChange): Task[] {
@@ -112,6 +118,7 @@ function planGrants(client: ClientEntry, { label, grants }: Wanted, change: KeyC
       target: label,
       risk: takeKeys || force ? 'destructive' : 'safe',
       message: `Change the client ${label}.${changes}`,
+      eventsMax: 1 + 2 * (change.opened.length + change.surplus.length),
       run,
     },
   ]

@@ -50,6 +50,7 @@ async function planCreation(
     ...step,
     risk: 'safe',
     message: `Create the ${machine} namespace ${wanted.name}${keep === 'all' ? '' : `, with the retention ${keep}`}.${ordered ? ' Servers see its names.' : ''}`,
+    eventsMax: 3,
     run: (operator, options) => operator.ensureNamespace(wanted, options),
   }
 }
@@ -104,7 +105,7 @@ export async function planIndexes(
       action: 'create-index',
       risk: lockOutWriters ? 'destructive' : 'safe',
       message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}.${loss}`,
-      isUnsigned: isDefined,
+      eventsMax: isDefined ? 0 : 1,
       run: (operator, { signal }) => operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }),
     })
   }

@@ -37,8 +37,8 @@ export interface Plan {
 export interface Task extends Step {
   /** Absent if the step is impossible or manual. */
   readonly run?: (operator: Operator, options: CallOptions) => Promise<unknown>
-  /** It sends no key event. */
-  readonly isUnsigned?: boolean
+  /** The most key events that it adds to a signing request. Default: 1. */
+  readonly eventsMax?: number
   /** The namespace whose indexes it changes. */
   readonly indexed?: string
 }

@@ -43,7 +43,6 @@ const kindsOfMachine: Readonly<Record<NamespaceSchema['machine'], Partial<Option
   log: ofLog,
   files: ofFiles,
   counter: ofAmounts,
-  tally: ofAmounts,
   vector: { ...ofAll, vector: ['object'] },
   poll: { machine: ['string'] },
 }

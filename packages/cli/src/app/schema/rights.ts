@@ -8,7 +8,6 @@ export const writeOperations: Readonly<Record<NamespaceSchema['machine'], readon
   files: ['envelope', 'put', 'delete', 'transact'],
   log: ['envelope', 'append', 'transact'],
   counter: ['add', 'adjust'],
-  tally: ['add'],
   vector: ['add'],
   poll: ['vote'],
 }

@@ -56,7 +56,7 @@ export type NamespaceSchema =
   | Of<'kv', Exclude<keyof NamespaceOptions, 'vector'>>
   | Of<'log', 'readPolicy' | 'keep' | 'partitioned' | 'value' | 'columns' | 'search'>
   | Of<'files', 'readPolicy' | 'keep' | 'partitioned'>
-  | Of<'counter' | 'tally', 'readPolicy' | 'circuit'>
+  | Of<'counter', 'readPolicy' | 'circuit'>
   | (Of<'vector', 'readPolicy' | 'vector'> & Required<Pick<NamespaceOptions, 'vector'>>)
   | Of<'poll', never>
 

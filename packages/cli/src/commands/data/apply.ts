@@ -115,9 +115,9 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
     `${done} Store the line above as CIPHERLOG_SECRET: it ${isKept ? '' : 'is the only copy of its keys, and '}is not encrypted.`,
   )
   if (isKept) return
-  output.flush()
-  const failure = await new Promise((written) => context.stdout.write('', written))
-  if (!failure) await stored.remove(client)
+  // Until the line is out, the file has the only copy.
+  await new Promise<void>((written, failed) => context.stdout.write('', (error) => (error ? failed(error) : written())))
+  await stored.remove(client)
 }
 
 function linesOf({ steps, undeclared }: Plan): string[] {

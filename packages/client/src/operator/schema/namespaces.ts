@@ -38,7 +38,6 @@ const suiteOfMachine = new Map<string, Suite>([
   ['log', suites.hpkeXwing],
   ['counter', suites.elgamalBjj],
   ['vector', suites.bfv4096],
-  ['tally', suites.elgamalBjj],
 ])
 
 /** Calls with one keyring take turns, because each call that loses a race leaves a permanent keyset. */

@@ -1,0 +1,246 @@
+/** One application's way from its first `open` to a cluster with two operators. The tests build on each other. */
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Keyring, type Cipherlog, type Warning } from '@cipherlog/client'
+import { Operator, requestToOperate, signRequest } from '@cipherlog/client/operator'
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { z } from 'zod'
+import { onDemandMarker } from '../../../packages/cli/src/admin/cluster/local/on-demand.ts'
+import { applySchema, defineSchema, open, planSchema, type Schema } from '../../../packages/cli/src/app/index.ts'
+import { run } from '../../../packages/cli/src/program.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'cipherlog-schema-'))
+const local = join(folder, 'cluster')
+const schema = defineSchema({
+  namespaces: {
+    people: {
+      machine: 'kv',
+      partitioned: true,
+      indexes: { mail: { fields: ['mail'], unique: true } },
+      search: ['mail'],
+    },
+    audit: { machine: 'log' },
+    pay: { machine: 'kv', keep: '400d' },
+    scans: { machine: 'files' },
+  },
+  clients: { api: { write: ['people', 'scans'], read: ['people', 'scans'], erase: true } },
+})
+const changed = (namespaces: Schema['namespaces'], clients?: Schema['clients']): Schema => ({
+  namespaces: { ...schema.namespaces, ...namespaces },
+  clients: { ...schema.clients, ...clients },
+})
+const acme = { partition: 'acme' }
+const warnings: string[] = []
+const onWarning = ({ code }: Warning) => void warnings.push(code)
+let owner: Cipherlog
+let files = 0
+
+beforeAll(async () => {
+  vi.stubEnv('CIPHERLOG_PASSPHRASE', undefined).stubEnv('CIPHERLOG_SECRET', '')
+  owner = await open({ namespaces: {} }, { local })
+})
+afterEach(() => {
+  vi.stubEnv('CIPHERLOG_SECRET', '').stubEnv('NODE_ENV', 'test')
+  warnings.length = 0
+})
+afterAll(async () => {
+  vi.unstubAllEnvs()
+  await owner.close()
+  await command('down')
+  rmSync(folder, { recursive: true })
+})
+
+const opened: typeof open = async (declared, options) => {
+  const app = await open(declared, { local, onWarning, ...options })
+  onTestFinished(() => app.close())
+  return app
+}
+const head = async () => (await owner.view.refresh()).registry.head.number
+
+async function command(...words: string[]) {
+  const io = testIo({ CIPHERLOG_DIR: local })
+  return { code: await run(words, io), out: io.out(), err: io.err() }
+}
+
+function apply(declared: Schema, ...flags: string[]) {
+  const file = join(folder, `schema-${files++}.mts`)
+  writeFileSync(file, `export default ${JSON.stringify(declared)} as const`)
+  return command('apply', file, ...flags)
+}
+
+test('simultaneous starts make each keyset and the client once, without a warning, and `as` has only its rights', async () => {
+  const [app] = await Promise.all([1, 2, 3].map(() => opened(schema, { as: 'api' })))
+  const { registry } = await owner.view.refresh()
+  expect([registry.keysets().length, registry.clients().length, warnings]).toEqual([4, 2, []])
+  await app!.kv('people', acme).put('ada', { mail: 'ada@example.org' })
+  await app!.files('scans').put('a', new Uint8Array(9))
+  await app!.eraseSubject('nobody')
+  await owner.kv('pay').put('ada', { cents: 'many' })
+  await expect(app!.kv('pay').get('ada')).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
+  await expect(app!.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_POLICY_GRANT' })
+  const db = await app!.sql()
+  expect(await db.search('people', 'ada', acme)).toHaveLength(1)
+  await expect(db.search('people', 'ada')).rejects.toThrow('is partitioned')
+})
+
+test('a record from before a column keeps its row, with a warning', async () => {
+  const db = await (await opened(changed({ pay: { machine: 'kv', columns: { cents: 'integer' } } }))).sql()
+  expect(await db.query('select name, cents from pay')).toEqual([{ name: 'ada', cents: null }])
+  expect(warnings).toEqual(['record-misfit'])
+})
+
+test('the validator judges the commands of a replicated machine', async () => {
+  const app = await opened({
+    namespaces: { ...schema.namespaces, audit: { machine: 'log', value: z.number().min(0) } },
+  })
+  const list = { version: 1, initial: (): number[] => [], apply: (state: number[], n: number) => state.push(n) }
+  const machine = await app.log('audit').replicate(list, { snapshots: 'scans' })
+  await expect(machine.propose(-1)).rejects.toMatchObject({ code: 'ERR_SCHEMA_VALUE' })
+  expect(await machine.propose(1)).toBe(1)
+  await machine.close()
+  expect(await new Operator(app).checkIndexes('people')).toMatchObject({ records: 1, missing: 0 })
+})
+
+test('sql without options has the kv and log namespaces, but no files and no entries of indexes', async () => {
+  const { out, err } = await command(
+    'sql',
+    'select count(*) n from people, pay where exists (select 1 from audit)',
+    '--format',
+    'csv',
+  )
+  expect([out, err]).toEqual(['n\n1\n', expect.stringMatching(/^scans is left out[^\n]*\n$/)])
+})
+
+test('nothing changes while a step is impossible or lacks consent', async () => {
+  const before = await head()
+  const shorter = changed({ more: { machine: 'kv' }, pay: { machine: 'kv', keep: '30d' } })
+  await expect(opened(shorter)).rejects.toThrow(/from 400d to 30d[^]*cipherlog apply FILE --yes/)
+  expect(await apply(shorter)).toMatchObject({ code: 1, err: expect.stringContaining('need consent') })
+  expect(JSON.parse((await apply(shorter, '--plan', '--json')).out).steps).toMatchObject([
+    { risk: 'destructive' },
+    { risk: 'safe' },
+  ])
+  const { steps: allowDestructive } = await planSchema(owner, changed({ pay: { machine: 'kv', keep: '399d' } }))
+  await expect(applySchema(owner, shorter, { allowDestructive })).rejects.toMatchObject({ code: 'ERR_SCHEMA_CONSENT' })
+  for (const wrong of [
+    changed({ more: { machine: 'kv' }, pay: { machine: 'log' } }),
+    changed({ more: { machine: 'log', keep: 'newest' } }),
+    changed({}, { me: {} }),
+  ]) {
+    expect(await apply(wrong, '--yes')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('cannot have this schema'),
+    })
+    expect((await apply(wrong, '--plan')).code).toBe(1)
+  }
+  expect((await apply(schema, '--secret', 'apl')).code).toBe(2)
+  expect(await head()).toBe(before)
+  expect(await apply(shorter, '--yes')).toMatchObject({ code: 0, out: 'Applied 2 steps.\n' })
+  expect(await apply(shorter)).toMatchObject({ code: 0, out: 'Nothing was changed.\n' })
+  expect((await apply(schema)).err).toContain('Keep the namespace: more.')
+})
+
+test('with a secret, open changes nothing and names all that is lacking', async () => {
+  vi.stubEnv('CIPHERLOG_SECRET', (await apply(schema, '--secret', 'api')).out).stubEnv('NODE_ENV', 'production')
+  const before = await head()
+  const unused = join(folder, 'unused')
+  expect(
+    await (await opened(schema, { local: unused })).kv('people', acme).findOne('mail', 'ada@example.org'),
+  ).toMatchObject({ name: 'ada' })
+  const more = changed(
+    { people: { machine: 'kv', indexes: { age: { fields: ['age'] } } }, notes: { machine: 'log' } },
+    { api: { read: ['people', 'pay'], write: ['audit'] } },
+  )
+  await expect(opened(more)).rejects.toThrow(
+    /index age[^]*audit:envelope,append[^]*pay:read[^]*key of pay[^]*namespace notes/,
+  )
+  await opened(changed({ pay: { machine: 'kv', keep: '1d' } }))
+  expect([await head(), existsSync(unused), warnings]).toEqual([before, false, ['schema-step-left']])
+})
+
+test('production opens no local cluster unless it is allowed', async () => {
+  vi.stubEnv('NODE_ENV', 'production')
+  await expect(opened(schema)).rejects.toMatchObject({ code: 'ERR_SECRET' })
+  await opened(schema, { allowLocalInProduction: true })
+})
+
+test('a temporary cluster ignores CIPHERLOG_SECRET, and takes sums and polls', async () => {
+  vi.stubEnv('CIPHERLOG_SECRET', (await apply(schema, '--secret', 'api')).out)
+  for (const name of ['local', 'secret', 'passphrase', 'passphraseFile'])
+    await expect(open(schema, { temporary: true, [name]: local })).rejects.toThrow(TypeError)
+  const sums = defineSchema({
+    namespaces: {
+      load: { machine: 'vector', vector: { length: 2, maxAbs: 9, maxCount: 9 } },
+      board: { machine: 'poll' },
+    },
+    clients: { api: { write: ['load', 'board'] } },
+  })
+  const app = await opened(sums, { local: undefined, temporary: true, as: 'api' })
+  expect(app.cluster).not.toEqual(owner.cluster)
+  await app.vector('load').add([1, 2])
+  expect((await planSchema(app, { namespaces: sums.namespaces })).steps).toMatchObject([
+    { target: 'board', risk: 'manual' },
+  ])
+})
+
+test('a local client that gains a right reads the older records', async () => {
+  const app = await opened(changed({}, { api: { ...schema.clients!.api, read: ['*'] } }), { as: 'api' })
+  expect((await app.kv('pay').get('ada'))?.value).toEqual({ cents: 'many' })
+})
+
+test('locking out a writer, lifting a quota and giving a shared key need consent', async () => {
+  const operator = new Operator(owner, { onWarning })
+  await operator.addClient({
+    label: 'sensor',
+    grants: [{ namespaces: 'more', operations: ['put'], bytesPerMinute: 99 }],
+  })
+  await operator.ensureNamespace({
+    name: 'twin',
+    machine: 'kv',
+    keyset: owner.view.current.registry.namespace('more')!.keyset,
+  })
+  const namespaces = { more: { machine: 'kv' } } as const
+  const plans = [
+    await planSchema(owner, { namespaces: { more: { machine: 'kv', indexes: { a: { fields: ['a'] } } } } }),
+    await planSchema(owner, { namespaces, clients: { sensor: { write: ['more'] } } }),
+    await planSchema(owner, { namespaces, clients: { bi: { read: ['more'] } } }, { keyrings: { bi: new Keyring() } }),
+  ]
+  for (const { steps } of plans) expect(steps).toMatchObject([{ risk: 'destructive' }])
+})
+
+test('a schema with too many events for one request leaves steps for the next', async () => {
+  const namespaces = Object.fromEntries(Array.from({ length: 22 }, (_, i) => [`n${i}`, { machine: 'kv' } as const]))
+  const { steps, left } = await applySchema(owner, { namespaces }, { draft: true, onWarning })
+  expect([steps.length, left.length]).toEqual([21, 1])
+})
+
+test('two operators apply a schema through requests, and an ordinary folder keeps no secret', async () => {
+  const [second, operator] = [new Keyring(), new Operator(owner, { onWarning })]
+  await operator.setOperators({ add: [requestToOperate(second, owner.cluster)], threshold: 2 })
+  const next = changed(
+    { cars: { machine: 'kv', indexes: { plate: { fields: ['plate'] } } } },
+    { job: { read: ['pay', 'cars'], write: ['cars'] } },
+  )
+  expect((await apply(next, '--yes')).err).toContain('--request')
+  renameSync(onDemandMarker(local), join(folder, 'marker'))
+  onTestFinished(() => renameSync(join(folder, 'marker'), onDemandMarker(local)))
+  const round = (n: number) => apply(next, '--yes', '--secret', 'job', '--request', join(folder, `request-${n}`))
+  for (const n of [1, 2, 3]) {
+    const before = await head()
+    expect(await round(n)).toMatchObject({ code: 0, out: expect.stringContaining('operators sign') })
+    expect(await head()).toBe(before)
+    await operator.submitSigned([
+      signRequest(signRequest(readFileSync(join(folder, `request-${n}`), 'utf8'), second), owner.keyring),
+    ])
+  }
+  const job = await opened(next, { secret: (await round(4)).out })
+  await job.kv('cars').put('a', { plate: 'AB' })
+  expect((await job.kv('pay').get('ada'))?.value).toEqual({ cents: 'many' })
+  await expect((await opened(next, { as: 'api' })).kv('cars').get('a')).rejects.toMatchObject({
+    code: 'ERR_KEY_MISSING',
+  })
+  expect(await round(5)).toMatchObject({ code: 1, out: '', err: expect.stringContaining('its keys are not here') })
+  expect(existsSync(join(local, 'client-job.keyring'))).toBe(false)
+})
