@@ -37,6 +37,7 @@ const pages = [
   'receipts',
   'disclosures',
   'testing',
+  'schema',
 ]
 
 const workingDirectory = process.cwd()
@@ -48,7 +49,7 @@ beforeAll(async () => {
   folder = dirname(cluster.directory)
   await symlink(cluster.directory, join(folder, '.cipherlog'))
   await linkPackage(folder)
-  for (const name of ['kysely', 'drizzle-orm'])
+  for (const name of ['kysely', 'drizzle-orm', 'zod'])
     await symlink(join(root, 'node_modules', name), join(folder, 'node_modules', name))
   for (const page of pages) await writeFile(join(folder, `${page}.ts`), await programOf(page))
   // Commands and programs run in this process, because loading the SDK takes longer than most of them.

@@ -116,7 +116,7 @@ test('sql without options has the kv and log namespaces, but no files and no ent
 test('nothing changes while a step is impossible or lacks consent', async () => {
   const before = await head()
   const shorter = changed({ more: { machine: 'kv' }, pay: { machine: 'kv', keep: '30d' } })
-  await expect(opened(shorter)).rejects.toThrow(/from 400d to 30d[^]*cipherlog apply FILE --yes/)
+  await expect(opened(shorter)).rejects.toThrow(/from 400 days to 30d[^]*cipherlog apply FILE --yes/)
   expect(await apply(shorter)).toMatchObject({ code: 1, err: expect.stringContaining('need consent') })
   expect(JSON.parse((await apply(shorter, '--plan', '--json')).out).steps).toMatchObject([
     { risk: 'destructive' },
@@ -183,6 +183,13 @@ test('a temporary cluster ignores CIPHERLOG_SECRET, and takes sums and polls', a
   expect((await planSchema(app, { namespaces: sums.namespaces })).steps).toMatchObject([
     { target: 'board', risk: 'manual' },
   ])
+})
+
+test('an index needs consent while a writer cannot open the older records', async () => {
+  const pay = { machine: 'kv', indexes: { cents: { fields: ['cents'] } } } as const
+  const { steps } = await planSchema(owner, changed({ pay }, { api: { read: ['*'], write: ['*'], erase: true } }))
+  expect(steps).toContainEqual(expect.objectContaining({ action: 'give-older-keys', risk: 'manual' }))
+  expect(steps.at(-1)).toMatchObject({ action: 'create-index', risk: 'destructive' })
 })
 
 test('a local client that gains a right reads the older records', async () => {

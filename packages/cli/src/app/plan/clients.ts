@@ -37,7 +37,10 @@ export async function planClient(log: Cipherlog, wanted: Wanted): Promise<Task[]
   const steps = planGrants(client, wanted, change)
   const older = { action: 'give-older-keys', target } as const
   if (keyring === undefined) {
-    for (const { message } of await change.closedData()) steps.push({ ...older, risk: 'manual', message })
+    for (const { message, namespaces } of await change.closedData()) {
+      const writesUnopened = namespaces.filter((name) => allows(grants, name, 'put') || allows(grants, name, 'delete'))
+      steps.push({ ...older, risk: 'manual', message, writesUnopened })
+    }
   } else if (await lacksKeys(log, keyring, grants)) {
     const message = `Add the keys of older data to the keyring of ${target}.`
     // An invitation adds to the present grants.

@@ -97,14 +97,18 @@ export async function planIndexes(
       .filter(({ label = '' }) => !schema.clients.has(label))
       .map(({ id, label }) => label ?? toHex(id))
     const lockOutWriters = lockedOut.length > 0
+    const hindered = isDefined ? [] : plan.steps.filter(({ writesUnopened }) => writesUnopened?.includes(namespace))
+    const wait = hindered
+      .map(({ target }) => ` ${target} must open the older records to keep it, so take that manual step.`)
+      .join('')
     const loss = lockOutWriters
       ? ` These clients cannot read there, and so can no longer write: ${lockedOut.join(', ')}.`
       : ''
     plan.steps.push({
       ...step,
       action: 'create-index',
-      risk: lockOutWriters ? 'destructive' : 'safe',
-      message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}.${loss}`,
+      risk: lockOutWriters || wait !== '' ? 'destructive' : 'safe',
+      message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}.${loss}${wait}`,
       eventsMax: isDefined ? 0 : 1,
       run: (operator, { signal }) => operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }),
     })

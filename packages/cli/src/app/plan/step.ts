@@ -41,6 +41,8 @@ export interface Task extends Step {
   readonly eventsMax?: number
   /** The namespace whose indexes it changes. */
   readonly indexed?: string
+  /** The namespaces in which its client writes, and cannot open the older records. */
+  readonly writesUnopened?: readonly string[]
 }
 
 export interface Tasks {

@@ -90,10 +90,11 @@ export class KeyChange {
   }
 
   /** Says, for each wanted keyset with older data that the client cannot open, how to change that. */
-  async closedData(): Promise<Warning[]> {
-    const warnings: Warning[] = []
-    for (const entry of this.#wanted) await this.#olderData(entry, (warning) => warnings.push(warning))
-    return warnings
+  async closedData(): Promise<(Warning & NamedKeyset)[]> {
+    const closed: (Warning & NamedKeyset)[] = []
+    for (const entry of this.#wanted)
+      await this.#olderData(entry, (warning) => closed.push({ ...warning, ...this.#named(entry.id) }))
+    return closed
   }
 
   /** The namespaces that the given keys would open although no grant allows it, because they share a keyset. */
