@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Keyring, type Cipherlog, type Warning } from '@cipherlog/client'
-import { Operator, requestToOperate, signRequest } from '@cipherlog/client/operator'
+import { encodeSecret, Operator, requestToOperate, signRequest } from '@cipherlog/client/operator'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { z } from 'zod'
 import { onDemandMarker } from '../../../packages/cli/src/admin/cluster/local/on-demand.ts'
@@ -215,6 +215,20 @@ test('locking out a writer, lifting a quota and giving a shared key need consent
     await planSchema(owner, { namespaces, clients: { bi: { read: ['more'] } } }, { keyrings: { bi: new Keyring() } }),
   ]
   for (const { steps } of plans) expect(steps).toMatchObject([{ risk: 'destructive' }])
+})
+
+test('a client whose invitation was not saved gets its keys from the next run', async () => {
+  const next = { namespaces: { pay: schema.namespaces.pay }, clients: { late: { read: ['pay'] } } }
+  const saved: Uint8Array[] = []
+  const save = (bytes: Uint8Array) =>
+    saved.push(bytes) === 1 ? Promise.resolve() : Promise.reject(new Error('disk full'))
+  await expect(applySchema(owner, next, { keyrings: { late: new Keyring([], { save }) }, onWarning })).rejects.toThrow(
+    'disk full',
+  )
+  const keyring = Keyring.fromBytes(saved[0]!)
+  await applySchema(owner, next, { keyrings: { late: keyring }, onWarning })
+  const secret = encodeSecret({ endpoints: owner.replicas.endpoints, trustPolicy: owner.trustPolicy, keyring })
+  expect((await (await opened(next, { secret })).kv('pay').get('ada'))?.value).toEqual({ cents: 'many' })
 })
 
 test('a schema with too many events for one request leaves steps for the next', async () => {
