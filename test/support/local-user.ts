@@ -27,13 +27,17 @@ fs.promises.rename = async (from, to) => passed(to, await rename(from, to))
 syncBuiltinESMExports()
 
 const [local, first, stay] = process.argv.slice(2)
-const app = await open(defineSchema({ namespaces: { notes: { machine: 'kv' } } }), { local: local! })
+const schema = defineSchema({
+  namespaces: { notes: { machine: 'kv', indexes: { text: { fields: ['text'] } } } },
+  clients: { api: { read: ['notes'], write: ['notes'] } },
+})
+const app = await open(schema, { local: local!, as: 'api' })
 
 async function store(name: string): Promise<void> {
-  await app.kv('notes').put(name, name)
+  await app.kv('notes').put(name, { text: name })
   passed('put', undefined)
   const names: string[] = []
-  for await (const { value } of app.kv('notes').list()) names.push(value as string)
+  for await (const { value } of app.kv('notes').list()) names.push((value as { text: string }).text)
   console.log(`has ${names.sort().join()}`)
 }
 

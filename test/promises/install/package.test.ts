@@ -6,6 +6,7 @@
  */
 import { existsSync } from 'node:fs'
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import { commandLine } from '@cipherlog/core/processes'
 import { suites } from '@cipherlog/format'
@@ -197,6 +198,7 @@ test('the example keeps its sum in a bundle and after an upgrade of the package,
   const node = async () =>
     JSON.parse(await readFile(join(folder, '.cipherlog/nodes/1/node.users'), 'utf8')) as {
       pid: number
+      port: number
       version: string
     }
   const run = (file: string) => shell(`cd upgraded; node ${file} 2>&1`)
@@ -217,6 +219,10 @@ test('the example keeps its sum in a bundle and after an upgrade of the package,
 
   expect(await run('../bundled/main.mjs')).toContain('revenue 1999n')
   expect(await node()).toMatchObject({ version })
+  // This connection counts as a user, so the older node does not end by itself.
+  connect((await node()).port, '127.0.0.1')
+    .resume()
+    .unref()
   expect(await run('newer.mjs')).toContain('revenue 3998n')
   expect(await node()).toMatchObject({ version: '10.0.0' })
   const last = await run('../first-steps.mjs')

@@ -1,5 +1,15 @@
 /** One application's way from its first `open` to a cluster with two operators. The tests build on each other. */
-import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Keyring, type Cipherlog, type Warning } from '@cipherlog/client'
@@ -39,6 +49,8 @@ let files = 0
 
 beforeAll(async () => {
   vi.stubEnv('CIPHERLOG_PASSPHRASE', undefined).stubEnv('CIPHERLOG_SECRET', '')
+  mkdirSync(join(folder, 'linked'))
+  symlinkSync(join(folder, 'linked'), local)
   owner = await open({ namespaces: {} }, { local })
 })
 afterEach(() => {
@@ -229,6 +241,30 @@ test('a client whose invitation was not saved gets its keys from the next run', 
   await applySchema(owner, next, { keyrings: { late: keyring }, onWarning })
   const secret = encodeSecret({ endpoints: owner.replicas.endpoints, trustPolicy: owner.trustPolicy, keyring })
   expect((await (await opened(next, { secret })).kv('pay').get('ada'))?.value).toEqual({ cents: 'many' })
+})
+
+test('a new quota before a grant without one needs consent', async () => {
+  const grants = [{ namespaces: 'people', operations: ['put'], bytesPerMinute: 1 }]
+  const { steps } = await planSchema(owner, changed({}, { api: { ...schema.clients!.api, read: ['*'], grants } }))
+  expect(steps[0]).toMatchObject({ action: 'set-grants', risk: 'destructive' })
+})
+
+test('a unique index that meets duplicates leaves nothing behind, and an error names no key of a map', async () => {
+  const votes = { machine: 'kv', value: z.record(z.string(), z.number()) } as const
+  const app = await opened({ namespaces: { votes } })
+  for (const name of ['a', 'b']) await app.kv('votes').put(name, { seat: 1 })
+  const indexes = { seat: { fields: ['seat'], unique: true } }
+  await expect(opened({ namespaces: { votes: { ...votes, indexes } } })).rejects.toMatchObject({
+    code: 'ERR_NOT_UNIQUE',
+  })
+  for (const name of ['c', 'd']) await app.kv('votes').put(name, { seat: 2 })
+  await expect(app.kv('votes').put('e', { 'ada@example.org': 'x' as never })).rejects.toThrow('Correct value.* (')
+})
+
+test("open refuses an administrator's folder whose nodes run elsewhere", async () => {
+  const remote = join(folder, 'remote')
+  cpSync(join(local, 'cipherlog.toml'), join(remote, 'cipherlog.toml'))
+  await expect(opened(schema, { local: remote })).rejects.toThrow('runs elsewhere')
 })
 
 test('a schema with too many events for one request leaves steps for the next', async () => {

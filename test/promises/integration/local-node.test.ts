@@ -55,7 +55,7 @@ async function project({ onTestFinished, expect }: TestContext) {
 const has = (names: string) => expect.stringContaining(`has ${names}\nended with 0`)
 const succeeds = expect.stringMatching(/ended with 0$/)
 
-test('eight first starts at once make one cluster, whose node gets no secret, ends, and starts for a command', async (context) => {
+test('eight first starts at once make one cluster, whose node gets no secret, ends, and starts for commands and after a restore', async (context) => {
   const { parent, folder, store, pid, ends, cipherlog } = await project(context)
   const names = [...'abcdefgh']
   const outputs = await Promise.all(names.map((name) => store(name, { DATABASE_PASSWORD: 'hunter2' })))
@@ -67,9 +67,12 @@ test('eight first starts at once make one cluster, whose node gets no secret, en
   expect(await readFile(join(folder, '.gitignore'), 'utf8')).toMatch(/^\*$/m)
   await ends(await pid())
   expect(await cipherlog('get notes c', { CIPHERLOG_PASSPHRASE: 'of another cluster' })).toMatch(
-    /c"?\n.*ended with 0$/s,
+    /"text":"c".*ended with 0$/s,
   )
   expect(await cipherlog('doctor')).toContain('The keys lie beside the data')
+  for (const line of [`backup ${parent}/saved`, 'down', `restore ${parent}/saved`])
+    expect(await cipherlog(line)).toEqual(succeeds)
+  expect(await store('j')).toEqual(has('a,b,c,d,e,f,g,h,i,j'))
 }, 400_000)
 
 test.concurrent('a first start continues after a kill at each of its stages', async (context) => {
@@ -82,7 +85,9 @@ test.concurrent('a first start continues after a kill at each of its stages', as
     '^spawn$',
     'node.pid$',
     'setup.lock.holder$',
+    'client-api.keyring$',
     'xxx/me.keyring$',
+    'client-api.keyring$',
   ]
   for (const stage of stages) expect(await store('never', { KILL_AFTER: stage }), stage).toMatch(/ended with SIGKILL$/)
   expect(await store('a', { KILL_AFTER: '^put$' })).toMatch(/ended with SIGKILL$/)

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { Cipherlog, type OpenOptions } from '@cipherlog/client'
 import { givenPassphrase } from '@cipherlog/client/cluster-folder'
 import { withLock } from '@cipherlog/client/lock'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { loadLocal } from './load-local.ts'
 
 export interface LocalCluster {
@@ -45,7 +46,9 @@ export async function openLocalCluster(
   } catch (error) {
     await owner?.close()
     await held.release()
-    throw error
+    if (folder === undefined || errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+    const message = `The nodes of ${held.directory} do not answer; start them with \`cipherlog up --detach\`.`
+    throw new CipherlogError('ERR_UNAVAILABLE', message, { cause: error })
   }
 }
 

@@ -11,7 +11,7 @@ import type { Schema } from './schema/types.ts'
 
 /** Options of {@link open}. */
 export interface AppOptions<Client extends string = string> extends OpenOptions {
-  /** The folder of the local cluster, for runs without a secret. Default: `CIPHERLOG_DIR`, or else `.cipherlog`. */
+  /** The folder of the local cluster, for runs without a secret. Default: `.cipherlog`. */
   readonly local?: string | undefined
   /** Uses a new cluster, which `close` deletes. `CIPHERLOG_SECRET` then has no effect. */
   readonly temporary?: boolean | undefined
@@ -88,7 +88,7 @@ export async function open<const S extends Schema>(
     )
   }
   const { openLocally } = await import('./open-locally.ts')
-  const folder = temporary ? undefined : (local ?? (process.env['CIPHERLOG_DIR'] || '.cipherlog'))
+  const folder = temporary ? undefined : (local ?? '.cipherlog')
   const { log, release } = await openLocally({ schema, checked, folder, as, ofOwner, ofConnection, warn })
   return bindSchema(log, { schema: checked, grants: declared ?? everything, warn, release })
 }

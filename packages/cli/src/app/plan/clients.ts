@@ -111,7 +111,9 @@ function planGrants(client: ClientEntry, { label, grants }: Wanted, change: KeyC
   if (changes === '') return []
   const [takeKeys, force] = [lost.length + taken.length > 0, change.openedBeyond.length > 0]
   const run: Task['run'] = async (operator, { signal }) => {
-    const { lacking } = await operator.setGrants(client.id, grants, { read: readsAny(grants), takeKeys, force, signal })
+    // A deployment job may throw its copy of the keyring away.
+    const options = { read: readsAny(grants), takeKeys, force, recoverable: true, signal }
+    const { lacking } = await operator.setGrants(client.id, grants, options)
     if (lacking.length > 0)
       throw unfinished(`${label} has its new grants, but keeps a key that this keyring cannot take away.`)
   }
@@ -136,15 +138,24 @@ const limitsOf = ({ proofsPerMinute, bytesPerMinute, notAfter }: Grant): string 
 const describe = (grant: Grant): string =>
   `${formatGrant(grant)}${limitsOf(grant) === '{}' ? '' : ` with ${limitsOf(grant)}`}`
 
-/** The parts of some grants that no other one has with the same limits. So lifting a quota or an end counts as a loss too. */
+/**
+ * The rights of some grants that the others lack, or give with other limits. So any change of a quota or an end counts as a
+ * loss too. The first matching grant sets the quota.
+ */
 function beyond(grants: readonly Grant[], others: readonly Grant[]): string[] {
-  return grants.flatMap((grant) => {
-    const covering = others.filter(
-      (other) => covers(other.namespaces, grant.namespaces) && limitsOf(other) === limitsOf(grant),
-    )
-    const operations = grant.operations.filter((name) => !covering.some((other) => other.operations.includes(name)))
-    return operations.length === 0 ? [] : [describe({ ...grant, operations })]
+  const found = [...grants, ...others].flatMap(({ namespaces, operations }) => {
+    const firstOf = (list: readonly Grant[], name: string): Grant | undefined =>
+      list.find((each) => covers(each.namespaces, namespaces) && each.operations.includes(name))
+    const differing = operations.filter((name) => {
+      const [own, other] = [firstOf(grants, name), firstOf(others, name)]
+      return own !== undefined && (other === undefined || limitsOf(own) !== limitsOf(other))
+    })
+    const byGrant = Map.groupBy(differing, (name) => firstOf(grants, name)!)
+    return [...byGrant].map(([grant, names]) => describe({ ...grant, namespaces, operations: names }))
   })
+  // A grant behind another one takes effect when that one ends.
+  const hidden = grants.some(({ notAfter }) => notAfter !== undefined) && found.length === 0 ? grants.map(describe) : []
+  return [...new Set([...found, ...hidden.filter((text) => !others.map(describe).includes(text))])]
 }
 
 /** Whether an invitation would bring the keyring a key. */

@@ -1,7 +1,7 @@
 /** Plans namespaces, their retention and their indexes. A cluster that has them all loads no code of the operator. */
 import type { Cipherlog } from '@cipherlog/client'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
-import { formatDuration, toHex } from '@cipherlog/core'
+import { errorCode, formatDuration, toHex } from '@cipherlog/core'
 import { indexesSince } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
@@ -110,7 +110,13 @@ export async function planIndexes(
       risk: lockOutWriters || wait !== '' ? 'destructive' : 'safe',
       message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}.${loss}${wait}`,
       eventsMax: isDefined ? 0 : 1,
-      run: (operator, { signal }) => operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }),
+      run: (operator, { signal }) =>
+        operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }).catch(async (error: unknown) => {
+          if (isDefined || errorCode(error) !== 'ERR_NOT_UNIQUE') throw error
+          // The unfinished index would refuse writes, even after it has left the schema again.
+          await operator.dropIndex(namespace, name, { signal })
+          throw error
+        }),
     })
   }
 }

@@ -19,6 +19,10 @@ interface Issue {
 
 const namedIssuesMax = 10
 
+/** The keys of a map are data, such as e-mail addresses, so only those that look like names of fields may reach a log. */
+const shownKey = (key: PropertyKey): PropertyKey =>
+  typeof key === 'number' || /^[\p{L}_$][\p{L}\p{N}_$]{0,63}$/u.test(String(key)) ? key : '*'
+
 /** A value fails the validator or the columns of its namespace (`ERR_SCHEMA_VALUE`). It was not sent. */
 export class InvalidValueError extends CipherlogError {
   override readonly name = 'InvalidValueError'
@@ -27,12 +31,12 @@ export class InvalidValueError extends CipherlogError {
   /** @param mayQuote - whether the issues may repeat parts of the value. The message then omits their texts, because errors are logged. */
   constructor(namespace: string, issues: readonly Issue[], mayQuote: boolean) {
     const named = issues.slice(0, namedIssuesMax).map(({ path, message }) => {
-      const steps = path.map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
+      const steps = path.map(shownKey).map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
       return `value${steps.join('')}${mayQuote ? '' : ` (${message})`}`
     })
     const message = `The value does not fit the schema of ${namespace}, and was not sent. Correct ${named.join(', ') || 'it'}.`
     super('ERR_SCHEMA_VALUE', mayQuote ? `${message} The property issues of this error has the reasons.` : message, {
-      details: { namespace, path: issues[0]?.path ?? [] },
+      details: { namespace, path: issues[0]?.path.map(shownKey) ?? [] },
     })
     this.#issues = issues
   }

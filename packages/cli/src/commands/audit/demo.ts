@@ -3,10 +3,9 @@ import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { withLock } from '@cipherlog/client/lock'
-import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import type { AttackResult, StageOptions } from '../../demo/index.ts'
-import { lockFile } from '../../session.ts'
+import { liveProfile, lockFile } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { exists } from '../../files.ts'
 
@@ -49,7 +48,7 @@ export function addDemo(program: CliCommand): void {
 
 async function onStage<T>(context: Context, use: (stage: StageOptions) => Promise<T>): Promise<T> {
   if (await exists(join(context.directory, clusterFiles.profile))) {
-    const stage = { profile: await readProfile(context.directory), passphrase: await context.passphrase() }
+    const stage = { profile: await liveProfile(context), passphrase: await context.passphrase() }
     return withLock(lockFile(context), () => use(stage))
   }
   context.output.note('There is no cluster here; a temporary one is made for the demonstration.')

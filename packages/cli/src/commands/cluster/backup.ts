@@ -17,7 +17,7 @@ import type { FetchedBackup } from '../../admin/backup/fetch-backup.ts'
 import type { Spared } from '../../admin/backup/kept-backups.ts'
 import type { BackupPoint } from '../../admin/backup/backup-barrier.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../admin/cluster/layout.ts'
-import { stopForUsers } from '../../admin/cluster/local/on-demand.ts'
+import { runsOnDemand, stopForUsers } from '../../admin/cluster/local/on-demand.ts'
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { reviewPlan } from '../../admin/rescue/plan-text.ts'
 import { readProfile } from '@cipherlog/client/profile'
@@ -521,12 +521,14 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
 
 /** Runs `work` while a node is stopped, and starts the node again if it ran. */
 export async function whileStopped<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
-  const { startNodes } = await import('../../admin/cluster/processes/run-nodes.ts')
+  const { startNodes, startOnDemand } = await import('../../admin/cluster/processes/run-nodes.ts')
+  const pid = node && (await runningPid(node))
+  const isOnDemand = pid !== undefined && (await runsOnDemand(pid))
   const ran = node !== undefined && (await stopForUsers(node))
   try {
     return await work()
   } finally {
-    if (ran) await startNodes([node], { detached: true })
+    if (ran) await (isOnDemand ? startOnDemand(node) : startNodes([node], { detached: true }))
   }
 }
 

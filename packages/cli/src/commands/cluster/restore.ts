@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
-import { withStartLock } from '../../admin/cluster/local/on-demand.ts'
+import { isOnDemand, withStartLock } from '../../admin/cluster/local/on-demand.ts'
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from '../../admin/restore/generation.ts'
@@ -33,7 +33,12 @@ export function addRestore(program: CliCommand): void {
       'a backup of any kind, a folder of backups, the folder or number of a stopped node, or a folder of nodes',
     )
     .option('--identity <file>', 'the age identity file, if the backup is encrypted')
-    .option('-n, --nodes <n>', 'the number of replicas in the new generation', integer(1, 7), 3)
+    .option(
+      '-n, --nodes <n>',
+      'the number of replicas in the new generation; a local node of `open` stays alone',
+      integer(1, 7),
+      3,
+    )
     .option('--hosts <list>', 'hosts of the new replicas, separated by commas; default: this machine', hostList)
     .addOption(hostAlias().conflicts('hosts'))
     .option('--base-port <port>', 'with --hosts: the first API port, as for `init`', integer(1, 65_000))
@@ -56,8 +61,10 @@ export function addRestore(program: CliCommand): void {
       integer(1, generationMax),
     )
     .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
-    .handle(async (context, paths: string[], options: RestoreArguments, command: CliCommand) => {
+    .handle(async (context, paths: string[], given: RestoreArguments, command: CliCommand) => {
       const profile = await readProfile(context.directory)
+      const staysAlone = command.getOptionValueSource('nodes') !== 'cli' && isOnDemand(profile)
+      const options = staysAlone ? { ...given, nodes: 1 } : given
       const { host, hosts = host } = options
       if (hosts !== undefined) {
         const named = hosts.map((name) => ({ name }))

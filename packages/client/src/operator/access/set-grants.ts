@@ -26,6 +26,8 @@ export interface SetGrantsOptions extends CallOptions {
    * the keys for which it never had a grant. With false, it loses none.
    */
   readonly takeKeys?: boolean | undefined
+  /** As for {@link Operator.rotateKey}. Default: true, unless `takeKeys` is given. */
+  readonly recoverable?: boolean | undefined
 }
 
 /** The result of {@link Operator.setGrants}: the event, and what has happened to the client's keys. */
@@ -68,7 +70,7 @@ export async function setGrants(
   const after = new KeyChange(events.log, { client, named: grants, add: false, read: false }, events.registry)
   const keysets = takes === undefined ? after.lost(before.grants) : takes ? after.surplus : []
   // A caller that has not asked for a rotation may be about to throw its copy of the keyring away.
-  const recoverable = takes === undefined
+  const { recoverable = takes === undefined } = options
   const taken = await takeKeys(operator, events, { client, keysets, recoverable, tolerates: isRefusal })
   const closed = before.reader === undefined ? after.closedSince(before.grants) : []
   if (closed.length > 0) events.warn(keysUnknown(events, before, closed))

@@ -112,6 +112,7 @@ export const keyChangeKinds = {
   read: ['boolean'],
   force: ['boolean'],
   takeKeys: ['boolean'],
+  recoverable: ['boolean'],
 } as const
 
 const wait = { ...limits, published: true, inGroups: true, onGroup: true } as const

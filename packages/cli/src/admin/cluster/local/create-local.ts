@@ -4,7 +4,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { generatedPassphraseCost, generatedPassphraseFile } from '@cipherlog/client/cluster-folder'
 import { withLock } from '@cipherlog/client/lock'
-import { systemRandom, toHex } from '@cipherlog/core'
+import { CipherlogError, systemRandom, toHex } from '@cipherlog/core'
 import { createFolder, moveIntoPlace } from '../../../files.ts'
 import { clusterFiles } from '../layout.ts'
 import { onDemandMarker } from './on-demand.ts'
@@ -32,5 +32,9 @@ async function create(draft: string, directory: string, chosen: string | undefin
   const { keyringFile } = await createCluster(draft, { name: 'local', nodes: 1, mode: 'production', passphrase, logN })
   if (chosen === undefined) await writeFile(generatedPassphraseFile(keyringFile), `${passphrase}\n`, { mode: 0o600 })
   await writeFile(onDemandMarker(draft), 'Programs and commands start the node of this cluster when they need it.\n')
-  await moveIntoPlace(draft, directory)
+  await moveIntoPlace(draft, directory).catch((cause: NodeJS.ErrnoException) => {
+    if (cause.code !== 'EBUSY' && cause.code !== 'EXDEV') throw cause
+    const message = `${directory} cannot be replaced, as is usual for a mounted volume; name a folder inside it.`
+    throw new CipherlogError('ERR_DIRECTORY', message, { cause })
+  })
 }

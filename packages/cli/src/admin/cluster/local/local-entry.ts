@@ -3,9 +3,11 @@
  * because an application's bundle has its own copy of every class.
  */
 import { rmSync } from 'node:fs'
-import { mkdtemp } from 'node:fs/promises'
+import { mkdtemp, realpath } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import { unlessMissing } from '../../../files.ts'
 import { listNodes } from '../layout.ts'
 import { createUnlessThere } from './create-local.ts'
 import { holdNode } from './hold-node.ts'
@@ -24,8 +26,13 @@ export async function holdCluster(
   chosen: () => Promise<string | undefined>,
   warn: Warn,
 ): Promise<HeldCluster> {
-  const directory = resolve(folder)
+  const directory = (await unlessMissing(realpath(folder))) ?? resolve(folder)
   await createUnlessThere(directory, chosen)
+  // An administrator's folder for production has the same default name, and a program under development must not change that cluster.
+  if ((await listNodes(directory)).length === 0) {
+    const message = `${directory} belongs to a cluster that runs elsewhere. Connect to it with CIPHERLOG_SECRET, or name another folder in the option local.`
+    throw new CipherlogError('ERR_DIRECTORY', message)
+  }
   const release = await holdNode(directory, warn)
   return { directory, release: () => Promise.resolve(release()) }
 }

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
-import { readProfile } from '@cipherlog/client/profile'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { commandLine } from '@cipherlog/core/processes'
 import { onDemandFlag, usersFile } from '@cipherlog/server/on-demand'
 import { isRestoreScratch, listNodes, type NodeFiles } from '../layout.ts'
@@ -12,11 +12,14 @@ import { runningPid, stopRunning } from '../processes/pid-file.ts'
 /** The marker file of a cluster that `open` has created. */
 export const onDemandMarker = (directory: string): string => join(directory, 'on-demand')
 
+export const isOnDemand = ({ directory, endpoints }: Profile): boolean =>
+  endpoints.length === 1 && existsSync(onDemandMarker(directory))
+
 /** Undefined if operators start the nodes: in a cluster that a command has made, that has grown, or that is being restored. */
 export async function onDemandNode(directory: string): Promise<NodeFiles | undefined> {
   if (!existsSync(onDemandMarker(directory))) return undefined
   const [node, ...others] = await listNodes(directory)
-  const isAlone = others.length === 0 && (await readProfile(directory)).endpoints.length === 1
+  const isAlone = others.length === 0 && isOnDemand(await readProfile(directory))
   return isAlone && !(await readdir(directory)).some(isRestoreScratch) ? node : undefined
 }
 
