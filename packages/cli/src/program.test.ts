@@ -47,10 +47,10 @@ describe('cipherlog', () => {
     const words = ['--import', `data:text/javascript,${encodeURIComponent(listing)}`, bin, '--help']
     const { stdout, stderr } = await promisify(execFile)(process.execPath, words)
     expect(stdout).toMatch(/^Usage: cipherlog/)
-    // One file of the SDK reads the settings of a cluster's folder, and one locks it. They need no other part of the SDK.
-    const packages = [...stderr.matchAll(/\/packages\/([a-z]+)\/(?!src\/node\/(?:profile|lock)\.ts)/g)].map(
-      ([, name]) => name,
-    )
+    // These files read a folder's settings, lock it, find fields, and state an age. They need no other part of their packages.
+    const shared =
+      /\/packages\/(?:client\/src\/(?:node\/(?:profile|lock)|fields\/[\w-]+|model\/realm)|audit\/src\/checkpoint-age)\.ts/g
+    const packages = [...stderr.replace(shared, '').matchAll(/\/packages\/([a-z]+)\//g)].map(([, name]) => name)
     expect(new Set(packages)).toEqual(new Set(['cli', 'core', 'crypto', 'format']))
   })
 

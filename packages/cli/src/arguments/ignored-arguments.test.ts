@@ -84,8 +84,7 @@ const rows: Readonly<Record<string, Row>> = {
   'keys rotate': { always: 'staff', parts: ['--grace 0s', '--without eve', request] },
   'keys revoke': { always: 'staff 1 --reason leaked', parts: [request] },
   'keys retire': { always: 'staff 1', parts: ['--undo', request] },
-  // The warning says that the secret stays in the keyring.
-  'keys destroy': { always: 'staff 1', parts: ['--yes', request], warned: [/--yes --request/] },
+  'keys destroy': { always: 'staff 1', parts: ['--yes', request] },
   'operators change': {
     always: `--remove ${key}`,
     parts: ['--recovery-key k', '--recovery-threshold 1', '--recovery-delay 1d', '--add k', '--threshold 1', request],

@@ -1,6 +1,5 @@
 /** Reads the files of `--earlier`: the checkpoints that an audited trail must extend. */
 import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
-import { reportBytesMax } from '@cipherlog/client/verify/report-file'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { readBytes } from '../files.ts'
@@ -12,6 +11,7 @@ export async function readEarlier(files: readonly string[], trustPolicy: TrustPo
 async function readCheckpoints(file: string, trustPolicy: TrustPolicy): Promise<EarlierCheckpoint[]> {
   const { disclosureBytesMax } = await import('@cipherlog/format/disclosure')
   const { checkpointsIn } = await import('@cipherlog/client/verify/earlier')
+  const { reportBytesMax } = await import('@cipherlog/client/verify/report-file')
   const bytes = await readBytes(file, Math.max(disclosureBytesMax, reportBytesMax))
   try {
     return checkpointsIn(bytes, trustPolicy)

@@ -29,14 +29,14 @@ export class InvalidValueError extends CipherlogError {
   readonly #issues: readonly Issue[]
 
   /** @param mayQuote - whether the issues may repeat parts of the value. The message then omits their texts, because errors are logged. */
-  constructor(namespace: string, issues: readonly Issue[], mayQuote: boolean) {
+  constructor(namespace: string, issues: readonly Issue[], mayQuote: boolean, shown = shownKey) {
     const named = issues.slice(0, namedIssuesMax).map(({ path, message }) => {
-      const steps = path.map(shownKey).map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
+      const steps = path.map(shown).map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
       return `value${steps.join('')}${mayQuote ? '' : ` (${message})`}`
     })
     const message = `The value does not fit the schema of ${namespace}, and was not sent. Correct ${named.join(', ') || 'it'}.`
     super('ERR_SCHEMA_VALUE', mayQuote ? `${message} The property issues of this error has the reasons.` : message, {
-      details: { namespace, path: issues[0]?.path.map(shownKey) ?? [] },
+      details: { namespace, path: issues[0]?.path.map(shown) ?? [] },
     })
     this.#issues = issues
   }
@@ -62,7 +62,7 @@ export function checkRecord(declared: CheckedNamespace, partition: string | unde
     path: column.path,
     message: `the column ${column.name} takes ${columnTypes[column.type].takes}`,
   }))
-  if (issues.length > 0) throw new InvalidValueError(name, issues, false)
+  if (issues.length > 0) throw new InvalidValueError(name, issues, false, (declaredKey) => declaredKey)
 }
 
 function validate(namespace: string, { '~standard': validator }: StandardSchema, value: Value): void {

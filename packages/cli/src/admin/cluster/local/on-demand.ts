@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { commandLine } from '@cipherlog/core/processes'
-import { onDemandFlag, usersFile } from '@cipherlog/server/on-demand'
 import { isRestoreScratch, listNodes, type NodeFiles } from '../layout.ts'
 import { runningPid, stopRunning } from '../processes/pid-file.ts'
 
@@ -23,8 +22,10 @@ export async function onDemandNode(directory: string): Promise<NodeFiles | undef
   return isAlone && !(await readdir(directory)).some(isRestoreScratch) ? node : undefined
 }
 
-export const runsOnDemand = async (pid: number): Promise<boolean> =>
-  (await commandLine(pid)).includes(` ${onDemandFlag} run `)
+export async function runsOnDemand(pid: number): Promise<boolean> {
+  const { onDemandFlag } = await import('@cipherlog/server/on-demand')
+  return (await commandLine(pid)).includes(` ${onDemandFlag} run `)
+}
 
 /** No user starts or joins the node during `work`, which therefore must not connect to it. */
 export function withStartLock<T>(directory: string, work: () => Promise<T>): Promise<T> {
@@ -44,6 +45,7 @@ export async function stopIfOnDemand(directory: string): Promise<void> {
 }
 
 async function dismiss(node: NodeFiles): Promise<boolean> {
+  const { usersFile } = await import('@cipherlog/server/on-demand')
   const hasRun = await stopRunning(node)
   await rm(usersFile(node.configFile), { force: true })
   return hasRun

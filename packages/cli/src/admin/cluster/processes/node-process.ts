@@ -10,7 +10,6 @@ import { parse } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { CipherlogError } from '@cipherlog/core'
-import { onDemandFlag } from '@cipherlog/server/on-demand'
 import type { NodeFiles } from '../layout.ts'
 import { unlessMissing } from '../../../files.ts'
 
@@ -67,7 +66,7 @@ export async function spawnNode(
       nodeExecutable(isOnDemand),
       ...nodeFlags,
       program,
-      ...(isOnDemand ? [onDemandFlag] : []),
+      ...(isOnDemand ? [(await import('@cipherlog/server/on-demand')).onDemandFlag] : []),
       'run',
       '--config',
       node.configFile,
