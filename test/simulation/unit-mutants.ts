@@ -224,7 +224,7 @@ const trustMutants: readonly UnitMutant[] = [
   ),
   sdk(
     'narrowed-client-keeps-its-key',
-    ['operator/access/set-grants', '{ client, keysets, tolerates', '{ client, keysets: [], tolerates'],
+    ['operator/access/set-grants', '{ client, keysets, recoverable', '{ client, keysets: [], recoverable'],
     model,
     'has lost its grant',
   ),

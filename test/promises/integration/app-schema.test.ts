@@ -206,6 +206,7 @@ test('an index needs consent while a writer cannot open the older records', asyn
 
 test('a local client that gains a right reads the older records', async () => {
   const app = await opened(changed({}, { api: { ...schema.clients!.api, read: ['*'] } }), { as: 'api' })
+  expect(warnings).toContain('rights-from-schema')
   expect((await app.kv('pay').get('ada'))?.value).toEqual({ cents: 'many' })
 })
 

@@ -70,8 +70,10 @@ test('eight first starts at once make one cluster, whose node gets no secret, en
     /"text":"c".*ended with 0$/s,
   )
   expect(await cipherlog('doctor')).toContain('The keys lie beside the data')
-  for (const line of [`backup ${parent}/saved`, 'down', `restore ${parent}/saved`])
-    expect(await cipherlog(line)).toEqual(succeeds)
+  expect(await cipherlog(`backup ${parent}/saved`)).toEqual(succeeds)
+  // The second start remembers a checkpoint that the restore removes.
+  for (const name of ['lost', 'lost too']) expect(await store(name)).toEqual(succeeds)
+  for (const line of ['down', `restore ${parent}/saved`]) expect(await cipherlog(line)).toEqual(succeeds)
   expect(await store('j')).toEqual(has('a,b,c,d,e,f,g,h,i,j'))
 }, 400_000)
 
@@ -86,8 +88,9 @@ test.concurrent('a first start continues after a kill at each of its stages', as
     'node.pid$',
     'setup.lock.holder$',
     'client-api.keyring$',
-    'xxx/me.keyring$',
+    // The file was empty at first, and now has the client's own keys.
     'client-api.keyring$',
+    'xxx/me.keyring$',
   ]
   for (const stage of stages) expect(await store('never', { KILL_AFTER: stage }), stage).toMatch(/ended with SIGKILL$/)
   expect(await store('a', { KILL_AFTER: '^put$' })).toMatch(/ended with SIGKILL$/)

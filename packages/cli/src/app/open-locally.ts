@@ -7,6 +7,7 @@ import { ClientKeyrings } from './client-keyrings.ts'
 import { openLocalCluster, withSetupLock, type LocalCluster } from './local-cluster.ts'
 import { applySchema } from './plan/apply.ts'
 import { planTasks } from './plan/plan.ts'
+import type { Step } from './plan/step.ts'
 import type { CheckedSchema } from './schema/define-schema.ts'
 import type { Schema } from './schema/types.ts'
 
@@ -57,10 +58,20 @@ async function setUp(
       // The keys of such a folder lie beside its data, which `doctor` reports.
       if (!isGenerated || warning.code !== 'only-copy') warn(warning)
     }
+    // An operator may have taken these rights away, and a mere restart must not return them in silence.
+    const onStep = ({ action, target, message }: Step): void => {
+      const isKnown = owner.view.current.registry.clients().some(({ label }) => label === target)
+      if (isKnown && (action === 'set-grants' || action === 'add-client'))
+        warn({
+          code: 'rights-from-schema',
+          severity: 'warning',
+          message: `The schema gives ${target} rights that it lacks. ${message}`,
+        })
+    }
     await withSetupLock(directory, async () => {
       await owner.keyring.reload()
       if (as !== undefined) keyring = await stored.findOrCreate(as)
-      await applySchema(owner, schema, { keyrings: keyrings(), onWarning, signal })
+      await applySchema(owner, schema, { keyrings: keyrings(), onWarning, onStep, signal })
     })
   }
   return keyring && stored.secretOf(keyring)

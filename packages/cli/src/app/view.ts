@@ -14,6 +14,8 @@ export async function openView(
   const readable = [...namespaces].filter(
     ([name, { machine }]) => (machine === 'kv' || machine === 'log') && allows(grants, name, 'read', log.clock.now()),
   )
+  if (chosen === undefined && readable.length === 0)
+    throw new RangeError('the schema lets this client read no kv or log namespace, so a view would have no table')
   const tables = chosen ?? readable.map(([name]) => name)
   checkArgument('the namespaces of sql()', tables, 'Array')
   checkArgument('the options of sql()', given, 'object')

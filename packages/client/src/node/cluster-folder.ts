@@ -26,7 +26,7 @@ export { decodeSecretText, openWithSecretText, passphraseIn } from './passphrase
  * The file with the trusted state of applications, several of which may run at a time. The command line has a file of
  * its own, which only one process at a time may write.
  */
-const applicationMemory = 'application.memory'
+export const applicationMemory = 'application.memory'
 
 /** Everything that a client needs to connect under a profile. */
 export interface Credentials {

@@ -36,6 +36,8 @@ import type { RestoreOptions } from './restore-cluster.ts'
 import { lostEvents } from './revocations/lost-events.ts'
 import { repeatEvents } from './revocations/repeat.ts'
 import { recordBases } from './unchecked-bases.ts'
+import { isOnDemand } from '../cluster/local/on-demand.ts'
+import { applicationMemory } from '@cipherlog/client/cluster-folder'
 
 export type Committed = Awaited<ReturnType<typeof commitRestore>>
 
@@ -180,6 +182,8 @@ async function replaceNodes(
   await writeEndpoints(profile, endpoints)
   // The restore accepts the loss of everything after the backup, so this client must not stop because it saw more.
   const memorySetAside = await moveAside(profile.memoryFile, ended)
+  // The programs of a local node belong to the person who restores it.
+  if (isOnDemand(profile)) await moveAside(join(profile.directory, applicationMemory), ended)
   return { endpoints, setAside, memorySetAside, nodeWarnings: carried.warnings }
 }
 

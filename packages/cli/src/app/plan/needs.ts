@@ -16,7 +16,11 @@ export async function requireNeeds(log: Cipherlog, { schema, grants, warn }: Bin
   if (all.length > 0 && (await findNewerRegistry(log))) all = await findNeeds(log, schema, grants)
   const steps = all.filter(({ action }) => action !== 'set-retention')
   if (steps.length > 0) {
-    const message = `The cluster or this client lacks what the schema needs:${listOf(all)}\nHave an operator run \`cipherlog apply FILE\` with a file that exports the schema. A client that the schema does not declare needs to read and write all its namespaces.`
+    const { label = '' } = log.view.current.registry.client(log.identity!.client)!
+    const undeclared = schema.clients.has(label)
+      ? ''
+      : ' The schema does not declare it, so without the option as it needs to read and write all namespaces.'
+    const message = `The cluster or this client lacks what the schema needs:${listOf(all)}\nHave an operator run \`cipherlog apply FILE\` with a file that exports the schema. The secret belongs to the client ${JSON.stringify(label)}.${undeclared}`
     throw new CipherlogError('ERR_SCHEMA_MISSING', message, { details: { steps: all } })
   }
   // The instances of the previous deployment must still start after the retention has changed.

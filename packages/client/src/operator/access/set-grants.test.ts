@@ -1,6 +1,7 @@
 /** Changes of access through the library. A client's keyring decides whether it can still decrypt, and not a result. */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Cipherlog } from '../../cipherlog.ts'
 import { testWorld } from '../../fixtures/test-world.fixture.ts'
@@ -114,6 +115,14 @@ test('a draft takes the keys that its earlier calls have given', async () => {
     signRequest(request, new Keyring([{ type: 'operator', cluster, ...testLog.genesis.operator }])),
   ])
   expect([await opened(), codesOf(first!)]).toEqual([['pay'], ['reader-without-client']])
+})
+
+test('a drafted destruction says that the secret stays', async () => {
+  const { operator, keyring, pay: keyset, emitted } = await scene([])
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch: 1, to: keyEnds.retired })
+  await operator.draft((draft) => draft.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] }))
+  expect(emitted()).toContain('secret-not-destroyed')
 })
 
 test('revokeClient() says that the keys stay, and removeClient() takes them, however often it is called', async () => {
