@@ -2,6 +2,7 @@
  * The stores of groups in the data directory of a node. The files of the root log are in the directory itself. Each
  * group has files with the same names in a folder of its own.
  */
+import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, equalBytes, fromHex, InvariantViolation, toHex } from '@cipherlog/core'
@@ -242,6 +243,7 @@ function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles
       await rm(goneOf(group), { recursive: true, force: true })
       return openOlderTrail(trailOf(group))
     },
+    has: (group) => existsSync(join(trailOf(group), 'tile')),
     begin: (group, tree, source) => beginFileTrail(trailOf(group), tree, source),
     async remove(group, signal) {
       const disk = await archivedDisk(trailOf(group))

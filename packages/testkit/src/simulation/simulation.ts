@@ -35,7 +35,7 @@ import type { AppliedWrite } from './checkers/transaction-history.ts'
 import { Upgrade } from './actors/upgrade.ts'
 import { Wear } from './actors/wear.ts'
 import { Zeros } from './zeros/zeros.ts'
-import { awaitHealing } from './checkers/healing-check.ts'
+import { awaitHealing, hasUnusableTrail } from './checkers/healing-check.ts'
 import { WireCheck } from './checkers/wire-check.ts'
 import { canaryText, SimulatedClient, type WorkloadWorld, type OperatorWorld } from './actors/workload.ts'
 
@@ -356,6 +356,7 @@ class SimulationWorld {
     this.#expectations.calm = true
     await this.#settle()
     await awaitHealing(this.#fleet, this.#expectations, this.#fleet.living)
+    await this.#expectations.expect(() => !this.#fleet.living.some(hasUnusableTrail), 'removal of unusable trails')
     await wear.check()
     await auditDisk(this.prng.pick(this.#fleet.living), this.#fleet, this.#workload)
   }

@@ -71,6 +71,7 @@ it('a value written before a group existed is erased on all nodes, including one
 
 it.each([
   ['own', 'after', 'lost'],
+  ['own', 'after', 'lost with the checkpoint'],
   ['own', 'before', 'kept'],
   ['before', 'before', 'kept'],
 ])(
@@ -107,9 +108,10 @@ it.each([
     const finding = () => members[0]!.groups.problems().find(({ code }) => code === 'erasure-waits')
     await expect.poll(() => finding()?.says).toContain(fourth.id)
 
-    if (state === 'lost') {
+    if (state !== 'kept') {
       // It learns of the move in one run, so that it does not try to join the group in the next.
       fourth.loseGroupStates()
+      if (state !== 'lost') await fourth.loseCheckpoint(members[0]!.group!.ledger.group)
       fourth.beforeJoin = () => Promise.reject(new CipherlogError('ERR_GROUP_DAMAGED', 'The disk fails.'))
       await fourth.start()
       const { treeSize } = (await leading()).groups.root.ledger

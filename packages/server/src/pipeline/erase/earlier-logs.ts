@@ -46,7 +46,7 @@ export interface EarlierLogsOptions {
   readonly nodes: () => readonly string[]
   /** The trail of the log with this generation, if it is here. */
   readonly trailOf: (generation: number) => ErasableTrail | undefined
-  /** Whether this node needs that trail, which may not have arrived yet. */
+  /** Whether this node needs that trail, which may not have arrived yet, or has files of it that cannot be opened. */
   readonly needsTrail: (generation: number) => boolean
   /** The replica of that log, if it runs here. */
   readonly replicaOf: (generation: number) => Pick<GroupMember, 'ledger' | 'forget'> | undefined

@@ -82,6 +82,8 @@ export interface GroupStores {
 export interface KeptTrailFiles {
   /** Returns undefined if there is no usable trail. */
   open(group: Uint8Array): Promise<TrailStore | undefined>
+  /** Whether there are files of leaves, even if they cannot be opened. */
+  has(group: Uint8Array): boolean
   /** Begins the trail of an ended log with its last leaves, which `source` has. @throws as `beginFileTrail` */
   begin(group: Uint8Array, tree: KnownTree, source: TrailSource): Promise<TrailStore>
   /** Also removes its files in an archive. @throws `ERR_UNAVAILABLE` if that fails or is aborted: the trail then stays. */

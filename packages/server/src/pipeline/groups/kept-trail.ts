@@ -38,6 +38,7 @@ export class KeptTrail implements GroupEndpoint {
   /** The shorter trail that is being replaced. Those who still hold {@link trail} find it closed, and try again later. */
   #closed: TrailStore | undefined
   #beginning: Promise<void> | undefined
+  #hadFiles = false
   #stopped = false
   /** Missing leaves are fetched as they are read. */
   readonly trail: ErasableTrail
@@ -99,6 +100,12 @@ export class KeptTrail implements GroupEndpoint {
   /** Opens the files that are here. */
   async open(): Promise<void> {
     this.#store = await this.#options.files.open(this.#options.group)
+    this.#hadFiles = this.#options.files.has(this.#options.group)
+  }
+
+  /** Whether there are files that cannot be opened, and that no erasure reaches. */
+  get isUnusable(): boolean {
+    return this.#hadFiles && this.#store === undefined && this.#beginning === undefined
   }
 
   /** Extends the trail to the end of the log, with the last leaves from a peer that has them. */

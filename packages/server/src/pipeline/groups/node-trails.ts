@@ -108,7 +108,11 @@ export class NodeTrails {
       // A trail that is being removed still has its bodies, but no erasure finds it.
       purgeLeft: async () => this.#removing === undefined && options.canPurge() && this.leftEntries.purge(),
       trailOf: (generation) => this.#ofGeneration(generation),
-      needsTrail: (generation) => running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)),
+      needsTrail: (generation) =>
+        running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)) ||
+        entries().some(
+          (entry) => entry.generation === generation && this.#kept.get(toHex(entry.group))?.trail.isUnusable,
+        ),
       replicaOf: (generation) => this.#replicaOf(generation),
     })
   }
@@ -422,7 +426,7 @@ export class NodeTrails {
         if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue
         questions.ask(group, nodes())
         kept.reach({ ...recorded, isIntactNote: this.#notes.ofGroup(entry) })
-      } else if (this.find(name) !== undefined && clock.monotonic() >= this.#removeAt && this.#isElsewhere(entry)) {
+      } else if (clock.monotonic() >= this.#removeAt && this.#isElsewhere(entry)) {
         this.#removing ??= this.#remove(group).finally(() => (this.#removing = undefined))
       }
     }
@@ -432,9 +436,12 @@ export class NodeTrails {
    * Whether a log and each of its successors, as far as they still serve, have its trail on a quorum of their members.
    */
   #isElsewhere(log: GroupEntry): boolean {
-    const { entries, questions } = this.#options
+    const { selfId, entries, questions } = this.#options
     const name = toHex(log.group)
-    const { size, store, holders } = this.find(name)!
+    const kept = this.#kept.get(name)?.trail
+    if (kept === undefined || (kept.size === 0 && !kept.isUnusable)) return false
+    const { store, holders } = kept
+    const size = store?.size ?? log.recorded!.treeSize
     const needing = entries()
       .filter(
         (entry) =>
@@ -447,7 +454,10 @@ export class NodeTrails {
     const isWhole = (peer: string): boolean => answers.get(peer)?.trailFrom === 0 && answers.get(peer)!.treeSize >= size
     const isReported =
       needing.length > 0 && needing.every(({ members, quorum }) => members.filter(isWhole).length >= quorum)
-    return isReported && this.#copyCheck.isCopied(store!, holders, peers)
+    // An unusable trail cannot be read back. A member keeps it, because its backfill takes the intact files from there.
+    return (
+      isReported && (store === undefined ? !peers.includes(selfId) : this.#copyCheck.isCopied(store, holders, peers))
+    )
   }
 
   async #remove(group: Uint8Array): Promise<void> {
@@ -460,7 +470,7 @@ export class NodeTrails {
       await files.remove(group, this.#stopping.signal)
       logger.info({ group: toHex(group) }, 'the trail of a log that other nodes have was deleted here')
     } catch (error) {
-      if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
+      if (errorCode(error) !== 'ERR_UNAVAILABLE' && errorCode(error) !== 'ERR_TRAIL_DAMAGED') return onFatal(error)
       logger.warn({ err: error, group: toHex(group) }, 'a trail stays until its files in the archive can be removed')
       this.#removeAt = clock.monotonic() + removeAgainMs
       await this.keep(group).catch(onFatal)

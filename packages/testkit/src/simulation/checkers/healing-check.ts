@@ -17,6 +17,13 @@ export function trailsOf({ disk, running }: SimulatedReplica): (readonly [group:
   )
 }
 
+/** No erasure reaches the bodies of a trail that its node cannot open. */
+export const hasUnusableTrail = ({ disk, running }: SimulatedReplica): boolean =>
+  [...disk.groups].some(
+    ([group, { stores }]) =>
+      !running?.groups.trailOf(group) && stores.trail.paths().some((path) => path.startsWith('tile/body/')),
+  )
+
 /**
  * Waits until each replica says that its trails are whole, and then checks their files.
  * @param replicas - those whose trails may be damaged.

@@ -114,6 +114,10 @@ export function simulatedGroupStores(world: GroupStoresWorld): GroupStores {
         const files = folderOf(group)?.files(process, 'trail')
         return files && openEndedTrail(files)
       },
+      has: (group) =>
+        folderOf(group)
+          ?.stores.trail.paths()
+          .some((path) => path.startsWith('tile/')) === true,
       begin: async (group, tree, source) => beginTrail((await madeFolder(group)).files(process, 'trail'), tree, source),
       remove(group) {
         folderOf(group)!.removeTrail()
