@@ -1,11 +1,12 @@
 /** A rescue loses nothing that a survivor holds, and a restore to a point in time loses exactly the later writes. */
 import { cpSync, globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { NodeFiles } from '@cipherlog/cli/cluster'
+import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
 import { backUp, restore, stopAll } from './backups.ts'
 import { speed, untilHistoryIsWhole } from './bases.ts'
+import { serving } from './cluster.ts'
 import { follow, rot } from './followed-backups.ts'
 import { flipInTurn } from './trail-damage.ts'
 import { erasing } from './erasing.ts'
@@ -37,6 +38,12 @@ export const rescues = {
       const chosen = nodes[step.node % nodes.length]!
       const isAlone = nodes.length === 1 || (step.survivors === 'one' && nodes.length <= 3)
       const survivors = nodes.filter((node) => (node === chosen) === isAlone)
+      // A restored group can have a single member, and no rescue brings back what no survivor holds.
+      const peerIds = await Promise.all(nodes.map(peerIdOf))
+      for (const { members } of await serving(scene)) {
+        const holders = nodes.filter((_, i) => members.includes(peerIds[i]!))
+        if (!holders.some((node) => survivors.includes(node))) survivors.push(...holders.slice(0, 1))
+      }
       await endWatches(scene)
       await scene.close()
       // A majority has every acknowledged write at once. A single follower needs a moment.
