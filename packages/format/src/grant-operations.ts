@@ -23,3 +23,5 @@ export const pollOperations: readonly string[] = ['vote', 'open']
 export const builtInOperations: readonly string[] = [...usualOperations, 'erase', ...pollOperations]
 
 export const formatGrant = ({ namespaces, operations }: Grant): string => `${namespaces}: ${operations.join(', ')}`
+
+export const everything: Grant = { namespaces: '*', operations: [...usualOperations, 'erase'] }

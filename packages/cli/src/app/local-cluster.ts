@@ -1,7 +1,6 @@
 /** Connects as the owner of a local cluster, which is created, started and set up if needed. */
 import { join } from 'node:path'
 import { Cipherlog, type OpenOptions } from '@cipherlog/client'
-import { givenPassphrase } from '@cipherlog/client/cluster-folder'
 import { withLock } from '@cipherlog/client/lock'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { loadLocal } from './load-local.ts'
@@ -28,16 +27,8 @@ export async function openLocalCluster(
   options: OpenOptions,
   warn: (text: string) => void,
 ): Promise<LocalCluster> {
-  const { passphrase, passphraseFile } = options
-  const chosen = async (): Promise<string | undefined> => {
-    const text = await givenPassphrase(passphrase, passphraseFile)
-    if (text === undefined) return undefined
-    const { passphraseFrom } = await import('../terminal/passphrase.ts')
-    const file = passphrase === undefined ? passphraseFile : undefined
-    return passphraseFrom(text, { file, variable: 'the given text', output: { warn } }, true)
-  }
   const { holdCluster, holdTemporaryCluster } = await loadLocal()
-  const held = await (folder === undefined ? holdTemporaryCluster(warn) : holdCluster(folder, chosen, warn))
+  const held = await (folder === undefined ? holdTemporaryCluster(warn) : holdCluster(folder, options, warn))
   let owner: Cipherlog | undefined
   try {
     owner = await Cipherlog.open(held.directory, options)

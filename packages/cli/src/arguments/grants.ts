@@ -11,11 +11,6 @@ import { withAnonymousClient } from '../session.ts'
 
 const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'transact', 'erase', ...pollOperations]
 
-/** Erasure is irreversible, so it is granted only by name, and to the client of the cluster's owner. */
-const eraseOperation = 'erase'
-
-export const everything: Grant = { namespaces: '*', operations: [...usualOperations, eraseOperation] }
-
 /** @throws UsageError `ERR_USAGE`. Without operations, all of the built-in machines are granted. */
 export function parseGrant(text: string): Grant {
   const [pattern, operations, ...rest] = text.split(':')

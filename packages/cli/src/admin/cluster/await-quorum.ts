@@ -4,6 +4,7 @@ import { readProfile } from '@cipherlog/client/profile'
 import { CipherlogError, errorCode, NotLeaderError, sleep, systemClock, toHex } from '@cipherlog/core'
 import type { Context } from '../../context.ts'
 import { bestEffort, withAnonymousClient, withLog } from '../../session.ts'
+import { hasNewZones, setNewZones } from './new-zones.ts'
 
 /** An election and a first checkpoint take seconds. Other replicas that start at the same time need a few more. */
 const quorumMsMax = 30_000
@@ -63,7 +64,7 @@ export function aborted(signal: AbortSignal): Promise<undefined> {
  */
 export async function registerIfNew(context: Context): Promise<void> {
   const { client } = await readProfile(context.directory)
-  const [{ hasNewZones, registerOwnClient, setNewZones }, { Operator }] = await Promise.all([
+  const [{ registerOwnClient }, { Operator }] = await Promise.all([
     import('./register.ts'),
     import('@cipherlog/client/operator'),
   ])

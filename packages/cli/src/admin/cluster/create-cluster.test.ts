@@ -11,7 +11,7 @@ import { createCluster } from './create-cluster.ts'
 import { listNodes } from './layout.ts'
 import type { Profile } from '@cipherlog/client/profile'
 import { privateMode } from '@cipherlog/testkit/skipping'
-import { hasNewZones, setNewZones } from './register.ts'
+import { hasNewZones, setNewZones } from './new-zones.ts'
 import { readTrustPolicy } from '../../files.ts'
 
 let root: string

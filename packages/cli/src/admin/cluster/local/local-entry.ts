@@ -6,6 +6,8 @@ import { rmSync } from 'node:fs'
 import { mkdtemp, realpath } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import type { OpenOptions } from '@cipherlog/client'
+import { givenPassphrase } from '@cipherlog/client/cluster-folder'
 import { CipherlogError } from '@cipherlog/core'
 import { unlessMissing } from '../../../files.ts'
 import { listNodes } from '../layout.ts'
@@ -20,12 +22,23 @@ export interface HeldCluster {
   release(): Promise<void>
 }
 
-/** Creates or joins the cluster in a folder. @param chosen - returns the passphrase that a person has given, if any. */
-export async function holdCluster(
+/** Creates or joins the cluster in a folder. */
+export function holdCluster(
   folder: string,
-  chosen: () => Promise<string | undefined>,
+  { passphrase, passphraseFile }: Pick<OpenOptions, 'passphrase' | 'passphraseFile'>,
   warn: Warn,
 ): Promise<HeldCluster> {
+  const chosen = async (): Promise<string | undefined> => {
+    const text = await givenPassphrase(passphrase, passphraseFile)
+    if (text === undefined) return undefined
+    const { passphraseFrom } = await import('../../../terminal/passphrase.ts')
+    const file = passphrase === undefined ? passphraseFile : undefined
+    return passphraseFrom(text, { file, variable: 'the given text', output: { warn } }, true)
+  }
+  return hold(folder, chosen, warn)
+}
+
+async function hold(folder: string, chosen: () => Promise<string | undefined>, warn: Warn): Promise<HeldCluster> {
   const directory = (await unlessMissing(realpath(folder))) ?? resolve(folder)
   await createUnlessThere(directory, chosen)
   // An administrator's folder for production has the same default name, and a program under development must not change that cluster.
@@ -52,7 +65,7 @@ const removeAllTemporary = (): void => temporaryFolders.forEach(removeTemporary)
 export async function holdTemporaryCluster(warn: Warn): Promise<HeldCluster> {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-temporary-'))
   if (temporaryFolders.add(folder).size === 1) process.on('exit', removeAllTemporary)
-  const held = await holdCluster(join(folder, 'cluster'), () => Promise.resolve(undefined), warn)
+  const held = await hold(join(folder, 'cluster'), () => Promise.resolve(undefined), warn)
   const { directory } = held
   return {
     directory,
