@@ -24,4 +24,5 @@ export const builtInOperations: readonly string[] = [...usualOperations, 'erase'
 
 export const formatGrant = ({ namespaces, operations }: Grant): string => `${namespaces}: ${operations.join(', ')}`
 
+/** Erasure is irreversible, so it is granted only by name, and to the client of the cluster's owner. */
 export const everything: Grant = { namespaces: '*', operations: [...usualOperations, 'erase'] }

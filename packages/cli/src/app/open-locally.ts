@@ -2,7 +2,7 @@
 import { Cipherlog, type OpenOptions, type SecretOptions, type Warning } from '@cipherlog/client'
 import { generatedPassphraseOf } from '@cipherlog/client/cluster-folder'
 import { readProfile } from '@cipherlog/client/profile'
-import { RefusedError } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { ClientKeyrings } from './client-keyrings.ts'
 import { openLocalCluster, withSetupLock, type LocalCluster } from './local-cluster.ts'
 import { applySchema } from './plan/apply.ts'
@@ -36,9 +36,9 @@ export async function openLocally(opening: Opening): Promise<{ log: Cipherlog; r
     return { log: await Cipherlog.fromSecret(secret, ofConnection), release }
   } catch (error) {
     await owner.close().finally(release)
-    if (folder === undefined || !(error instanceof RefusedError) || !error.code.startsWith('ERR_SCHEMA_')) throw error
+    if (folder === undefined || !(error instanceof CipherlogError) || !error.code.startsWith('ERR_SCHEMA_')) throw error
     const message = `${error.message} Commands find this cluster with \`--dir ${directory}\`.`
-    throw new RefusedError(error.code, message, { details: error.details })
+    throw new CipherlogError(error.code, message, { details: error.details })
   }
 }
 

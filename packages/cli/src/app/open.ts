@@ -38,7 +38,7 @@ const appOptionKinds: OptionKinds<AppOptions> = {
 /**
  * Returns a typed connection that checks each write against a schema. With a secret, the call connects and changes nothing.
  * Otherwise it creates or joins a local node, and applies the schema unless a step needs consent.
- * @throws CipherlogError `ERR_SCHEMA_MISSING` with a secret; RefusedError `ERR_SCHEMA_CONSENT`, `ERR_SCHEMA_CONFLICT` without
+ * @throws CipherlogError `ERR_SCHEMA_MISSING` with a secret; `ERR_SCHEMA_CONSENT`, `ERR_SCHEMA_CONFLICT` without
  *   one; `ERR_SECRET` if production has none; otherwise as `Cipherlog.open`.
  */
 export async function open<const S extends Schema>(

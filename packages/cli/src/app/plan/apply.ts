@@ -7,7 +7,7 @@
 import type { Cipherlog, Warning } from '@cipherlog/client'
 import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
-import { RefusedError, emitWarning } from '@cipherlog/core'
+import { CipherlogError, emitWarning } from '@cipherlog/core'
 import { requestedEventsMax } from '@cipherlog/format/signing-request'
 import { checkSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
@@ -46,7 +46,7 @@ const applyOptionKinds: OptionKinds<ApplyOptions> = {
 /**
  * Brings a cluster in line with a schema. Whatever the schema does not declare stays. If the call ends early, repeat it.
  * @param log - a connection with an operator's keyring, which gets the keys of new namespaces. Back that keyring up.
- * @throws RefusedError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed; otherwise
+ * @throws CipherlogError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed; otherwise
  *   as the calls of `Operator`.
  */
 export async function applySchema(log: Cipherlog, schema: Schema, options: ApplyOptions = {}): Promise<AppliedSchema> {
@@ -103,7 +103,7 @@ function draftable(due: readonly Task[]): Task[] {
 function requireApplicable(steps: readonly Task[], consent: ApplyOptions['allowDestructive'] = false): void {
   const refuse = (code: `ERR_${string}`, what: string, refused: readonly Task[], advice: string): void => {
     if (refused.length === 0) return
-    throw new RefusedError(code, `${what}, so nothing was changed:${listOf(refused)}\n${advice}`, {
+    throw new CipherlogError(code, `${what}, so nothing was changed:${listOf(refused)}\n${advice}`, {
       details: { steps: refused.map(stepOf) },
     })
   }

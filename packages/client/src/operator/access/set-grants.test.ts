@@ -118,7 +118,9 @@ test('a draft takes the keys that its earlier calls have given', async () => {
 })
 
 test('a drafted destruction says that the secret stays', async () => {
-  const { operator, keyring, pay: keyset, emitted } = await scene([])
+  const { operator, keyring, emitted } = await scene([])
+  // No namespace uses this key for sums, so nothing needs its old version.
+  const { keyset } = await operator.createKeyset({ suite: 2, readers: [keyring] })
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch: 1, to: keyEnds.retired })
   await operator.draft((draft) => draft.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] }))

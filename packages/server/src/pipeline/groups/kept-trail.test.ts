@@ -5,7 +5,7 @@ import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 
 test('a trail is closed to readers while a longer one replaces it', async () => {
   const [shorter, longer] = [await openMemoryTrail(0), Promise.withResolvers<never>()]
-  const files = { open: () => Promise.resolve(shorter), begin: vi.fn(() => longer.promise) }
+  const files = { open: () => Promise.resolve(shorter), has: () => true, begin: vi.fn(() => longer.promise) }
   const answers = () => new Map([['peer', { treeSize: 5 }]])
   const kept = new KeptTrail({ files, answers, logger: silentLogger, onFatal: vi.fn() } as unknown as KeptTrailOptions)
   await kept.open()
