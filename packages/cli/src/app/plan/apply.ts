@@ -101,24 +101,15 @@ function draftable(due: readonly Task[]): Task[] {
 }
 
 function requireApplicable(steps: readonly Task[], consent: ApplyOptions['allowDestructive'] = false): void {
-  const refuse = (code: `ERR_${string}`, what: string, refused: readonly Task[], advice: string): void => {
-    if (refused.length === 0) return
-    throw new CipherlogError(code, `${what}, so nothing was changed:${listOf(refused)}\n${advice}`, {
-      details: { steps: refused.map(stepOf) },
-    })
+  const impossible = steps.filter(({ risk }) => risk === 'impossible')
+  if (impossible.length > 0) {
+    const message = `The cluster cannot have this schema, so nothing was changed:${listOf(impossible)}\nResolve that, or change the schema.`
+    throw new CipherlogError('ERR_SCHEMA_CONFLICT', message, { details: { steps: impossible.map(stepOf) } })
   }
-  refuse(
-    'ERR_SCHEMA_CONFLICT',
-    'The cluster cannot have this schema',
-    steps.filter(({ risk }) => risk === 'impossible'),
-    'Resolve that, or change the schema.',
-  )
   const isAllowed = ({ message }: Step) =>
     typeof consent === 'boolean' ? consent : consent.some((each) => each.message === message)
-  refuse(
-    'ERR_SCHEMA_CONSENT',
-    'The schema has steps that need consent',
-    steps.filter((step) => step.risk === 'destructive' && !isAllowed(step)),
-    'To take them, run `cipherlog apply FILE --yes` with a file that exports the schema (`allowDestructive` of `applySchema`).',
-  )
+  const refused = steps.filter((step) => step.risk === 'destructive' && !isAllowed(step))
+  if (refused.length === 0) return
+  const message = `The schema has steps that need consent, so nothing was changed:${listOf(refused)}\nTo take them, run \`cipherlog apply FILE --yes\` with a file that exports the schema (\`allowDestructive\` of \`applySchema\`).`
+  throw new CipherlogError('ERR_SCHEMA_CONSENT', message, { details: { steps: refused.map(stepOf) } })
 }

@@ -118,7 +118,8 @@ test('a draft takes the keys that its earlier calls have given', async () => {
 })
 
 test('a drafted destruction says that the secret stays', async () => {
-  const { operator, keyring, emitted } = await scene([])
+  const { operatorWith, keyring, emitted } = await scene([])
+  const operator = await operatorWith(keyring)
   // No namespace uses this key for sums, so nothing needs its old version.
   const { keyset } = await operator.createKeyset({ suite: 2, readers: [keyring] })
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
