@@ -74,6 +74,7 @@ const successor: state.StoredSuccessor = {
 }
 
 export const groupSamples: readonly Sample[] = [
+  sample(format.placementLimits, { lostMs: 60_000 }),
   sample(format.listedNode, {
     member: world.memberOf(world.replicas[4]),
     possession: world.possessionOf(format.roles.answer, world.replicas[4].answer),
