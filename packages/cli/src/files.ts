@@ -87,7 +87,7 @@ export async function replaceContent(path: string, content: Uint8Array | string,
 
 /** Gives a folder that was written under another name its final one. After a power loss it is there whole, or not at all. */
 export async function moveIntoPlace(draft: string, folder: string): Promise<void> {
-  const { syncFolder } = await import('@cipherlog/storage')
+  const { syncFolder } = await import('@cipherlog/storage/copy-files')
   await syncFolder(draft)
   await rename(draft, folder)
   await syncDirectory(dirname(folder))

@@ -5,8 +5,8 @@ import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { freePorts, parseAddress, portProblem, readNodeKeys, writeNodeKeys } from '@cipherlog/server'
-import { syncFolder } from '@cipherlog/storage'
+import { freePorts, portProblem, readNodeKeys, writeNodeKeys } from '@cipherlog/server/setup'
+import { syncFolder } from '@cipherlog/storage/copy-files'
 import { parse, stringify, type TomlTable } from 'smol-toml'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
@@ -159,8 +159,8 @@ export async function replaceTakenPorts({ configFile }: NodeFiles): Promise<bool
   const listen = (settings['listen'] ?? {}) as Record<string, string>
   let isChanged = false
   for (const name of ['api', 'peers']) {
-    const address = parseAddress(listen[name] ?? '')
-    if (address?.host !== loopback || (await portProblem(address.port)) === undefined) continue
+    const port = Number(listen[name]?.slice(loopback.length + 1))
+    if (listen[name] !== peersAddress(port) || (await portProblem(port)) === undefined) continue
     listen[name] = peersAddress((await freePorts(1))[0]!)
     isChanged = true
   }
