@@ -204,9 +204,9 @@ test('the example keeps its sum in a bundle and after an upgrade of the package,
   const run = (file: string) => shell(`cd upgraded; node ${file} 2>&1`)
   const newer = join(folder, 'node_modules/cipherlog')
   await cp(join(app, 'node_modules/cipherlog'), newer, { recursive: true })
-  for (const name of ['cli', 'server']) {
-    const manifest = join(newer, 'dist/packages', name, 'package.json')
-    await writeFile(manifest, (await readFile(manifest, 'utf8')).replace(version, '10.0.0'))
+  for (const name of ['cli/package.json', 'server/src/host/node.js']) {
+    const file = join(newer, 'dist/packages', name)
+    await writeFile(file, (await readFile(file, 'utf8')).replace(version, '10.0.0'))
   }
   await cp(join(app, 'first-steps.mjs'), join(folder, 'newer.mjs'))
   await using build = await rolldown({
