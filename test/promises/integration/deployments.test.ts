@@ -220,6 +220,8 @@ describe.concurrent('a standby', () => {
     const owner = async () => (await world.log.kv<{ process: string }>('orders').get('mixed'))!.value.process
     const first = await owner()
     await early.log.close()
+    // The last save of the old consumer would count as its answer to the knock.
+    await sleep(3000)
     const standby = await standBy('mixed')
     await expect.poll(owner, wait).not.toBe(first)
     await append('mixed', 99)
