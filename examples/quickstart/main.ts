@@ -32,8 +32,9 @@ import { runTamperDemo } from '@cipherlog/cli/demo'
 import { progressBar } from '@cipherlog/cli/progress-bar'
 import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { readNodeKeys } from '@cipherlog/server'
 import { stateDatabase } from '@cipherlog/storage'
 import { searchDatabase, searchFolders, textCanary, type Canary } from '@cipherlog/testkit/canaries'
@@ -298,8 +299,16 @@ async function codeOf(run: () => Promise<unknown>): Promise<string> {
 }
 
 async function tamper({ log, nodes, profile, passphrase }: Scene, { doing, fact }: Step): Promise<void> {
-  await (await log.kv(events).put('before-tampering', 1)).receipt({ published: true })
+  const done = await log.kv(events).put('before-tampering', 1)
+  await done.receipt({ published: true })
   const [host] = nodes
+  // A receipt needs only a quorum, and this node may be the one that was killed.
+  const hasPublished = async (): Promise<boolean> => {
+    const note = await readFile(join(host!.trailDirectory, 'checkpoint'), 'utf8')
+    return parseCheckpoint(parseNote(note).text).size > done.leaf
+  }
+  if (!(await pollUntil(systemClock, { msMax: 60_000, pollMs: 100 }, hasPublished)))
+    throw new Error('The first node has not caught up within a minute.')
   const codes = new Set<string>()
   const demo = runTamperDemo({
     trailDirectory: host!.trailDirectory,
