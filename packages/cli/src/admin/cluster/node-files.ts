@@ -153,7 +153,7 @@ export async function setUnlessSet(configFile: string, added: TomlTable): Promis
   await replaceContent(configFile, stringify(settings))
 }
 
-/** Gives a stopped node other ports of the loopback interface in place of those that are taken. @returns whether it has any. */
+/** Replaces each taken loopback port of a stopped node by a free one. @returns whether a port was replaced. */
 export async function replaceTakenPorts({ configFile }: NodeFiles): Promise<boolean> {
   const settings = parse(decodeFileText(await readFile(configFile)).text)
   const listen = (settings['listen'] ?? {}) as Record<string, string>

@@ -27,7 +27,7 @@ export interface Step {
 export interface Plan {
   /** In the order in which they are taken. */
   readonly steps: readonly Step[]
-  /** What the cluster has and the schema does not mention. It stays. */
+  /** The parts of the cluster that the schema does not declare. They stay. */
   readonly undeclared: readonly {
     readonly kind: 'namespace' | 'retention' | 'index' | 'client'
     readonly target: string

@@ -35,7 +35,7 @@ export interface NamespaceOptions {
   readonly keep?: string | undefined
   /** If true, each handle and each search must name a partition. */
   readonly partitioned?: boolean | undefined
-  /** Who may fetch the ciphertext. Default: `public`. */
+  /** Decides which clients may fetch the ciphertext. Default: `public`. */
   readonly readPolicy?: 'public' | 'granted' | undefined
   /** If true, names are stored in plaintext and in order. */
   readonly ordered?: boolean | undefined

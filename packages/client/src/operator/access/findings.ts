@@ -1,4 +1,4 @@
-/** What the registry alone shows about secrecy and proofs, for the warnings of calls and for `doctor`. */
+/** Findings about secrecy and proofs that need only the registry, for the warnings of calls and for `doctor`. */
 import type { Warning } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'

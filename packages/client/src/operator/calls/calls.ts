@@ -1,4 +1,4 @@
-/** What every call of an operator has in common: the search for unknown options, the deadline, and the warnings. */
+/** The steps that all calls of an operator share: the search for unknown options, the deadline, and the warnings. */
 import { screenUnknownOptions, type KnownOptions } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import { hasLimits, type CallOptions } from '../../model/deadline.ts'

@@ -1,4 +1,4 @@
-/** What is known of an expression before the query runs: the forms of its values, and the parameters that reach it. */
+/** The facts about an expression that are known before the query runs: the forms of its values, and the parameters that reach it. */
 import { readTime } from '../../fields/times.ts'
 import type { SqlValue } from '../sql-view.ts'
 

@@ -1,4 +1,4 @@
-/** What the page that saves a report, and the audits that read it, must agree on. */
+/** Definitions that are shared by the page, which saves a report, and the audits, which read it. */
 
 export const reportBytesMax = 16_777_216
 
