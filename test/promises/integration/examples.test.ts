@@ -29,9 +29,14 @@ describe.concurrent('an example', () => {
   })
 
   test('an audit log: a customer notices an event that was taken out of its export', async () => {
-    expect(await runShared('audit-log.ts')).toBe(
-      'user-1, newest first: delete, login\nthe export: complete, with 4 events\nwithout the download: 1 event is missing\n',
-    )
+    expect((await run('audit-log.ts')).split('\n')).toEqual([
+      'user-1, newest first: delete, upload, consent, sign up',
+      'Globex: {"events":["upload"],"consents":["user-9"],"files":["draft contract.pdf"]}',
+      'Acme: {"events":["download","upload"],"consents":["user-1"],"files":["contract.pdf"]}',
+      'the export: complete, with 6 events',
+      'without the download: 1 event is missing',
+      '',
+    ])
   })
 
   test('customer records: a second editor gets a conflict, an address is unique, and a consent is proven', async () => {
