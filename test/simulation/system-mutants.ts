@@ -47,9 +47,9 @@ export const systemMutants: readonly Mutant[] = [
     patches: [
       {
         file: snapshotPairs,
-        find: '  return withoutExpired(ownPairs(state, log), logTime, onExpired)\n',
+        find: '  return withoutExpired(pairs, logTime, onExpired)\n',
         replace:
-          '  return filtered(withoutExpired(ownPairs(state, log), logTime, onExpired), ([key]) => ![0x68, 0x73].includes(key[0]!))\n',
+          '  return filtered(withoutExpired(pairs, logTime, onExpired), ([key]) => ![0x68, 0x73].includes(key[0]!))\n',
       },
     ],
     caughtBy: 'system',

@@ -124,7 +124,10 @@ export const commandArguments = refine(
       expiry: [3, expiry],
       /** Lets readers list cells by name. Only for machines with cells. */
       cellName: [4, sealedCellName],
-      /** For an erasure without a key: the subject whose envelopes are erased. */
+      /**
+       * For an erasure without a key: the subject whose envelopes are erased. Rules 7: as the only argument of an erasure
+       * whose key is the same 16 bytes, the id of the partition that is erased.
+       */
       subject: [5, bytes(1, 64)],
       /** Rules 4: required for a put to a `kv` namespace with a circuit, and allowed nowhere else. It excludes `expiry`. */
       transition: [8, transition],

@@ -6,6 +6,7 @@ import { groupStart, signedGroupStart } from './group-start.ts'
 import { keyEvent, signedKeyEvent } from './key-event.ts'
 import type { ListedErasures } from './listed-erasures.ts'
 import { leafKinds, suites, verdicts } from './numbers.ts'
+import { erasesPartition } from './partition-erasure.ts'
 import { settleLeaf } from './rescue.ts'
 import type { VerifiedLeaf } from './verified-leaf.ts'
 
@@ -29,11 +30,13 @@ interface ErasedSubject {
 export interface LeafErasures {
   readonly names: readonly ErasedName[]
   readonly subjects: readonly ErasedSubject[]
+  /** Each key is a partition id. The erasure covers the earlier commands of the namespace for which `partitionOfKey` gives it. */
+  readonly partitions: readonly ErasedName[]
   /** Set for the list of a restore. It applies to what the restored logs inherit, wherever its leaf is. */
   readonly listed?: ListedErasures
 }
 
-const nothing: LeafErasures = { names: [], subjects: [] }
+const nothing: LeafErasures = { names: [], subjects: [], partitions: [] }
 
 /**
  * What the commands of a leaf, a rescue or a restore have erased.
@@ -43,23 +46,33 @@ const nothing: LeafErasures = { names: [], subjects: [] }
 export function erasuresOf(leaf: VerifiedLeaf, isOwn: (namespace: string) => boolean = () => false): LeafErasures {
   const { kind, signed, bundle, decided } = leaf
   if (bundle !== undefined) {
-    const [names, subjects]: [ErasedName[], ErasedSubject[]] = [[], []]
+    const [names, subjects, partitions]: [ErasedName[], ErasedSubject[], ErasedName[]] = [[], [], []]
     for (const [command, { op, suite, namespace, key, keyset, args }] of bundle.heads.entries()) {
       if (op !== 'erase' || suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
       if (isOwn(namespace)) continue
       const subject = args && argumentsIn(args)?.subject
-      if (key !== undefined) names.push({ namespace, key, command })
+      if (erasesPartition({ op, key, args })) partitions.push({ namespace, key: key!, command })
+      else if (key !== undefined) names.push({ namespace, key, command })
       else if (subject !== undefined) subjects.push({ subject, keyset, namespace, command })
     }
-    return { names, subjects }
+    return { names, subjects, partitions }
   }
   if (kind === leafKinds.settle) {
-    const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
-    return { names: names.map(nameOf), subjects: subjects.map(([keyset, subject]) => ({ subject, keyset })) }
+    const { names = [], subjects = [], partitions = [] } = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
+    return {
+      names: names.map(nameOf),
+      subjects: subjects.map(([keyset, subject]) => ({ subject, keyset })),
+      partitions: partitions.map(nameOf),
+    }
   }
   const listed = listIn(leaf)
   if (listed === undefined) return nothing
-  return { names: listed.names.map(nameOf), subjects: listed.subjects.map((subject) => ({ subject })), listed }
+  return {
+    names: listed.names.map(nameOf),
+    subjects: listed.subjects.map((subject) => ({ subject })),
+    partitions: (listed.partitions ?? []).map(nameOf),
+    listed,
+  }
 }
 
 /** Undefined for arguments of an application's own machine, which may have operations of the same names. */

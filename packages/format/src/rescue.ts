@@ -4,7 +4,7 @@
  */
 import { array, bytes, constant, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { keyBytesMax } from './command-bundle.ts'
-import { namespaceName, seen } from './common.ts'
+import { id16, namespaceName, seen } from './common.ts'
 import { groupEntry } from './group-directory.ts'
 
 /** Every receipt carries the group start, so it lists only the newest batch records of a tail. */
@@ -29,8 +29,8 @@ export type RescuedLog = TypeOf<typeof rescuedLog>
 export const rescue = record(
   'rescue',
   {
-    /** The rules of the new generation. */
-    rules: [1, constant(6)],
+    /** The new generation has at least these rules: 7 if the rescue erases a partition. Rules never go back. */
+    rules: [1, uint(7, 6)],
     /** The root log, and each other log that does not end at a cosigned checkpoint. */
     logs: [2, array(rescuedLog, 2048, 1)],
   },
@@ -55,6 +55,8 @@ export const settleLeaf = record(
     names: [4, array(tuple(namespaceName, bytes(1, keyBytesMax)), settledItemsMax.erasures, 1)],
     /** [keyset, subject] of subjects whose erasure this log lacks. */
     subjects: [5, array(tuple(bytes(16, 16), bytes(1, 64)), settledItemsMax.erasures, 1)],
+    /** Rules 7: [namespace, partition id] of partitions whose erasure this log lacks. */
+    partitions: [6, array(tuple(namespaceName, id16), settledItemsMax.erasures, 1)],
   },
 )
 export type SettleLeaf = TypeOf<typeof settleLeaf>

@@ -61,12 +61,16 @@ export type StoredValue = TypeOf<typeof storedValue>
 /** Rules 5: the name key that was active at the newest erasure of a subject. No record is kept under the first name key. */
 export const storedSubjectErasure = record('stored-subject-erasure', { nameKeyVersion: [1, uint(255)] })
 
-/** The command that erased a key, or the newest of all erasures. */
+/** The command that erased a key or a partition, or the newest of all erasures. */
 export const storedErasure = record(
   'stored-erasure',
   { leaf: [1, uint()], command: [2, uint(255)] },
-  /** Generation of that leaf; absent: 0. */
-  { generation: [3, uint(Number.MAX_SAFE_INTEGER, 1)] },
+  {
+    /** Generation of that leaf; absent: 0. */
+    generation: [3, uint(Number.MAX_SAFE_INTEGER, 1)],
+    /** Rules 7: the key is the id of a partition, which was erased while this name key was active. */
+    wholePartition: [4, record('erased-partition', { nameKeyVersion: [1, uint(255, 1)] })],
+  },
 )
 export type StoredErasure = TypeOf<typeof storedErasure>
 

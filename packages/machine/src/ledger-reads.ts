@@ -10,9 +10,10 @@ import { listEnvelopes, readableEnvelope, type ListedEnvelope } from './plan/rew
 import { openSessions, session, type StoredAnswer } from './state/sessions.ts'
 import { pairsInRange } from './logs/served-pairs.ts'
 import { stateKeys } from './state/state-keys.ts'
-import { decodeStored, readStored } from './state/state.ts'
+import { decodeStored } from './state/state.ts'
 import type { EnvelopeUse } from './state/envelope-hints.ts'
 import { storedEnvelopeOf } from './state/envelopes.ts'
+import { valueRecord, valuesAfterErasures } from './state/erased-partitions.ts'
 
 export class LedgerReads {
   readonly #context: PlanContext
@@ -30,7 +31,7 @@ export class LedgerReads {
    */
   value(namespace: string, key: Uint8Array, now = 0): Uint8Array | undefined {
     this.#checkServes(namespace, key)
-    const value = this.#context.state.get(stateKeys.value(namespace, key))
+    const value = valueRecord(this.#context.state, namespace, key)
     return value && newestValue(value, Math.max(now, this.#logTime()), this.#context.envelopes)
   }
 
@@ -56,13 +57,16 @@ export class LedgerReads {
     for await (const batch of batchesOf(
       pairsInRange(state, stateKeys.value(namespace, prefix), start, range, expected),
     )) {
-      for (const [key, value] of batch) {
+      const valueOf = valuesAfterErasures(state)
+      for (const pair of batch) {
+        const value = valueOf(pair)
+        if (value === undefined) continue
         const isHere = !isGone(
           decodeStored(storedValue, value),
           Math.max(now, this.#logTime()),
           this.#context.envelopes,
         )
-        if (isHere) yield [key.subarray(keyAt), value]
+        if (isHere) yield [pair[0].subarray(keyAt), value]
       }
     }
   }
@@ -77,7 +81,8 @@ export class LedgerReads {
     const { locks, state, envelopes } = this.#context
     const held = locks.size === 0 ? undefined : locks.held(routingKeyOf(namespace, key))
     if (held === undefined || held.mode === lockModes.absent) return []
-    const value = readStored(state, stateKeys.value(namespace, key), storedValue)
+    const bytes = valueRecord(state, namespace, key)
+    const value = bytes && decodeStored(storedValue, bytes)
     const hasValue = value !== undefined && !isGone(value, Math.max(now, this.#logTime()), envelopes)
     return held.mode === lockModes.present && hasValue ? [] : [...held.holders.values()]
   }

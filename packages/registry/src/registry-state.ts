@@ -37,6 +37,7 @@ import {
   withRules,
   withVersion,
 } from './model/key-versions.ts'
+import { rulesAfterStart } from './model/rules.ts'
 
 /** The key operation of one type. */
 export type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
@@ -337,12 +338,12 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
 /** Begins a generation: its group start sets the cosigners, and everything else stays. */
 export function applyGroupStart(
   state: MutableRegistryState,
-  { generation, cosigners, registryHead, rescue }: GroupStart,
+  { generation, cosigners, registryHead, rescue, erasures }: GroupStart,
 ): void {
   const eventNumber = registryHead.number
   state.cosignerSets.push({ set: cosigners, generation, first: true, eventNumber, eventLeaf: 0 })
   claimKeys(state, usesOfCosignerSet(cosigners))
-  if (rescue !== undefined) state.rulesVersion = rescue.rules
+  state.rulesVersion = rulesAfterStart(state.rulesVersion, { rescue, erasures })
   // Every scan so far has begun at an earlier number, so none of them counts.
   for (const each of rescue?.hasGaps === undefined ? [] : state.indexes.values()) {
     state.indexes.set(each.namespace, { ...each, restoredBy: Math.max(eventNumber, each.restoredBy) + 1 })

@@ -15,6 +15,7 @@ import { storedSuccessors } from '@cipherlog/format/group-state'
 import type { Ledger } from '../ledger.ts'
 import type { Proposal } from '../state/entry.ts'
 import { storedEnvelopeOf } from '../state/envelopes.ts'
+import { valuesAfterErasures } from '../state/erased-partitions.ts'
 import { isGone } from '../state/newest-value.ts'
 import { groupKeys, stateKeys, statePrefixes, transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, type ReadableState, type State } from '../state/state.ts'
@@ -112,11 +113,12 @@ export function putPrepared(state: State, digest: Uint8Array, { signed, body }: 
 
 /** The values in a log's own range that a read would return at a time. */
 export async function* liveValues({ ledger, state }: LedgerState, time: number): AsyncGenerator<StoredValue> {
-  const [values] = stateKeys.value('', emptyBytes)
+  const valueOf = valuesAfterErasures(state)
   const hasErased = ({ envelope }: Pick<StoredValue, 'envelope'>): boolean =>
     envelope !== undefined && storedEnvelopeOf(state, envelope)?.erased !== undefined
-  for await (const [key, bytes] of snapshotPairs(state, ledger.role, time)) {
-    const value = key[0] === values ? decodeStored(storedValue, bytes) : undefined
+  for await (const pair of snapshotPairs(state, ledger.role, time)) {
+    const bytes = pair[0][0] === statePrefixes.values[0] ? valueOf(pair) : undefined
+    const value = bytes && decodeStored(storedValue, bytes)
     if (value !== undefined && !isGone(value, time, { hasErased })) yield value
   }
 }

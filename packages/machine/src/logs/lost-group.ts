@@ -74,13 +74,18 @@ export function successorBy(
 ): Successor {
   const { group } = decode(successorStart, start)
   const all = [...listed, erasures ?? []].flat()
+  const partitions = all.flatMap((each) => each.partitions ?? [])
   return {
     group,
     start,
     members: membersOf(peers, registry),
     addresses: [],
     cellCount: 0,
-    erasures: { names: all.flatMap(({ names }) => names), subjects: all.flatMap(({ subjects }) => subjects) },
+    erasures: {
+      names: all.flatMap(({ names }) => names),
+      subjects: all.flatMap(({ subjects }) => subjects),
+      ...(partitions.length > 0 && { partitions }),
+    },
   }
 }
 

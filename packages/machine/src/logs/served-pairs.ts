@@ -16,6 +16,7 @@ import {
 } from '@cipherlog/core'
 import { storedCell, type SnapshotPair } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
+import { withoutErasedValues } from '../state/erased-partitions.ts'
 import { withoutExpired } from '../state/retention.ts'
 import { groupKeys } from '../state/state-keys.ts'
 import type { LogRole } from './log-role.ts'
@@ -54,7 +55,7 @@ function boundOfPolls(bound: Uint8Array): Uint8Array {
 /**
  * The pairs of a snapshot, in order of key, as of the call.
  * @param logTime - the time of the batch record.
- * @param onExpired - called for each record that is left out because it has expired.
+ * @param onExpired - called for each record that is left out because it has expired, or its partition is erased.
  */
 export function snapshotPairs(
   state: ReadableState,
@@ -62,7 +63,8 @@ export function snapshotPairs(
   logTime: number,
   onExpired?: () => void,
 ): Batched<SnapshotPair> {
-  return withoutExpired(ownPairs(state, log), logTime, onExpired)
+  const pairs = withoutErasedValues(state, ownPairs(state, log), onExpired)
+  return withoutExpired(pairs, logTime, onExpired)
 }
 
 function ownPairs(state: ReadableState, { kept }: Pick<LogRole, 'kept'>): Pairs {

@@ -13,6 +13,7 @@ import {
   type Condition,
   type StoredValue,
 } from '@cipherlog/format'
+import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import type { Transition } from '@cipherlog/format/own-circuit'
 import { proofBytes } from '@cipherlog/proof'
 import { checkOperation, routingKeyOf, rangeContains, transactionsSince } from '@cipherlog/registry'
@@ -21,8 +22,10 @@ import { isGone } from '../state/newest-value.ts'
 import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import type { CommandContext, StateMachine } from './state-machine.ts'
-import { readStored } from '../state/state.ts'
-import { isAfter, isErasedAfterNameKey } from '../state/erasures.ts'
+import { decodeStored } from '../state/state.ts'
+import { isErasedAfterNameKey } from '../state/erasures.ts'
+import { isAfter } from '../state/positions.ts'
+import { partitionErasureOf, valueRecord } from '../state/erased-partitions.ts'
 
 const plainParts = ['key', 'envelope', 'ciphertext'] as const
 /** The ledger has checked that exactly the puts of a namespace with a rule name a circuit. */
@@ -96,6 +99,9 @@ function holds(condition: Condition, key: Uint8Array, context: CommandContext): 
     if (isErasedAfterNameKey(context.state, { keyset: context.namespace.keyset, subject }, nameKeyVersion)) return false
   }
   if (unwrittenUntil !== undefined) {
+    // An erasure of the partition under this name key has covered all values under the earlier ones.
+    const erased = partitionErasureOf(context.state, context.namespace.name, key)?.wholePartition
+    if (erased !== undefined && erased.nameKeyVersion === nameKeyVersionOf(key)) return false
     const keys = otherKey === undefined ? [key] : [key, otherKey]
     return context.logTime < unwrittenUntil && keys.every((each) => storedAt(context, each) === undefined)
   }
@@ -111,11 +117,12 @@ function holds(condition: Condition, key: Uint8Array, context: CommandContext): 
 }
 
 /**
- * The record under a key. Replicas delete data of other groups, and expired values, at different times. So these never
+ * The record under a key. Replicas delete data of other groups, and expired or erased values, at different times. So these never
  * count, or replicas would decide differently.
  */
 function storedAt({ state, namespace, kept, logTime }: CommandContext, key: Uint8Array): StoredValue | undefined {
   if (kept !== undefined && !rangeContains(kept, routingKeyOf(namespace.name, key))) return undefined
-  const value = readStored(state, stateKeys.value(namespace.name, key), storedValue)
+  const bytes = valueRecord(state, namespace.name, key)
+  const value = bytes && decodeStored(storedValue, bytes)
   return value === undefined || mayBeDeleted(value, logTime) ? undefined : value
 }

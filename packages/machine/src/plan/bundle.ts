@@ -51,15 +51,8 @@ import {
   envelopeOperation,
   indexSubject,
 } from '../state/envelopes.ts'
-import {
-  acceptsErasure,
-  applyErasure,
-  eraseOperation,
-  isErasure,
-  isOfAny,
-  positionOf,
-  type Subject,
-} from '../state/erasures.ts'
+import { acceptsErasure, applyErasure, eraseOperation, isErasure, isOfAny, type Subject } from '../state/erasures.ts'
+import { positionOf } from '../state/positions.ts'
 import type { EntryStamp, LeafContent, NeededProof, Proposal } from '../state/entry.ts'
 import type { KeysOfBundle } from '../state/idempotency-keys.ts'
 import { partsOf } from './atomic-runs.ts'

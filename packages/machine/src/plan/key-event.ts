@@ -60,8 +60,9 @@ export function planKeyEvent(
   return {
     outcome: 'accepted',
     proofs: [],
+    // Nodes of 0.4.0 apply the rules of a rescue, but report 5.
     admission:
-      operation.type === 'setRules' && registry.rulesVersion !== rescueRules
+      operation.type === 'setRules' && operation.rulesVersion !== rescueRules
         ? { ...operatorsWork, rulesVersion: operation.rulesVersion }
         : operatorsWork,
     run: (_proofs, stamp, leafIndex) => {

@@ -6,14 +6,15 @@ import { decode, RefusedError, toHex } from '@cipherlog/core'
 import { unsignedLeaf } from '@cipherlog/format'
 import { settleLeaf } from '@cipherlog/format/rescue'
 import type { Proposal } from '../state/entry.ts'
-import { eraseSettled, positionOf } from '../state/erasures.ts'
+import { eraseSettled } from '../state/erasures.ts'
+import { positionOf } from '../state/positions.ts'
 import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
 
 export function planSettle(context: PlanContext, proposal: Proposal): Planned {
   const { log, locks, state, registry, erasures } = context
   checkNoBody(proposal)
   const leaf = decode(settleLeaf, decode(unsignedLeaf, proposal.signed)[0])
-  const { generation, committed, entries, names = [], subjects = [] } = leaf
+  const { generation, committed, entries, names = [], subjects = [], partitions = [] } = leaf
   const first = entries?.[0]!.number ?? 0
   const fitsDirectory =
     entries === undefined ||
@@ -28,8 +29,8 @@ export function planSettle(context: PlanContext, proposal: Proposal): Planned {
       else locks.free(lock)
     }
     if (entries !== undefined) log.directory!.replaceFrom(entries, state)
-    if (names.length + subjects.length === 0) return
-    eraseSettled(state, names, positionOf(context, leafIndex), registry)
+    if (names.length + subjects.length + partitions.length === 0) return
+    eraseSettled(state, leaf, positionOf(context, leafIndex), registry)
     erasures.applied(subjects.map(([keyset, subject]) => ({ keyset, subject })))
   })
 }

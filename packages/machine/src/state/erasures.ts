@@ -1,6 +1,7 @@
 /**
  * Erasures (rules 3). The operation `erase` names a key of a kv namespace, or a subject of a keyset. The bodies of all
  * commands on that key before it count as erased, and so do those of all commands under an envelope of the subject.
+ * Under rules 7 it can also name a partition of a kv or log namespace, and then covers all keys of that partition.
  * Their heads stay, so every signature and root stays valid. Replicas then overwrite the bodies at their own pace.
  *
  * Invariant: the state alone determines which bodies are erased, and an erasure is never undone.
@@ -11,6 +12,9 @@
 import { decode, emptyBytes, encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
 import {
   commandArguments,
+  erasesPartition,
+  partitionIdBytes,
+  partitionOfKey,
   storedEnvelope,
   storedErasure,
   storedValue,
@@ -26,10 +30,12 @@ import {
   type StoredErasure,
   type Verdict,
 } from '@cipherlog/format'
+import type { SettleLeaf } from '@cipherlog/format/rescue'
 import { storedSubjectErasure } from '@cipherlog/format/state'
 import {
   erasureEndsBatchSince,
   erasuresSince,
+  partitionErasuresSince,
   rangeContains,
   routingKeyOf,
   type KeyRange,
@@ -38,6 +44,8 @@ import {
 import { hasExactly } from './head-parts.ts'
 import { argumentsOf } from './command-arguments.ts'
 import { storedEnvelopeOf, type EnvelopeOwners } from './envelopes.ts'
+import { hasErasablePartitions, partitionErasureOf } from './erased-partitions.ts'
+import { isAfter, positionOf } from './positions.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'
 
@@ -59,8 +67,16 @@ export function isErasure(
   return op === eraseOperation && suite === suites.hpkeXwing && isBuiltIn && rulesVersion >= erasuresSince
 }
 
-/** Whether an erasure has the right parts: a key, or a subject. */
+/** Whether an erasure has the right parts: a key, a subject, or a partition. */
 export function acceptsErasure(head: CommandHead, namespace: NamespaceDefinition, rulesVersion: number): boolean {
+  // The erasure of a name of this length would replace the record of a partition.
+  if (
+    rulesVersion >= partitionErasuresSince &&
+    head.key?.length === partitionIdBytes &&
+    hasErasablePartitions(namespace)
+  ) {
+    return erasesPartition(head) && hasExactly(head, ['key', 'args'])
+  }
   const args = argumentsOf(head, namespace, rulesVersion)
   if (args?.subject !== undefined) return hasExactly(head, ['args'])
   if (args?.condition !== undefined || args?.expiry !== undefined) return false
@@ -80,17 +96,18 @@ export interface BundleOfLeaf {
  */
 export function applyErasure(
   state: Transaction,
-  { namespace, key, keyset }: CommandHead,
+  head: CommandHead,
   of: {
     readonly position: StoredErasure
     readonly args: CommandArguments | undefined
     readonly subjects: Subject[]
     /** An older value of the name may be stored under an earlier name key. */
     readonly leavesRecord?: boolean
-    /** The active name key, if conditions on values under earlier ones must learn of an erased subject. */
+    /** The active name key, if conditions on values under earlier ones must learn of an erased subject or partition. */
     readonly nameKeyVersion?: number | undefined
   },
 ): Verdict {
+  const { namespace, key, keyset } = head
   const record = encode(storedErasure, of.position)
   if (key === undefined) {
     const [subject, { nameKeyVersion }] = [of.args!.subject!, of]
@@ -98,6 +115,8 @@ export function applyErasure(
     if (nameKeyVersion !== undefined) {
       state.put(stateKeys.subjectErasure(keyset, subject), encode(storedSubjectErasure, { nameKeyVersion }))
     }
+  } else if (erasesPartition(head)) {
+    state.put(stateKeys.erasure(namespace, key), recordOfPartition(of.position, of.nameKeyVersion))
   } else {
     const value = stateKeys.value(namespace, key)
     // Without its commitment the name would begin anew, which takes the right to delete.
@@ -109,6 +128,9 @@ export function applyErasure(
   state.put(stateKeys.newestErasure, record)
   return verdicts.applied
 }
+
+const recordOfPartition = (position: StoredErasure, nameKeyVersion = 1): Uint8Array =>
+  encode(storedErasure, { ...position, wholePartition: { nameKeyVersion } })
 
 /**
  * Whether a subject was erased after a name key was replaced. Values under that key never change, so the erasure covers
@@ -136,16 +158,6 @@ export function isOfAny(subjects: readonly Subject[], owner: KeyEnvelope | undef
   const erased = owner?.subject
   if (owner === undefined || erased === undefined) return false
   return subjects.some(({ keyset, subject }) => equalBytes(keyset, owner.keyset) && equalBytes(subject, erased))
-}
-
-/** A position in a log, in the form that the state stores. */
-export function positionOf({ generation }: { readonly generation: number }, leaf: number, command = 0): StoredErasure {
-  return generation === 0 ? { leaf, command } : { generation, leaf, command }
-}
-
-/** Whether `a` comes after `b`. */
-export function isAfter(a: StoredErasure, b: StoredErasure): boolean {
-  return ((a.generation ?? 0) - (b.generation ?? 0) || a.leaf - b.leaf || a.command - b.command) > 0
 }
 
 /** Removes the wraps of an envelope. */
@@ -227,8 +239,8 @@ export class Erasures {
   }
 
   /** Ids of the envelopes whose subject an applied erasure names. This includes envelopes that were written later. */
-  async *envelopesErasedBy({ args, keyset }: CommandHead): AsyncGenerator<Uint8Array> {
-    const { subject } = args === undefined ? {} : decode(commandArguments, args)
+  async *envelopesErasedBy({ args, key, keyset }: CommandHead): AsyncGenerator<Uint8Array> {
+    const { subject } = args === undefined || key !== undefined ? {} : decode(commandArguments, args)
     if (subject !== undefined) yield* this.#envelopesOf({ keyset, subject })
   }
 
@@ -247,6 +259,8 @@ export class Erasures {
   /** Whether the body of a command is erased. */
   covers(head: CommandHead, position: StoredErasure): boolean {
     if (!this.canErase(head)) return false
+    const ofPartition = partitionErasureOf(this.#state, head.namespace, head.key)
+    if (ofPartition !== undefined && isAfter(ofPartition, position)) return true
     const bytes = head.key && this.#state.get(stateKeys.erasure(head.namespace, head.key))
     const isErased = bytes !== undefined && isAfter(decodeStored(storedErasure, bytes), position)
     return isErased || (head.envelope !== undefined && this.#envelopes.erasedAt(head.envelope) !== undefined)
@@ -259,16 +273,17 @@ export class Erasures {
 
   /**
    * Finds the commands that were erased as of the newest batch record, among the last leaves before it. The erasure of
-   * a key comes after the commands on that key, so it is in these leaves too. The state may be further ahead.
+   * a key or partition comes after the commands on it, so it is in these leaves too. The state may be further ahead.
    * @param last - bundles of all these leaves with their verdicts, in any order.
    * @param treeSize - the tree size at that batch record.
    */
   among(last: readonly BundleOfLeaf[], treeSize: number): (leaf: number) => readonly number[] {
-    const erasures = new Map<string, StoredErasure>()
+    const [names, partitions] = [new Map<string, StoredErasure>(), new Map<string, StoredErasure>()]
     for (const { leaf, bundle, decided } of last) {
-      for (const [command, { op, namespace, key }] of bundle.heads.entries()) {
+      for (const [command, { op, namespace, key, args }] of bundle.heads.entries()) {
         if (op !== eraseOperation || key === undefined || decided[command] !== verdicts.applied) continue
         const [name, position] = [mapKey(stateKeys.erasure(namespace, key)), { leaf, command }]
+        const erasures = erasesPartition({ op, key, args }) ? partitions : names
         const before = erasures.get(name)
         if (before === undefined || isAfter(position, before)) erasures.set(name, position)
       }
@@ -282,8 +297,11 @@ export class Erasures {
         const commands = [...heads.keys()].filter((command) => {
           const head = heads[command]!
           if (!this.canErase(head)) return false
-          const erasure = head.key && erasures.get(mapKey(stateKeys.erasure(head.namespace, head.key)))
-          if (erasure !== undefined && isAfter(erasure, { leaf, command })) return true
+          const isLater = (erasures: typeof names, key: Uint8Array | undefined): boolean => {
+            const erasure = key && erasures.get(mapKey(stateKeys.erasure(head.namespace, key)))
+            return erasure !== undefined && isAfter(erasure, { leaf, command })
+          }
+          if (isLater(names, head.key) || isLater(partitions, partitionOfKey(head.key))) return true
           return head.envelope !== undefined && isErasedBefore(head.envelope, generation)
         })
         return [leaf, commands]
@@ -299,8 +317,8 @@ export class Erasures {
   }
 }
 
-/** First letters of the records of erased keys, and of the envelopes of subjects. */
-const letters = { erasures: utf8('z'), subjects: utf8('y') }
+/** The first letter of the records of the envelopes of subjects. */
+const subjectsLetter = utf8('y')
 
 /** A log that begins. */
 interface BeginningLog {
@@ -314,7 +332,7 @@ export async function eraseListed(
   state: State,
   listed: ListedErasures | undefined,
   log: BeginningLog,
-  registry: Pick<Registry, 'namespaces'>,
+  registry: Pick<Registry, 'namespace' | 'namespaces' | 'nameKeys'>,
 ): Promise<void> {
   const { range } = log
   if (listed === undefined || range === undefined) return
@@ -324,7 +342,8 @@ export async function eraseListed(
   const sealed = registry.namespaces().filter((each) => each.suite === suites.hpkeXwing && !each.application)
   const names = new Set(sealed.flatMap(({ name, machine }) => (machine === 'kv' ? [name] : [])))
   const keysets = new Set(sealed.map(({ keyset }) => toHex(keyset)))
-  let isAny = false
+  const own = listed.partitions?.filter(([namespace, id]) => rangeContains(range, routingKeyOf(namespace, id)))
+  let isAny = erasePartitions(state, own ?? [], position, registry)
   for (const [namespace, key] of listed.names) {
     if (!names.has(namespace) || !rangeContains(range, routingKeyOf(namespace, key))) continue
     eraseName(state, namespace, key, record)
@@ -337,13 +356,14 @@ export async function eraseListed(
   if (isAny) state.put(stateKeys.newestErasure, record)
 }
 
-/** Carries out the erasures of names in a `settle` leaf. Those of its subjects follow when the batch ends. */
+/** Carries out the erasures of names and partitions in a `settle` leaf. Those of its subjects follow when the batch ends. */
 export function eraseSettled(
   state: State,
-  names: ListedErasures['names'],
+  { names = [], partitions = [] }: Pick<SettleLeaf, 'names' | 'partitions'>,
   position: StoredErasure,
-  registry: Pick<Registry, 'namespace'>,
+  registry: Pick<Registry, 'namespace' | 'nameKeys'>,
 ): void {
+  erasePartitions(state, partitions, position, registry)
   const record = encode(storedErasure, position)
   for (const [namespace, key] of names) {
     const { machine, application } = registry.namespace(namespace) ?? {}
@@ -352,12 +372,30 @@ export function eraseSettled(
   state.put(stateKeys.newestErasure, record)
 }
 
+/** @returns whether any of the partitions is in a namespace that can have them. */
+function erasePartitions(
+  state: State,
+  partitions: NonNullable<ListedErasures['partitions']>,
+  position: StoredErasure,
+  registry: Pick<Registry, 'namespace' | 'nameKeys'>,
+): boolean {
+  const record = recordOfPartition(position, registry.nameKeys.at(-1)?.version)
+  const erasable = partitions.filter(([name]) => {
+    const namespace = registry.namespace(name)
+    return namespace !== undefined && hasErasablePartitions(namespace)
+  })
+  for (const [namespace, id] of erasable) state.put(stateKeys.erasure(namespace, id), record)
+  return erasable.length > 0
+}
+
 function eraseName(state: State, namespace: string, key: Uint8Array, record: Uint8Array): void {
   const value = stateKeys.value(namespace, key)
   const stored = readStored(state, value, storedValue)
   // No command stands for this erasure, so a record that stays still names the command that wrote it.
   if (stored?.commitment === undefined) state.delete(value)
   else state.put(value, encode(storedValue, { ...stored, removed: true }))
+  // A name from older rules must not replace the record of a partition, whose values would return.
+  if (key.length === partitionIdBytes && partitionErasureOf(state, namespace, key) !== undefined) return
   state.put(stateKeys.erasure(namespace, key), record)
 }
 
@@ -369,24 +407,24 @@ async function envelopesOf(
   const wanted = new Set(subjects.map(mapKey))
   const found: Uint8Array[] = []
   if (wanted.size === 0) return found
-  for await (const [key] of state.iterate(letters.subjects)) {
+  for await (const [key] of state.iterate(subjectsLetter)) {
     const [keyset, subject] = [key.subarray(1, 17), key.subarray(18, -32)]
     if (wanted.has(mapKey(subject)) && keysets.has(toHex(keyset))) found.push(key.slice(-32))
   }
   return found
 }
 
-/** Keys and ids of envelopes that a log has erased with its first leaf. */
+/** Keys, partition ids and ids of envelopes that a log has erased with its first leaf. */
 export async function* erasedAtStart(
   state: Pick<State, 'get' | 'iterate'>,
   log: Pick<BeginningLog, 'generation'>,
 ): AsyncGenerator<{ readonly key: Uint8Array } | { readonly envelope: Uint8Array }> {
   const first = positionOf(log, 0)
   const isFirst = ({ generation, leaf }: StoredErasure): boolean => generation === first.generation && leaf === 0
-  for await (const [record, value] of state.iterate(letters.erasures)) {
+  for await (const [record, value] of state.iterate(statePrefixes.erasures)) {
     if (isFirst(decodeStored(storedErasure, value))) yield { key: record.slice(record.indexOf(0) + 1) }
   }
-  for await (const [record] of state.iterate(letters.subjects)) {
+  for await (const [record] of state.iterate(subjectsLetter)) {
     const id = record.slice(-32)
     const erased = storedEnvelopeOf(state, id)?.erased
     if (erased !== undefined && isFirst(erased)) yield { envelope: id }

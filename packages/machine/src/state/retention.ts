@@ -22,12 +22,12 @@ import {
 } from '@cipherlog/format'
 import { storedDecideAnswer, storedDecision } from '@cipherlog/format/transaction-state'
 import { routingKeyOf, rangeContains, type Registry } from '@cipherlog/registry'
+import { valueRecord, valuesAfterErasures } from './erased-partitions.ts'
 import type { Erasures } from './erasures.ts'
 import type { LogRole } from '../logs/log-role.ts'
 import { isFree } from './idempotency-keys.ts'
 import { hasExpired, isGone } from './newest-value.ts'
-import { stateKeys } from './state-keys.ts'
-import { decodeStored, readStored, type State } from './state.ts'
+import { decodeStored, type State } from './state.ts'
 
 interface CommandPosition {
   readonly generation: number
@@ -143,7 +143,8 @@ export class Retention {
   /** The record that this state has for a command's name. */
   newestWrite(head: CommandHead): StoredValue | undefined {
     const key = keyOfValue(head)
-    return key && readStored(this.#context.state, stateKeys.value(head.namespace, key), storedValue)
+    const bytes = key && valueRecord(this.#context.state, head.namespace, key)
+    return bytes && decodeStored(storedValue, bytes)
   }
 
   /** Whether a command is not the live value of its name in this state. That includes one that was rejected. */
@@ -193,20 +194,19 @@ export function withoutExpired(
 }
 
 /**
- * Deletes expired records while the result is read. It yields their keys for each batch that it has searched, so that
- * the caller can pause.
+ * Deletes expired records, and the values of erased partitions, while the result is read. It yields their keys for each
+ * batch that it has searched, so that the caller can pause.
  * @param logTime - returns the current log time.
  */
 export function deleteExpired(state: State, logTime: () => number): Batched<Uint8Array> {
-  // The log advances meanwhile, and may have written the key again.
-  function isStillExpired(key: Uint8Array): boolean {
-    const value = state.get(key)
-    return value !== undefined && isExpiredRecord([key, value], logTime())
-  }
   async function* batches(): AsyncGenerator<Uint8Array[]> {
     for (const letter of [keyUses, values, decideAnswers, decisions]) {
       for await (const batch of batchesOf(state.iterate(Uint8Array.of(letter)))) {
-        const expired = batch.filter((pair) => isExpiredRecord(pair, logTime()) && isStillExpired(pair[0]))
+        const valueOf = valuesAfterErasures(state)
+        const isOver = (key: Uint8Array, value: Uint8Array | undefined): boolean =>
+          value !== undefined && (isExpiredRecord([key, value], logTime()) || valueOf([key, value]) === undefined)
+        // The log advances meanwhile, and may have written the key again.
+        const expired = batch.filter(([key, value]) => isOver(key, value) && isOver(key, state.get(key)))
         for (const [key] of expired) state.delete(key)
         yield expired.map(([key]) => key)
       }

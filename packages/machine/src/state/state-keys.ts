@@ -8,7 +8,6 @@ import { concatBytes, utf8, writeU64 } from '@cipherlog/core'
 const separator = Uint8Array.of(0)
 const keyUsePrefix = utf8('i')
 const cellNamesPrefix = utf8('n')
-const erasurePrefix = utf8('z')
 const pollPrefix = utf8('p')
 const subjectPrefix = utf8('y')
 const keptEntriesMax = 65_536
@@ -46,6 +45,8 @@ export const statePrefixes = {
   quotas: utf8('q'),
   versionUses: utf8('v'),
   subjectErasures: utf8('Y'),
+  values: utf8('k'),
+  erasures: utf8('z'),
 } as const
 
 export const stateKeys = {
@@ -63,8 +64,8 @@ export const stateKeys = {
     out.set(key, prefix.length)
     return out
   },
-  /** The newest erasure of a key. */
-  erasure: (namespace: string, key: Uint8Array) => concatBytes(erasurePrefix, utf8(namespace), separator, key),
+  /** The newest erasure of a key, or of a partition. */
+  erasure: (namespace: string, key: Uint8Array) => concatBytes(statePrefixes.erasures, utf8(namespace), separator, key),
   newestErasure: utf8('Z'),
   /** The envelopes of a subject: their ids follow. */
   subject: (keyset: Uint8Array, subject: Uint8Array) =>

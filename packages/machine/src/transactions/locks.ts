@@ -119,7 +119,7 @@ export class Locks {
     return held === undefined
   }
 
-  /** Whether a subject may be erased now. Its values can be under any key, so the erasure waits for all locks. */
+  /** Whether a subject or a partition may be erased now. It has many keys, so the erasure waits for all locks. */
   admitErasure(logTime: number): boolean {
     this.#setReserved(emptyBytes, this.size > 0, logTime)
     return this.size === 0

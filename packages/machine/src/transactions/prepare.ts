@@ -4,6 +4,7 @@
  */
 import { DecodeError, equalBytes, RefusedError } from '@cipherlog/core'
 import {
+  erasesPartition,
   verdicts,
   type CommandArguments,
   type CommandBundle,
@@ -103,7 +104,8 @@ export function passesLocks(
   { args, logTime }: { readonly args?: CommandArguments | undefined; readonly logTime: number },
 ): boolean {
   if (locks.isIdle(logTime)) return true
-  if (head.key === undefined && isErasure(head, registry.namespace(head.namespace), registry.rulesVersion)) {
+  const hasManyKeys = head.key === undefined || erasesPartition(head)
+  if (hasManyKeys && isErasure(head, registry.namespace(head.namespace), registry.rulesVersion)) {
     return locks.admitErasure(logTime)
   }
   return keysOf(head, args?.condition).every((key) => locks.admit(key, transaction !== undefined, logTime))

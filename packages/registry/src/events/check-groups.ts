@@ -2,13 +2,13 @@
  * Rules of clusters with many logs: which nodes can be members of groups, and when the root log hands its data over.
  */
 import { toHex } from '@cipherlog/core'
-import { roles, type CosignerMember, type CosignerSet } from '@cipherlog/format'
+import { roles, type CosignerMember, type CosignerSet, type ListedErasures } from '@cipherlog/format'
 import { checkKeyUses } from './check-client.ts'
 import { provesPossession } from '../model/claims.ts'
 import { usesOfCosignerSet } from '../model/key-uses.ts'
 import { refuse } from '../model/refusal.ts'
 import { newestCosignerSet, nodeWithId, type RegistryState, type Operation } from '../registry-state.ts'
-import { announcedBackupsSince, groupsSince, requireRules } from '../model/rules.ts'
+import { announcedBackupsSince, groupsSince, partitionErasuresSince, requireRules } from '../model/rules.ts'
 
 /** A node that operators have listed, or a replica of the root log that has retired. */
 export interface NodeEntry {
@@ -77,8 +77,9 @@ export function checkAnnounceBackup(state: RegistryState): void {
 }
 
 /** The root log checks the rest against its directory. */
-export function checkRestoreGroup({ groups }: RegistryState): void {
-  if (groups === undefined) refuse('ERR_REGISTRY_RULES', 'The cluster has one log; restore it from a backup.')
+export function checkRestoreGroup(state: RegistryState, erasures: ListedErasures | undefined): void {
+  if (erasures?.partitions !== undefined) requireRules(state, partitionErasuresSince, 'cannot erase a partition')
+  if (state.groups === undefined) refuse('ERR_REGISTRY_RULES', 'The cluster has one log; restore it from a backup.')
 }
 
 /** The number of zones that these members are in. Nodes without a zone count as one, because they may fail together. */

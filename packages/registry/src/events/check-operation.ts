@@ -75,9 +75,9 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
     case 'backup':
       return checkBackup(state)
     case 'listErasures':
-      return checkRestoreGroup(state)
+      return checkRestoreGroup(state, operation.erasures)
     case 'restoreGroup':
-      checkRestoreGroup(state)
+      checkRestoreGroup(state, operation.erasures)
       return void indexesInGroup(state, operation)
   }
 }

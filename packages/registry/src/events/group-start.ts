@@ -80,7 +80,9 @@ export function buildGroupStart(parts: {
   readonly rescue?: GroupStart['rescue']
 }): Uint8Array {
   const { log, end, registryHead, cosigners, possessions, startedAt, groups = [], erasures } = parts
-  const listsNothing = erasures === undefined || erasures.names.length + erasures.subjects.length === 0
+  const listsNothing =
+    erasures === undefined ||
+    erasures.names.length + erasures.subjects.length + (erasures.partitions?.length ?? 0) === 0
   return encode(groupStartCodec, {
     version: formatVersion,
     cluster: log.cluster,

@@ -5,14 +5,14 @@
  * Circuits come with the rules: a log accepts those of the genesis and of every `setRules` since.
  */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
-import { modes, type Circuit, type Genesis, type KeyOperation } from '@cipherlog/format'
+import { modes, type Circuit, type Genesis, type GroupStart, type KeyOperation } from '@cipherlog/format'
 import { checkOwnCircuits } from './own-circuits.ts'
 import { refuse, type RegistryRefusalCode } from './refusal.ts'
 
 /** The newest rules that a genesis or a key event can choose. This software knows all earlier ones too. */
-export const rulesVersionMax = 5
+export const rulesVersionMax = 7
 
-/** The rules of a generation that begins with a rescue. Nothing else leads to them. */
+/** The rules of a generation that begins with a rescue, unless it had newer ones. Nothing else leads to them. */
 export const rescueRules = 6
 
 /** First rules under which a namespace may name an application's own state machine. */
@@ -116,6 +116,9 @@ export const partitionedAppendsSince = 5
 /** A quarantine outlasts a change of operators, and the state records one that names an entry without a leaf. */
 export const lastingQuarantinesSince = 5
 
+/** First rules under which a whole partition can be erased. They add nothing else. */
+export const partitionErasuresSince = 7
+
 /** The circuits that rules with range proofs accept in every cluster. They have no keys, so no log lists them. */
 export const rangeCircuits: readonly string[] = ['range-32', 'range-16']
 
@@ -132,7 +135,12 @@ export const idempotencyKeyMs = 8 * 86_400_000
 
 /** Whether this software lets a genesis or a key event choose these rules. */
 export function knowsRules(rulesVersion: number): boolean {
-  return rulesVersion >= 1 && rulesVersion <= rulesVersionMax
+  return rulesVersion >= 1 && rulesVersion <= rulesVersionMax && rulesVersion !== rescueRules
+}
+
+/** The rules of the generation that a group start begins. @param before - the rules with which the last one ended. */
+export function rulesAfterStart(before: number, { rescue, erasures }: Pick<GroupStart, 'rescue' | 'erasures'>): number {
+  return Math.max(before, rescue?.rules ?? 0, erasures?.partitions === undefined ? 0 : partitionErasuresSince)
 }
 
 /**
@@ -180,6 +188,9 @@ export function checkSetRules(
   }
   if (rulesVersion === state.rulesVersion && circuits.length === 0) {
     refuse('ERR_REGISTRY_RULES', `Rules ${rulesVersion} are in effect already; the event changes nothing.`)
+  }
+  if (rulesVersion !== state.rulesVersion && rulesVersion === rescueRules) {
+    refuse('ERR_REGISTRY_RULES', `Only a rescue leads to rules ${rescueRules}; name rules ${rulesVersionMax}.`)
   }
   checkOwnCircuits(rulesVersion, circuits)
   const problem = problemOfCircuits(state.genesis.mode, circuits, state.circuits)

@@ -3,7 +3,7 @@
  * checks each leaf that it is given.
  */
 import { equalBytes, utf8 } from '@cipherlog/core'
-import { blindedTagsOf, type AppendSelection, type CommandHead } from '@cipherlog/format'
+import { blindedTagsOf, partitionOfKey, type AppendSelection, type CommandHead } from '@cipherlog/format'
 import { eraseOperation } from '@cipherlog/machine'
 import type { Registry } from '@cipherlog/registry'
 
@@ -11,7 +11,7 @@ import type { Registry } from '@cipherlog/registry'
  * Part of each table's name. Raise it whenever a command that older software could apply gets other terms, because older
  * tables would hide it.
  */
-export const termsVersion = 1
+export const termsVersion = 2
 
 export const namespaceTerm = (namespace: string): number => hashOf(1, utf8(namespace))
 export const keyTerm = (key: Uint8Array): number => hashOf(2, key)
@@ -43,6 +43,9 @@ export function termsOf(heads: readonly CommandHead[]): Uint32Array {
     const { namespace, op, key, envelope } = head
     if (namespace !== previous?.namespace) terms.push(namespaceTerm(namespace))
     if (key !== undefined) terms.push(keyTerm(key))
+    // The key of an append is its partition id already.
+    const partition = partitionOfKey(key)
+    if (partition !== undefined && partition !== key) terms.push(keyTerm(partition))
     if (envelope !== undefined && (previous?.envelope === undefined || !equalBytes(envelope, previous.envelope))) {
       terms.push(envelopeTerm(envelope))
     }
