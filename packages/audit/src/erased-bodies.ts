@@ -1,5 +1,5 @@
 /**
- * Collects the facts about the bodies that are zeros in a trail: the erasures of their keys and subjects, and their lifetimes.
+ * Collects the facts about the bodies that are zeros in a trail: the erasures of their keys, partitions and subjects, and their lifetimes.
  * A body that `judgeBody` then requires is missing, and that is a problem.
  *
  * Erasing an envelope covers all bodies under it, including those after the erasure: bodies of rejected commands, of the
@@ -21,6 +21,7 @@ import {
   keyEnvelope,
   leafKinds,
   lostBodyRemedy,
+  partitionOfKey,
   suites,
   unsignedLeaf,
   verdicts,
@@ -47,6 +48,7 @@ interface MissingBody extends Position {
   /** The log time of its expiry, or of the first replacement that has been read. {@link never} if there is neither. */
   readonly endedAt: number
   readonly key: string | undefined
+  readonly partition: string | undefined
   readonly envelope: string | undefined
 }
 
@@ -59,7 +61,7 @@ export class ErasedBodies {
   readonly #missing: TableList<MissingBody>
   /** The namespaces that have a missing body. */
   readonly namespaces = new Set<string>()
-  /** By key or subject: its newest erasure in each log. */
+  /** By key, partition or subject: its newest erasure in each log. */
   readonly #erasures: TableMap<Position[]>
   /** By the generation of a group: the generations of all logs whose data it has inherited. */
   readonly #ancestors = new Map<number, ReadonlySet<number>>()
@@ -93,10 +95,13 @@ export class ErasedBodies {
   }
 
   /** @param generation - the generation of a log that began with these erasures. They apply to the logs that precede it. */
-  seeListed(generation: number, { names, subjects }: ListedErasures): void {
+  seeListed(generation: number, { names, subjects, partitions = [] }: ListedErasures): void {
     this.#listed.push({
       generation,
-      names: new Set(names.map(([namespace, key]) => keyName(namespace, key))),
+      names: new Set([
+        ...names.map(([namespace, key]) => keyName(namespace, key)),
+        ...partitions.map(([namespace, id]) => partitionName(namespace, id)),
+      ]),
       subjects: new Set(subjects.map(toHex)),
     })
   }
@@ -113,7 +118,9 @@ export class ErasedBodies {
     else if (kind === leafKinds.settle)
       this.#generation = decode(settleLeaf, decode(unsignedLeaf, signed)[0]).generation
     else return
-    const { names, subjects } = erasuresOf(leaf)
+    const { names, subjects, partitions } = erasuresOf(leaf)
+    for (const { namespace, key, command = 0 } of partitions)
+      this.#seeErasure(partitionName(namespace, key), index, command)
     for (const { namespace, key, command = 0 } of names) this.#seeErasure(keyName(namespace, key), index, command)
     for (const { keyset, subject, command = 0 } of subjects) {
       this.#seeErasure(subjectName(keyset!, subject), index, command)
@@ -136,6 +143,7 @@ export class ErasedBodies {
       const key = op === appendOperation ? undefined : heads[command]!.key
       const isValue = key !== undefined && op !== 'delete' && decided[command] === verdicts.applied
       const expiry = args && argumentsIn(args)?.expiry
+      const partition = partitionOfKey(heads[command]!.key)
       const missing = {
         generation,
         leaf,
@@ -144,6 +152,7 @@ export class ErasedBodies {
         writtenAt: logTime,
         endedAt: !isValue ? logTime : expiry === undefined ? never : expiryTime(expiry, logTime),
         key: key && keyName(namespace, key),
+        partition: partition && partitionName(namespace, partition),
         envelope: envelope && toHex(envelope),
       }
       const index = this.#missing.add(missing)
@@ -231,8 +240,9 @@ export class ErasedBodies {
   #judge(missing: MissingBody, hasGroups: boolean): BodyVerdict {
     const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
     const isErased =
-      this.#isListed(missing, missing.key, undefined) ||
-      this.#isErasedAfter(missing, missing.key) ||
+      [missing.key, missing.partition].some(
+        (name) => this.#isListed(missing, name, undefined) || this.#isErasedAfter(missing, name),
+      ) ||
       (added !== undefined &&
         [added, missing].some(
           (since) => this.#isListed(since, undefined, added.subject) || this.#isErasedAfter(since, added.subject),
@@ -278,6 +288,7 @@ export class ErasedBodies {
 }
 
 const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
+const partitionName = (namespace: string, id: Uint8Array): string => `${keyName(namespace, id)}*`
 const subjectName = (keyset: Uint8Array, subject: Uint8Array): string => `${toHex(keyset)}/${toHex(subject)}`
 
 const isBefore = (a: Position, b: Position): boolean =>

@@ -5,11 +5,11 @@
 import { decode, DecodeError, emptyBytes, equalBytes } from '@cipherlog/core'
 import { commandArguments } from './command-arguments.ts'
 import type { CommandHead } from './command-bundle.ts'
+import { erasesPartition, partitionOfKey } from './partition-erasure.ts'
 
 export const appendOperation = 'append'
 
-/** The stored key of an append is the id of its partition. It is one routing key, so no split can divide a partition. */
-export const partitionIdBytes = 16
+const selectedOperations = [appendOperation, 'put', 'delete', 'erase']
 
 /** The appends of one partition that have all of these tags. */
 export interface AppendSelection {
@@ -29,9 +29,14 @@ export function blindedTagsOf({ op, args }: Pick<CommandHead, 'op' | 'args'>): r
   }
 }
 
-/** The caller checks the namespace and the verdict. */
+/**
+ * A selection also has the erasures of its partition, and in a `kv` namespace the commands on the partition's names.
+ * The caller checks the namespace and the verdict.
+ */
 export function isSelected(head: CommandHead, { partition, tags }: AppendSelection): boolean {
-  if (head.op !== appendOperation || !equalBytes(head.key ?? emptyBytes, partition)) return false
+  const id = head.op === appendOperation ? (head.key ?? emptyBytes) : partitionOfKey(head.key)
+  if (id === undefined || !selectedOperations.includes(head.op) || !equalBytes(id, partition)) return false
+  if (erasesPartition(head)) return true
   const own = tags.length === 0 ? [] : blindedTagsOf(head)
   return tags.every((tag) => own.some((each) => equalBytes(each, tag)))
 }

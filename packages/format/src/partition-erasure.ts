@@ -6,9 +6,11 @@
  * because older rules apply an erasure with unknown arguments to the single key.
  */
 import { encode, equalBytes } from '@cipherlog/core'
-import { partitionIdBytes } from './appends.ts'
 import { commandArguments, type CommandArguments } from './command-arguments.ts'
 import type { CommandHead } from './command-bundle.ts'
+
+/** The stored key of an append is the id of its partition. It is one routing key, so no split can divide a partition. */
+export const partitionIdBytes = 16
 
 /** A blinded name in a partition: the partition id, the version of the name key, and a hash. */
 const partitionedNameBytes = 49

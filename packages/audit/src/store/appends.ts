@@ -95,13 +95,15 @@ export class OwedAppends implements AuditObserver {
   readonly #envelopes: TableMap<{ readonly subject: string; readonly keyset: string; readonly at: Order }>
   /** The end of the last batch that erased a subject. Times come first, because generations do not order parallel groups. */
   readonly #erasures: TableMap<Order>
+  /** By partition id: the position of its newest erasure in the namespace. Generations order the logs of one partition. */
+  readonly #erasedPartitions: TableMap<Order>
   readonly #retention = new RetentionPeriods()
   readonly #logs = new Map<string, { readonly number: number; readonly size: number; logTime: number }>()
   /** The namespaces in which the partition id has an applied append, at any time. */
   readonly #namespacesOfId = new Set<string>()
   /** False if a log was read but not replayed. */
   #isReplayed = true
-  #listed: readonly Listed[] = []
+  readonly #listed: Listed[] = []
   #end: AuditEnd | undefined
   /** The first leaf with an owed append that its client has not signed. */
   #unsigned: string | undefined
@@ -116,6 +118,7 @@ export class OwedAppends implements AuditObserver {
     this.#owed = new TableList(tables.create())
     this.#bundles = new TableMap(tables.create())
     this.#envelopes = new TableMap(tables.create())
+    this.#erasedPartitions = new TableMap(tables.create())
     this.#erasures = new TableMap(tables.create())
   }
 
@@ -144,8 +147,11 @@ export class OwedAppends implements AuditObserver {
       if (kind === leafKinds.keyEvent && decided.every((each) => each === verdicts.applied)) {
         this.#retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
       }
+      const { subjects, partitions, listed } = erasuresOf(leaf)
+      for (const { namespace, key, command = 0 } of listed === undefined ? partitions : [])
+        this.#seeErasedPartition(namespace, key, [generation, index, command])
       // The lists of restores name no keyset, and are taken at the end.
-      for (const { namespace = ofRescue.name, keyset, subject } of erasuresOf(leaf).subjects)
+      for (const { namespace = ofRescue.name, keyset, subject } of subjects)
         if (keyset !== undefined) erasedInBatch.add(`${namespace} ${toHex(keyset)}/${toHex(subject)}`)
       if (bundle === undefined) return
       const { heads, client } = bundle
@@ -195,20 +201,32 @@ export class OwedAppends implements AuditObserver {
     }
   }
 
+  #seeErasedPartition(namespace: string, id: Uint8Array, at: Order): void {
+    if (namespace !== this.#range.namespace) return
+    if (isBefore(this.#erasedPartitions.get(toHex(id)) ?? [-1], at)) this.#erasedPartitions.set(toHex(id), at)
+  }
+
   seeEnd(end: AuditEnd): void {
     this.#end = end
     const { registry, directory } = end.ledger
-    const listed = (start: Omit<Listed, 'subjects'>, erasures: ListedErasures | undefined): Listed[] =>
-      erasures === undefined ? [] : [{ ...start, subjects: new Set(erasures.subjects.map(toHex)) }]
-    this.#listed = [
-      ...end.policy.groupStarts.flatMap(({ start: { startedAt, erasures } }) =>
-        listed({ startedAt, from: new Uint8Array(0) }, erasures),
-      ),
-      ...(directory?.entries ?? []).flatMap(({ group }) => {
-        const restored = restoredSuccessor(registry, group)
-        return restored === undefined ? [] : listed(decode(successorStart, restored.start), restored.erasures)
-      }),
-    ]
+    for (const { start } of end.policy.groupStarts)
+      this.#seeListed({ ...start, from: new Uint8Array(0) }, start.erasures)
+    for (const { group } of directory?.entries ?? []) {
+      const restored = restoredSuccessor(registry, group)
+      if (restored !== undefined) this.#seeListed(decode(successorStart, restored.start), restored.erasures)
+    }
+  }
+
+  #seeListed(
+    start: Omit<Listed, 'subjects'> & { readonly generation: number },
+    erasures: ListedErasures | undefined,
+  ): void {
+    if (erasures === undefined) return
+    this.#listed.push({ ...start, subjects: new Set(erasures.subjects.map(toHex)) })
+    for (const [namespace, id] of erasures.partitions ?? []) {
+      if (rangeContains(start, routingKeyOf(namespace, id)))
+        this.#seeErasedPartition(namespace, id, [start.generation, 0, 0])
+    }
   }
 
   /** Whether the audit with this report has recomputed the verdicts of all appends and erasures that it has read. */
@@ -317,11 +335,11 @@ export class OwedAppends implements AuditObserver {
   }
 
   /** Why an export may lack an append. Only log times count, and never the auditor's clock. */
-  excuseOf({ head, logTime }: OwedAppend): 'erased' | 'expired' | undefined {
+  excuseOf({ head, logTime, order }: OwedAppend): 'erased' | 'expired' | undefined {
     // `requireCoverage` has checked that the namespace is a built-in log, and that its trails were read.
     const verdict = judgeBody(head, {
       canErase: true,
-      isErased: this.#isErased(head),
+      isErased: this.#isErased(head, order),
       isComplete: true,
       lifetime: { writtenAt: logTime, endedAt: logTime },
       retention: this.#retention,
@@ -330,7 +348,9 @@ export class OwedAppends implements AuditObserver {
     return verdict === 'erased' || verdict === 'expired' ? verdict : undefined
   }
 
-  #isErased(head: CommandHead): boolean {
+  #isErased(head: CommandHead, order: Order): boolean {
+    const ofPartition = head.key && this.#erasedPartitions.get(toHex(head.key))
+    if (ofPartition !== undefined && isBefore(order, ofPartition)) return true
     const envelope = head.envelope && this.#envelopes.get(toHex(head.envelope))
     if (envelope === undefined) return false
     const { subject, keyset, at } = envelope

@@ -85,7 +85,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog cluster losses': ['cipherlog cluster losses'],
   'cipherlog cluster accept-loss': ['cipherlog cluster accept-loss 5f0c93a1be27'],
   'cipherlog cluster transfer': ['cipherlog cluster transfer 2'],
-  'cipherlog cluster rules': ['cipherlog cluster rules', 'cipherlog cluster rules 5'],
+  'cipherlog cluster rules': ['cipherlog cluster rules', 'cipherlog cluster rules 7'],
   'cipherlog cluster nodes': ['cipherlog cluster nodes'],
   'cipherlog cluster nodes zone': ['cipherlog cluster nodes zone 1 frankfurt'],
   'cipherlog cluster nodes promote': ['cipherlog cluster nodes promote 6'],

@@ -168,11 +168,11 @@ export function requireReadersChange(state: { readonly rulesVersion: number }): 
  * @param what - such as `The next key event asks for rules 3`.
  */
 export function unknownRules(what: string, rulesVersion: number): CipherlogError {
-  return new CipherlogError(
-    'ERR_RULES_UNKNOWN',
-    `${what}, this software knows rules ${rulesVersionMax} and older; install a version that knows rules ${rulesVersion}.`,
-    { details: { rulesVersion, rulesVersionMax } },
-  )
+  const remedy =
+    rulesVersion === rescueRules
+      ? `to which only a rescue leads; name rules ${rulesVersionMax}`
+      : `this software knows rules ${rulesVersionMax} and older; install a version that knows rules ${rulesVersion}`
+  return new CipherlogError('ERR_RULES_UNKNOWN', `${what}, ${remedy}.`, { details: { rulesVersion, rulesVersionMax } })
 }
 
 /**
@@ -188,9 +188,6 @@ export function checkSetRules(
   }
   if (rulesVersion === state.rulesVersion && circuits.length === 0) {
     refuse('ERR_REGISTRY_RULES', `Rules ${rulesVersion} are in effect already; the event changes nothing.`)
-  }
-  if (rulesVersion !== state.rulesVersion && rulesVersion === rescueRules) {
-    refuse('ERR_REGISTRY_RULES', `Only a rescue leads to rules ${rescueRules}; name rules ${rulesVersionMax}.`)
   }
   checkOwnCircuits(rulesVersion, circuits)
   const problem = problemOfCircuits(state.genesis.mode, circuits, state.circuits)

@@ -5,8 +5,8 @@
  * A pack from which much is erased is rewritten with holes where blocks are zero, so that they take no space.
  */
 import { keepsProof, type CommandBundle, type CommandHead } from '@cipherlog/format'
-import { type Disk, parentOf, withFile } from '../disk/disk.ts'
-import { filledParts, inPieces, writeWithHoles } from '../disk/holes.ts'
+import { type Disk, type DiskFile, parentOf, withFile } from '../disk/disk.ts'
+import { filledParts, inPieces, isZero, writeWithHoles } from '../disk/holes.ts'
 import { StorageFailedError, TrailDamagedError } from '../errors.ts'
 import { PackTable, packTableBytes, readSlot } from './pack.ts'
 
@@ -14,6 +14,10 @@ import { PackTable, packTableBytes, readSlot } from './pack.ts'
 const pieceBytes = 1024 * 1024
 /** The copy of a pack takes at most this share of the free space. */
 const copyShareMax = 0.9
+/** A pack above `packBytesMin` is sampled in `count` locations before it is read whole. */
+const samples = { count: 32, bytes: 16, packBytesMin: 32 * 1024 }
+/** No pack is rewritten for less than this share of its size. */
+const gainMin = 1 / 8
 const zeros = Buffer.alloc(pieceBytes)
 
 /** A part of the bodies of a leaf. */
@@ -116,6 +120,7 @@ export async function reclaimSpace(disk: Disk, path: string, erased: number): Pr
   const temporary = `${path}.tmp`
   const isWritten = await withFile(disk, path, async (from) => {
     const size = await from.size()
+    if (size > samples.packBytesMin && erased < size * gainMin && (await isNearlyFull(from, size))) return false
     const content = () => inPieces(size, (start, length) => from.read(start, length))
     let left = 0
     for await (const piece of content()) for (const { bytes } of filledParts(piece, 0)) left += bytes.length
@@ -138,4 +143,15 @@ export async function reclaimSpace(disk: Disk, path: string, erased: number): Pr
   if (!isWritten) return
   await disk.rename(temporary, path)
   await disk.syncDirectory(parentOf(path))
+}
+
+/** Without this estimate, the erasure of a few records in each pack would read the bodies of everybody else. */
+async function isNearlyFull(file: DiskFile, size: number): Promise<boolean> {
+  const stride = (size - packTableBytes) / samples.count
+  let empty = 0
+  for (let sample = 0; sample < samples.count; sample++) {
+    const bytes = await file.read(packTableBytes + Math.floor((sample + 0.5) * stride), samples.bytes)
+    if (isZero(bytes) && ++empty > samples.count * gainMin) return false
+  }
+  return true
 }

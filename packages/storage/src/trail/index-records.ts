@@ -36,11 +36,13 @@ export const isIndexDamage = (error: unknown): boolean =>
 /**
  * Opens the records. It first verifies all files, which takes a few seconds for each gigabyte.
  * @param discard - removes the records that the directory has.
+ * @param firstKey - a record that sorts before this key is from an older version of the index, which is then discarded.
  */
 export async function openIndexRecords(
   directory: string,
   discard: boolean,
   signal?: AbortSignal,
+  firstKey?: string,
 ): Promise<IndexRecords> {
   if (discard) await rm(directory, { recursive: true, force: true })
   await createDirectory(directory)
@@ -49,6 +51,13 @@ export async function openIndexRecords(
   // With this marker file, release 0.4.0 would skip the verification after a downgrade.
   await rm(join(directory, 'CLOSED'), { force: true })
   const level = await openLevel<string>(directory, 'all', settings, signal)
+  let isUsable = false
+  try {
+    isUsable = firstKey === undefined || (await level.keys({ lt: firstKey, limit: 1 }).all()).length === 0
+  } finally {
+    if (!isUsable) await level.close()
+  }
+  if (!isUsable) return openIndexRecords(directory, true, signal)
   return {
     read: async (keys) =>
       (await level.getMany(keys)).map((stored, at) => stored && verified(directory, keys[at]!, stored)),

@@ -40,9 +40,11 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
     )
   }
   const { name, basePort, rules } = options
-  const { rulesVersionMax } = await import('@cipherlog/registry')
+  const { rescueRules, rulesVersionMax } = await import('@cipherlog/registry')
   if (rules !== undefined && rules > rulesVersionMax)
     throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
+  if (rules === rescueRules)
+    throw new UsageError(`Only a rescue leads to rules ${rules}. For older clients, use --rules 5.`)
   const passphrase = await context.passphrase(true)
   const { createCluster } = await import('./create-cluster.ts')
   const profile = await createCluster(context.directory, {

@@ -16,6 +16,8 @@ const features: readonly (readonly [rules: string, adds: string])[] = [
   ['3', 'idempotency keys; conditions and expiry of values; refunds; ordered namespaces; adding and removing readers'],
   ['4', 'transactions; files; polls; your own circuits; counters without a ceremony'],
   ['5', 'indexes; replicated machines; idempotency keys that hold across groups; namespaces without deletion'],
+  ['6', 'logs whose ends operators have signed in a rescue; only a rescue leads to these rules'],
+  ['7', 'erasing a whole partition'],
 ]
 
 const aboutRules = `
@@ -63,17 +65,18 @@ export function addRulesAliases(program: CliCommand): void {
 }
 
 async function showRules(context: Context): Promise<void> {
-  const { rescueRules, rulesVersionMax } = await import('@cipherlog/registry')
+  const { rulesVersionMax } = await import('@cipherlog/registry')
   const current = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
   const rows = features.map(([version, adds]) => [version, adds, Number(version) <= current ? 'active' : ''])
-  if (current === rescueRules)
-    rows.push([String(current), 'logs whose ends operators have signed in a rescue', 'active'])
   context.output.result({ rulesVersion: current, rulesVersionMax }, table(['rules', 'adds', ''], rows))
   if (current < rulesVersionMax)
     context.output.note(`Raise them once every replica is updated: \`cipherlog cluster rules ${rulesVersionMax}\``)
 }
 
 async function confirmRaise(context: Context, log: Cipherlog, rulesVersion: number, yes: boolean): Promise<void> {
+  const { rescueRules, rulesVersionMax } = await import('@cipherlog/registry')
+  if (rulesVersion === rescueRules)
+    throw new UsageError(`Only a rescue leads to rules ${rescueRules}; name rules ${rulesVersionMax}.`)
   const { replicas } = await withAdmin(context, log, readStatus)
   requireKnown(replicas, rulesVersion)
   context.output.note(

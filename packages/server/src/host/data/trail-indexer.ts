@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { errorCode, Semaphore, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { isIndexDamage, openIndexRecords, type IndexRecords, type TrailReader } from '@cipherlog/storage'
 import type { Pace } from '../../pipeline/trail-index/leaf-terms.ts'
+import { termsVersion } from '../../pipeline/trail-index/terms.ts'
 import { TrailIndex } from '../../pipeline/trail-index/trail-index.ts'
 import type { NodeContext } from '../node-context.ts'
 
@@ -34,7 +35,8 @@ export function openTrailIndexer(
   trails: TrailIndexerOptions['trails'],
 ): TrailIndexer {
   return new TrailIndexer({
-    openRecords: (discard, signal) => openIndexRecords(join(config.dataDir, 'index'), discard, signal),
+    openRecords: (discard, signal) =>
+      openIndexRecords(join(config.dataDir, 'index'), discard, signal, `${termsVersion}/`),
     trails,
     isDiskFull: () => diskSpace.reserve.isShort,
     clock,

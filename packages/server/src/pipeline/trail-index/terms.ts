@@ -3,7 +3,13 @@
  * checks each leaf that it is given.
  */
 import { equalBytes, utf8 } from '@cipherlog/core'
-import { blindedTagsOf, partitionOfKey, type AppendSelection, type CommandHead } from '@cipherlog/format'
+import {
+  blindedTagsOf,
+  erasesPartition,
+  partitionOfKey,
+  type AppendSelection,
+  type CommandHead,
+} from '@cipherlog/format'
 import { eraseOperation } from '@cipherlog/machine'
 import type { Registry } from '@cipherlog/registry'
 
@@ -18,6 +24,7 @@ export const keyTerm = (key: Uint8Array): number => hashOf(2, key)
 export const envelopeTerm = (id: Uint8Array): number => hashOf(3, id)
 export const erasureTerm: number = hashOf(4, utf8(eraseOperation))
 const tagTerm = (tag: Uint8Array): number => hashOf(5, tag)
+const erasedPartitionTerm = (id: Uint8Array): number => hashOf(6, id)
 
 /**
  * A leaf must have a term of each list to be of use to a reader. A blinded tag implies its namespace and its partition.
@@ -26,7 +33,8 @@ const tagTerm = (tag: Uint8Array): number => hashOf(5, tag)
 export function termsOfRead(registry: Registry, namespace: string, selection: AppendSelection | undefined): number[][] {
   const own = namespaceTerm(namespace)
   if (selection !== undefined) {
-    if (selection.tags.length > 0) return selection.tags.map((tag) => [tagTerm(tag)])
+    if (selection.tags.length > 0)
+      return selection.tags.map((tag) => [tagTerm(tag), erasedPartitionTerm(selection.partition)])
     return [[selection.partition.length === 0 ? own : keyTerm(selection.partition)]]
   }
   const definition = registry.namespace(namespace)
@@ -50,6 +58,7 @@ export function termsOf(heads: readonly CommandHead[]): Uint32Array {
       terms.push(envelopeTerm(envelope))
     }
     if (op === eraseOperation) terms.push(erasureTerm)
+    if (erasesPartition(head)) terms.push(erasedPartitionTerm(key!))
     if (head.args !== undefined) for (const tag of blindedTagsOf(head)) terms.push(tagTerm(tag))
     previous = head
   }

@@ -13,7 +13,7 @@ const flags = [namespaceTerm('flags')]
 
 test('term values never change within a version, because stored tables contain them', () => {
   const terms = [namespaceTerm('a'), keyTerm(utf8('a')), envelopeTerm(utf8('a')), erasureTerm]
-  expect([termsVersion, ...terms].join()).toMatchInlineSnapshot(`"1,1471399143,1394973420,3738297177,1938772063"`)
+  expect([termsVersion, ...terms].join()).toMatchInlineSnapshot(`"2,1471399143,1394973420,3738297177,1938772063"`)
 })
 
 test('a search finds the same leaves as a full scan, with all, some or no index tables', async () => {
