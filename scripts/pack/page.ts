@@ -17,7 +17,9 @@ export async function buildPage(): Promise<void> {
     'icon.svg': await readFile(join(folder, 'page/icon.svg'), 'utf8'),
     'page.css': (
       await Promise.all(
-        ['page', 'polls', 'audit', 'console'].map((name) => readFile(join(folder, `page/${name}.css`), 'utf8')),
+        ['page', 'polls', 'audit', 'viewer', 'console'].map((name) =>
+          readFile(join(folder, `page/${name}.css`), 'utf8'),
+        ),
       )
     ).join('\n'),
     'page.js': await bundle('src/main.ts'),

@@ -104,6 +104,7 @@ const arrows: Readonly<Record<string, readonly Arrow[] | 'any'>> = {
     'api',
     'proof',
     'audit',
+    'client/fields',
     'client/verify',
   ],
   cli: 'any',

@@ -3,10 +3,11 @@
  * checked. Whole numbers of 64 bits that a number cannot hold become bigints, as the SDK returns them. Any other value
  * that would lose something is refused with its line and column.
  */
-import type { Value } from '@cipherlog/client'
-import { lineAndColumnOf, toHex } from '@cipherlog/core'
+import { lineAndColumnOf } from '@cipherlog/core'
 import { printParseErrorCode, visit } from 'jsonc-parser'
 import { UsageError } from '../exit-codes.ts'
+
+export { toExactJson, toStrictJson } from '@cipherlog/client/fields/output'
 
 /** Nesting of arrays and objects; the SDK's limit. */
 const depthMax = 64
@@ -56,31 +57,6 @@ function isBigint(source: string, value: number): boolean {
   if (Number.isSafeInteger(value) || !/^-?\d{16,20}$/.test(source)) return false
   const exact = BigInt(source)
   return exact < 2n ** 64n && exact >= -(2n ** 64n)
-}
-
-/**
- * Writes a value as JSON from which {@link parseExactJson} reads the same value. Bytes become hex, and dates their ISO
- * form.
- * @param nonFinite - writes NaN and the infinities, which JSON lacks.
- */
-export function toExactJson(value: Value, nonFinite: (value: number) => string = String): string {
-  if (typeof value === 'bigint') return String(value)
-  if (typeof value === 'number' && !Number.isFinite(value)) return nonFinite(value)
-  if (Object.is(value, -0)) return '-0'
-  // Plain digits would be read as an integer of 64 bits.
-  if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential()
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value)
-  if (value instanceof Uint8Array) return JSON.stringify(toHex(value))
-  if (value instanceof Date) return JSON.stringify(value)
-  if (Array.isArray(value)) return `[${(value as readonly Value[]).map((item) => toExactJson(item, nonFinite)).join()}]`
-  return `{${Object.entries(value)
-    .map(([name, inner]) => `${JSON.stringify(name)}:${toExactJson(inner as Value, nonFinite)}`)
-    .join()}}`
-}
-
-/** As {@link toExactJson}, for other programs: the numbers that JSON lacks are text, as protobuf writes them. */
-export function toStrictJson(value: Value): string {
-  return toExactJson(value, (number) => `"${number}"`)
 }
 
 /** Says why `text` is not JSON, for people: `line 1, column 9: a comma is missing`. */

@@ -1,46 +1,27 @@
-/**
- * The exported form of a record: its own fields, and beside them `cipherlog.position`, `cipherlog.time` and the like.
- * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
- */
+/** Turns the exported form of a record, with `cipherlog.position` and the like, back into the record. */
 import type { Value } from '@cipherlog/client'
 import { isFields, nameAmong, readTime } from '@cipherlog/client/fields'
+import {
+  addedPrefix,
+  expiryField,
+  isAdded,
+  nameField,
+  partitionField,
+  positionField,
+  subjectField,
+  tagsField,
+  timeField,
+  valueField,
+  type Attributes,
+  type ExportedFields,
+} from '@cipherlog/client/fields/output'
 import { nearest } from '@cipherlog/core'
 import { parseExactJson } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 
-export type ExportedFields = { readonly [name: string]: Value }
-
-const own = 'cipherlog.'
-/** Marks a record as exported. */
-const positionField = `${own}position`
-const nameField = `${own}name`
-const timeField = `${own}time`
-const partitionField = `${own}partition`
-const tagsField = `${own}tags`
-const expiryField = `${own}expiresAt`
-const subjectField = `${own}subjectId`
-export const valueField = `${own}value`
 /** These count in every file, whether an export has written it or not. */
 const attributeFields = [partitionField, tagsField, expiryField, subjectField]
 const reservedFields = [...attributeFields, positionField, nameField, timeField, valueField]
-
-/** The attributes of a record besides its value. An import restores them. */
-export interface Attributes {
-  readonly partition?: string | undefined
-  readonly tags?: Readonly<Record<string, string>> | undefined
-  /** Milliseconds since 1970. */
-  readonly expiresAt?: number | undefined
-  readonly subjectId?: string | undefined
-}
-
-interface Described extends Attributes {
-  readonly position: string
-  readonly time?: string
-  readonly name?: string
-}
-
-/** Whether an export has added this field. */
-export const isAdded = (field: string): boolean => field.startsWith(own)
 
 export function isExported(value: Value): value is ExportedFields {
   return isFields(value) && Object.hasOwn(value, positionField)
@@ -48,23 +29,6 @@ export function isExported(value: Value): value is ExportedFields {
 
 /** Whether a record is an exported value of a kv. */
 export const isExportedName = (value: Value): boolean => isExported(value) && Object.hasOwn(value, nameField)
-
-export function exportedFields(
-  { position, time, name, partition, tags, expiresAt, subjectId }: Described,
-  value: Value,
-): ExportedFields {
-  const hasFields = isFields(value) && !Object.keys(value).some(isAdded)
-  return {
-    ...(name === undefined ? {} : { [nameField]: name }),
-    [positionField]: position,
-    ...(time === undefined ? {} : { [timeField]: time }),
-    ...(partition === undefined ? {} : { [partitionField]: partition }),
-    ...(tags === undefined ? {} : { [tagsField]: tags }),
-    ...(expiresAt === undefined ? {} : { [expiryField]: new Date(expiresAt).toISOString() }),
-    ...(subjectId === undefined ? {} : { [subjectField]: subjectId }),
-    ...(hasFields ? value : { [valueField]: value }),
-  }
-}
 
 export const hasAttributes = (value: Value): value is ExportedFields =>
   isFields(value) && attributeFields.some((field) => Object.hasOwn(value, field))
@@ -80,8 +44,8 @@ export function checkReservedFields(value: Value, named: readonly string[], wher
     !reservedFields.includes(field) && !named.some((each) => nameAmong(fields, each) === field)
   for (const field of fields.filter((each) => /^cipherlog\./i.test(each) && isUnused(each))) {
     const meant = nearest(
-      field.slice(own.length).toLowerCase(),
-      attributeFields.map((each) => each.slice(own.length)),
+      field.slice(addedPrefix.length).toLowerCase(),
+      attributeFields.map((each) => each.slice(addedPrefix.length)),
     )
     // An export writes such a field of a record as it is, unless its prefix is exactly the reserved one.
     if (isExported(value) ? !isAdded(field) : meant === undefined) continue
@@ -90,7 +54,7 @@ export function checkReservedFields(value: Value, named: readonly string[], wher
         ? 'Name it with --subject-field'
         : meant === undefined
           ? 'Rename it'
-          : `Call it ${own}${meant}`
+          : `Call it ${addedPrefix}${meant}`
     throw new UsageError(
       `${where}: an import does not know the field ${JSON.stringify(field)}. ${advice}, or remove it.`,
     )

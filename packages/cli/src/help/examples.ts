@@ -215,6 +215,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog audit export': [
     'cipherlog audit export november.jsonl https://10.0.0.1:7443 --partition-id 7f3a9c0e5b1d48f2a6c4e8b09d2f1a37',
   ],
+  'cipherlog audit page': ['cipherlog audit page viewer.html'],
   'cipherlog audit policy': ['cipherlog audit policy'],
   'cipherlog bridge': ['cipherlog bridge in ORDERS orders'],
   'cipherlog bridge in': ['cipherlog bridge in ORDERS orders --server tls://nats.example.org:4222'],

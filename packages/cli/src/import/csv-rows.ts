@@ -6,8 +6,8 @@
  */
 import { nameAmong } from '@cipherlog/client/fields'
 import { CsvError, parse } from 'csv-parse'
+import { withFormulas } from '@cipherlog/client/fields/output'
 import { UsageError } from '../exit-codes.ts'
-import { withFormulas } from '../export/csv-cells.ts'
 import { headerRowsMax, separatorOf } from './csv-separator.ts'
 
 export interface CsvRow {

@@ -1,5 +1,6 @@
 /** Converts the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
+import type { Attributes } from '@cipherlog/client/fields/output'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
 import {
@@ -8,7 +9,6 @@ import {
   importedValue,
   isExported,
   isExportedName,
-  type Attributes,
 } from '../export/exported-fields.ts'
 import { amountOf } from './amount.ts'
 import { FieldTypes, typedFields, type TypePlan } from './field-types.ts'

@@ -24,6 +24,8 @@ import type { RowFilter } from './record-index.ts'
 import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Progress, Selection } from './thread-api.ts'
 import { TimeLeft } from './time-left.ts'
 import { trustIn } from './trust-in.ts'
+import type { EventDetails, EventFilter, EventPage, EventTable } from './viewer/event-table.ts'
+import type { ViewerLimits } from './viewer/limits.ts'
 
 /** How long the audit runs before it yields to pending calls. */
 const breatheEveryMs = 25
@@ -39,6 +41,7 @@ export interface AuditorOptions {
   /** Yields, so that the worker can answer pending calls. */
   readonly breathe: () => Promise<void>
   readonly wait: (ms: number, signal: AbortSignal) => Promise<void>
+  readonly viewerLimits?: ViewerLimits
 }
 
 /** Ends an audit from its progress function. */
@@ -59,6 +62,8 @@ export class Auditor implements AuditThread {
   #found: FoundTrails | undefined
   #running: Running | undefined
   #logs = new BrowsedLogs()
+  /** The events of the last export, if it is valid. */
+  #events: EventTable | undefined
   #verifier: Promise<ProofVerifier> | undefined
   #signatures: Promise<VerifyBeside | undefined> | undefined
 
@@ -70,6 +75,7 @@ export class Auditor implements AuditThread {
     this.#dropped.clear()
     this.#unopened = []
     this.#found = undefined
+    this.#events = undefined
   }
 
   addFiles(files: readonly (readonly [path: string, file: Blob | undefined])[]): void {
@@ -190,6 +196,7 @@ export class Auditor implements AuditThread {
 
   async export(request: ExportRequest): Promise<CheckedExport | undefined> {
     this.stop()
+    this.#events = undefined
     const running: Running = { gate: undefined, abort: new AbortController(), progress: undefined }
     this.#running = running
     try {
@@ -198,7 +205,7 @@ export class Auditor implements AuditThread {
       const trustPolicy = request.policy
         ? decodeTrustPolicy(request.policy)
         : trustIn(await fileIn(trail, 'policy-chain'))
-      return await checkExport(request, trail, {
+      const audit = {
         trustPolicy,
         verifier: await (this.#verifier ??= this.#options.verifier()),
         ...(signatures && { signatures }),
@@ -207,12 +214,29 @@ export class Auditor implements AuditThread {
         olderGenerations: olderGenerations.map(({ source }) => source),
         groups: groups.map(({ source }) => source),
         onProgress: this.#pacer(running),
-      })
+      }
+      const { checked, events } = await checkExport(request, trail, audit, this.#options.viewerLimits)
+      // A check may reach its end after it was stopped, and its events must not appear under the next file's verdict.
+      if (running.abort.signal.aborted) return undefined
+      this.#events = events
+      return checked
     } catch (error) {
       return running.abort.signal.aborted ? undefined : failedExport(errorParts(error))
     } finally {
       if (this.#running === running) this.#running = undefined
     }
+  }
+
+  events(filter: EventFilter, from: number, isNewestFirst: boolean): EventPage | undefined {
+    return this.#events?.page(filter, from, isNewestFirst)
+  }
+
+  event(id: number): EventDetails | undefined {
+    return this.#events?.details(id)
+  }
+
+  eventsAsCsv(filter: EventFilter): Blob | undefined {
+    return this.#events?.csv(filter)
   }
 
   /** Called after every leaf. Mostly returns nothing, which is cheap. */

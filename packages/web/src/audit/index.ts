@@ -9,7 +9,7 @@ import { conclude, plainProblem, type AuditContext, type Conclusion, type PlainP
 import type { DisclosureDemands } from './disclosure/check.ts'
 import { disclosureView, type OpenDisclosure } from './disclosure/view.ts'
 import type { ExportRequest } from './export/check.ts'
-import { exportView, type OpenExport } from './export/view.ts'
+import { exportView, type OpenExport, type OwnReceipts } from './export/view.ts'
 import { droppedFiles, pickedFiles, type PickedFile } from './picked-files.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import { receiptView } from './receipt-view.ts'
@@ -19,6 +19,7 @@ import { reportPage, savedReport } from './saved-report.ts'
 import { startView } from './start-view.ts'
 import type { AuditEnd, AuditEvent, AuditProgressEvent, AuditRequest, AuditThread, Found } from './thread-api.ts'
 import { ThreadClient } from './thread-client.ts'
+import { EventViewer } from './viewer/event-viewer.ts'
 
 const lookingNotice = 'Reading the files …'
 const mustExtendNotice = 'The next trail must extend the checkpoint that you gave.'
@@ -49,6 +50,8 @@ interface Ended {
   readonly conclusion: Conclusion
 }
 
+type OpenReceipt = Found['receipts'][number] & { readonly receipt: CheckedReceipt }
+
 class AuditTab {
   readonly #element: HTMLElement
   readonly #page: PageContext
@@ -63,9 +66,11 @@ class AuditTab {
   #filesOnly = false
   #running: Running | undefined
   #ended: Ended | undefined
-  #receipts: readonly (Found['receipts'][number] & { readonly receipt: CheckedReceipt })[] = []
+  #receipts: readonly OpenReceipt[] = []
   #disclosures: OpenDisclosure[] = []
   #export: OpenExport | undefined
+  /** They outlast the next drop, which may bring the export. */
+  #ownReceipts: OwnReceipts = []
   /** Drops are read one after the other, because the worker holds the files of one. */
   #lastDrop: Promise<void> = Promise.resolve()
 
@@ -99,8 +104,10 @@ class AuditTab {
     if (this.#running !== undefined) return this.#runningView(this.#running)
     if (this.#ended !== undefined) return this.#endedView(this.#ended)
     const isFirst = this.#receipts.length + this.#disclosures.length === 0 && this.#export === undefined
+    // Above an export, the green verdict of a receipt could be taken for that of the export.
+    const receipts = this.#receipts.filter(({ receipt }) => this.#export === undefined || !receipt.valid)
     return html`${isFirst ? nothing : this.#noticeView()}
-    ${this.#receipts.map(({ name, receipt }) => receiptView(name, receipt))}
+    ${receipts.map(({ name, receipt }) => receiptView(name, receipt))}
     ${this.#disclosures.map((each) => this.#disclosureView(each))} ${this.#keepView()}
     ${this.#export === undefined ? nothing : this.#exportView(this.#export)}
     ${startView({
@@ -160,6 +167,7 @@ class AuditTab {
 
   #exportView(open: OpenExport): TemplateResult {
     return exportView(open, {
+      receipts: this.#ownReceipts,
       trailUrl: this.#page.trailUrl,
       onVerify: (url, demands) => void this.#checkExport(open, url, demands),
       onEdit: () => {
@@ -167,7 +175,10 @@ class AuditTab {
         this.draw()
       },
       onStop: () => void this.#call('stop'),
-      onClose: () => this.#again(),
+      onClose: () => {
+        void this.#call('forgetFiles')
+        this.#again()
+      },
     })
   }
 
@@ -256,16 +267,19 @@ class AuditTab {
     const proofs = [...receipts, ...disclosures]
     const trail =
       unreadable.length > 0 ? undefined : found.trail && (found.trail.folder.replace(/\/$/, '') || 'The dropped files')
+    const bundle = receipts.length === 1 && others.length === 1 ? others[0]!.bytes : undefined
+    const checked = await this.#checkReceipts(receipts, bundle)
     // An unknown file may be meant as the next export, so the earlier one must not be verified in its place.
-    const keepsExport = proofs.length + others.length + found.unused.length + unreadable.length === 0
+    const keepsExport =
+      disclosures.length + (bundle ? 0 : others.length) + found.unused.length + unreadable.length === 0 &&
+      checked.every(({ receipt }) => receipt.valid)
     const exported = exports[0] ?? (keepsExport ? this.#export : undefined)
     this.#export = exported && { name: exported.name, file: exported.file, trail }
     const audits = trail !== undefined && exported === undefined
     if ((trail ?? exported) !== undefined) this.#proofs = [...this.#proofs, ...proofs]
-    const bundle = !audits && receipts.length === 1 && others.length === 1 ? others[0]!.bytes : undefined
-    if (!audits) await this.#checkReceipts(found, bundle)
+    if (!audits) await this.#showProofs(checked, disclosures)
     this.#notice = noticeOf(found, {
-      unknown: [...(bundle ? [] : others.map(({ name }) => name)), ...found.unused],
+      unknown: [...(bundle && !audits ? [] : others.map(({ name }) => name)), ...found.unused],
       postponed: exports.slice(1).map(({ name }) => name),
       hasSubject: proofs.length > 0 || (exported ?? found.trail) !== undefined,
     })
@@ -295,20 +309,29 @@ class AuditTab {
       ...(policy && { policy }),
     }
     const checked = await this.#call('export', request)
+    const { contents } = checked ?? {}
+    const viewer =
+      contents?.fitsViewer && contents.records > 0 ? new EventViewer(await this.#thread(), contents) : undefined
+    await viewer?.load()
     if (this.#export !== open) return
     open.running = undefined
-    open.checked = checked
+    open.checked = checked && { ...checked, viewer: viewer?.element }
     this.draw()
     this.#focusHeading()
     this.#page.announce(checked === undefined ? 'The check was stopped.' : `${checked.headline}. ${checked.says}`)
   }
 
-  async #checkReceipts({ receipts, disclosures }: Found, bundle: Uint8Array | undefined): Promise<void> {
+  async #checkReceipts(receipts: Found['receipts'], bundle: Uint8Array | undefined): Promise<OpenReceipt[]> {
     const { policy } = this.#trust()
-    const checked: { name: string; bytes: Uint8Array; receipt: CheckedReceipt }[] = []
+    const checked: OpenReceipt[] = []
     for (const { name, bytes } of receipts) {
       checked.push({ name, bytes, receipt: await this.#call('receipt', bytes, policy, bundle) })
     }
+    return checked
+  }
+
+  async #showProofs(receipts: readonly OpenReceipt[], disclosures: Found['disclosures']): Promise<void> {
+    const { policy } = this.#trust()
     this.#disclosures = await Promise.all(
       disclosures.map(async (each) => ({
         ...each,
@@ -316,7 +339,11 @@ class AuditTab {
         demands: {},
       })),
     )
-    this.#receipts = checked
+    this.#receipts = receipts
+    if (receipts.length === 0) return
+    this.#ownReceipts = receipts.flatMap(({ name, receipt: { valid, partitions } }) =>
+      valid ? { name, partitions } : [],
+    )
   }
 
   async #checkDisclosure(open: OpenDisclosure, demands: DisclosureDemands): Promise<void> {
@@ -400,6 +427,7 @@ class AuditTab {
   }
 
   #again(): void {
+    this.#ownReceipts = []
     this.#export = undefined
     this.#clearVerdicts()
     this.#notice = ''

@@ -1,12 +1,14 @@
 /**
- * What a receipt proves, step by step, for people. `verifyReceipt` decides whether it is valid; the steps show why, with the same
+ * What a receipt proves, step by step, for people. `openReceipt` decides whether it is valid; the steps show why, with the same
  * functions.
  */
 import { CipherlogError, decode, equalBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
+  appendOperation,
   groupReceipt,
   leafRecord,
+  partitionIdBytes,
   receipt as receiptCodec,
   verdictName,
   verdicts,
@@ -14,7 +16,7 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
-import { openPolicyChain, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
+import { openPolicyChain, openReceipt, type VerifiedReceipt } from '@cipherlog/registry'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
 import { countOfText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
@@ -47,6 +49,15 @@ export interface CheckedReceipt {
   readonly position: string | undefined
   /** The verdict of each command. */
   readonly verdicts: readonly { readonly applied: boolean; readonly says: string }[]
+  /** The partitions of the applied appends. Only a valid receipt with its bundle has them. */
+  readonly partitions: readonly ReceiptPartition[]
+}
+
+export interface ReceiptPartition {
+  readonly id: string
+  readonly namespace: string
+  /** One bundle can hold the events of several tenants, and each tenant knows the number of its own command. */
+  readonly commands: number[]
 }
 
 /** Codes of what can be wrong with a signed checkpoint. */
@@ -65,7 +76,10 @@ export interface Parts {
 export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined, bundle?: Uint8Array): CheckedReceipt {
   const { verified: parts, error: unreadable } = attempt(() => partsOf(bytes))
   const trustPolicy = policy ?? trustIn(parts?.policyChain)
-  const { verified, error } = attempt(() => verifyReceipt({ receipt: bytes, trustPolicy, ...(bundle && { bundle }) }))
+  const { verified, error } = attempt(() => {
+    const read = openReceipt({ receipt: bytes, trustPolicy, ...(bundle && { bundle }) })
+    return { ...read(), partitions: partitionsIn(read) }
+  })
   const path = parts === undefined ? [] : (attempt(() => pathOf(parts)).verified ?? [])
   const note =
     parts && attempt(() => parseCheckpoint(parseNote(parseTlogProof(parts.tlogProof).checkpoint).text)).verified
@@ -85,6 +99,7 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
       bundle,
     }),
     position: verified?.position,
+    partitions: verified?.partitions ?? [],
     verdicts: (verified?.leafRecord.verdicts ?? []).map((verdict) => ({
       applied: verdict === verdicts.applied,
       says: verdictTexts(verdict)[0],
@@ -92,6 +107,19 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
   }
   if (verified === undefined) return { valid: false, says: `${error!.message} (${error!.code})`, ...found }
   return { valid: true, says: summaryOf(verified), ...found }
+}
+
+function partitionsIn(read: (command?: number) => VerifiedReceipt): ReceiptPartition[] {
+  const found = new Map<string, ReceiptPartition>()
+  const { verdicts: decided = [] } = read().leafRecord
+  for (const command of decided.keys()) {
+    const { head, verdict } = read(command)
+    if (verdict !== verdicts.applied || head?.op !== appendOperation || head.key?.length !== partitionIdBytes) continue
+    const id = toHex(head.key)
+    if (!found.has(id)) found.set(id, { id, namespace: head.namespace, commands: [] })
+    found.get(id)!.commands.push(command)
+  }
+  return [...found.values()]
 }
 
 function stepsOf(context: {

@@ -1,7 +1,7 @@
 /** What a receipt proves: each step, and the path from the record up to the root that replicas have signed. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText } from '../shell/text.ts'
-import type { CheckedReceipt, PathNode } from './receipt-steps.ts'
+import type { CheckedReceipt, PathNode, ReceiptPartition } from './receipt-steps.ts'
 
 const levelHeight = 46
 const [boxWidth, boxHeight] = [104, 26]
@@ -28,6 +28,7 @@ export function receiptView(name: string, receipt: CheckedReceipt): TemplateResu
             </ul>
           </section>`
     }
+    ${receipt.partitions.length === 0 ? nothing : partitionsView(receipt.partitions)}
     <div class="receipt">
       <section aria-labelledby="steps-title">
         <h2 id="steps-title">What was checked</h2>
@@ -44,6 +45,18 @@ export function receiptView(name: string, receipt: CheckedReceipt): TemplateResu
       ${path.length === 0 ? nothing : pathView(path, signedRoot)}
     </div>`
 }
+
+export const commandsText = ({ commands, namespace }: ReceiptPartition): string =>
+  `${commands.length === 1 ? 'Command' : 'Commands'} ${commands.join(', ')} in ${namespace}`
+
+const partitionsView = (partitions: readonly ReceiptPartition[]): TemplateResult =>
+  html`<section>
+    <h2>Partition id</h2>
+    <ul>
+      ${partitions.map((each) => html`<li>${commandsText(each)}: <code>${each.id}</code></li>`)}
+    </ul>
+    <p class="about">Drop an export now to verify it against this receipt.</p>
+  </section>`
 
 function pathView(path: readonly PathNode[], signedRoot: string | undefined): TemplateResult {
   const height = (path.length + 1) * levelHeight

@@ -4,6 +4,7 @@ import { toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
 import { countOfText } from '../shell/text.ts'
 import type { AuditContext } from './conclusion.ts'
+import { servedWarning } from './export/served-warning.ts'
 
 export interface StartOptions {
   readonly isFirst: boolean
@@ -28,14 +29,15 @@ export function startView(options: StartOptions): TemplateResult {
             <h1>Audit</h1>
             <p class="about">
               Check a log yourself: who signed it, that nothing was changed, and that every result follows from its
-              rules. The files stay in this browser.
+              rules. Verify an export to read its events. The files stay in this browser.
             </p>
           </section>`
         : nothing
     }
     <section class="card drop" @dragenter=${mark(true)} @dragleave=${mark(false)} @drop=${mark(false)}>
-      <h2>${isFirst ? 'Drop a trail or a receipt here' : 'Drop something else here'}</h2>
+      <h2>${isFirst ? 'Drop an export, a trail or a receipt here' : 'Drop something else here'}</h2>
       <p class="about">A copied folder, the data of a node, a backup, a receipt, a disclosure, or an export.</p>
+      ${hasExport ? nothing : servedWarning()}
       <div class="line">${picker('Choose a folder', true, onFiles)} ${picker('Choose files', false, onFiles)}</div>
       <p role="status">${notice}</p>
     </section>

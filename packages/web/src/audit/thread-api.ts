@@ -6,6 +6,7 @@ import type { CheckedExport, ExportRequest } from './export/check.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter, TimeSpan } from './record-index.ts'
 import type { RecordRow, RowDetails } from './read-leaf.ts'
+import type { EventDetails, EventFilter, EventPage } from './viewer/event-table.ts'
 
 /** The dropped files, by kind. */
 export interface Found {
@@ -115,6 +116,10 @@ export interface AuditThread {
   audit(request: AuditRequest): Promise<AuditEnd>
   /** Undefined if the check was stopped. */
   export(request: ExportRequest): Promise<CheckedExport | undefined>
+  /** This and the next two return undefined unless the last export was valid, and fits the viewer. */
+  events(filter: EventFilter, from: number, isNewestFirst: boolean): EventPage | undefined
+  event(id: number): EventDetails | undefined
+  eventsAsCsv(filter: EventFilter): Blob | undefined
   pause(): void
   resume(): void
   stop(): void

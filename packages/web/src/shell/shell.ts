@@ -162,7 +162,11 @@ export class Shell implements PageContext {
   }
 }
 
-const shownTab = (): Tab => tabs.find(({ id }) => location.hash.slice(1).split('/', 1)[0] === id) ?? tabs[0]!
+/** A copy that knows no node opens with the audit, which is the only tab that needs none. */
+const shownTab = (): Tab =>
+  tabOf(location.hash.slice(1).split('/', 1)[0]) ?? tabOf(nodeOfPage(location) === undefined ? 'audit' : 'cluster')!
+
+const tabOf = (wanted: string | undefined): Tab | undefined => tabs.find(({ id }) => id === wanted)
 
 /** The node that served the page, or the one that `?node=https://host:port` names. */
 function nodeOfPage(page: Pick<Location, 'protocol' | 'origin' | 'search'>): string | undefined {

@@ -12,6 +12,7 @@ import { readEarlier } from '../../replay/earlier-checkpoints.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../../terminal/shown-path.ts'
 import { addAuditExport } from './audit-export.ts'
+import { addAuditPage } from './audit-page.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 import { collect } from '../../arguments/arguments.ts'
@@ -123,6 +124,7 @@ export function addAudit(program: CliCommand): void {
       if (!report.valid) throw notValid(report)
     })
   addAuditExport(audit)
+  addAuditPage(audit)
   addAuditPolicy(audit)
   addAuditWatch(audit)
 }

@@ -3,6 +3,7 @@ import { createWriteStream } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, WatchOptions } from '@cipherlog/client'
+import { csvTable, exportedFields, type ExportedFields } from '@cipherlog/client/fields/output'
 import { CipherlogError, counted } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
@@ -11,8 +12,6 @@ import { parsePeriod } from '../../arguments/units.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { asUsageError, UsageError } from '../../exit-codes.ts'
-import { csvCell } from '../../export/csv-cells.ts'
-import { exportedFields, isAdded, valueField, type ExportedFields } from '../../export/exported-fields.ts'
 import type { UnreadableRecord, UnreadableRecords } from '../../export/unreadable-records.ts'
 import { openStream, requireWritable } from '../../files.ts'
 import { decimalText } from '../../import/amount.ts'
@@ -355,10 +354,8 @@ async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
 }
 
 async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<ExportedFields>): AsyncGenerator<string> {
-  // An import recognises the table by its first column, and objects list fields that are named by numbers first.
-  const names = [...columns].toSorted((a, b) => Number(isAdded(b)) - Number(isAdded(a)))
-  // Excel takes a file without a byte order mark for Windows-1252.
-  yield `\ufeff${names.map(csvCell).join()}\r\n`
+  const { header, lineOf } = csvTable(columns)
+  yield header
   for await (const row of rows) {
     if (Object.keys(row).some((name) => !columns.has(name))) {
       throw new CipherlogError(
@@ -366,9 +363,7 @@ async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<Export
         'The export stopped, because values with new fields were written while it ran. Run it again.',
       )
     }
-    // With an empty cell, the record null would come back as an object without fields.
-    const cells = row[valueField] === null ? { ...row, [valueField]: 'null' } : row
-    yield `${names.map((name) => csvCell(Object.hasOwn(cells, name) ? cells[name] : undefined)).join()}\r\n`
+    yield lineOf(row)
   }
 }
 

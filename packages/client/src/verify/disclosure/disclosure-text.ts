@@ -122,7 +122,7 @@ const sizeAndDigest = (bytes: Uint8Array): string => `${bytes.length} bytes, SHA
 
 /** Like JSON, with bytes as `h'00ff'` and dates without quotation marks, so that no text looks like another type. */
 export function valueText(value: Value, bytesText: (bytes: Uint8Array) => string = hexText): string {
-  if (typeof value === 'string') return JSON.stringify(value).replaceAll(invisible, escaped)
+  if (typeof value === 'string') return visibleText(JSON.stringify(value))
   if (typeof value !== 'object' || value === null) return Object.is(value, -0) ? '-0' : String(value)
   if (value instanceof Uint8Array) return bytesText(value)
   if (value instanceof Date) return value.toISOString()
@@ -130,6 +130,9 @@ export function valueText(value: Value, bytesText: (bytes: Uint8Array) => string
   const fields = Object.entries(value).map(([name, inner]) => `${valueText(name)}: ${valueText(inner, bytesText)}`)
   return `{${fields.join(', ')}}`
 }
+
+/** Spells out the characters that hide, break or reorder text. */
+export const visibleText = (text: string): string => text.replaceAll(invisible, escaped)
 
 const invisible = /[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu
 const escaped = (character: string): string => `\\u{${character.codePointAt(0)!.toString(16)}}`

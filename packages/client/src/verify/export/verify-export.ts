@@ -28,6 +28,7 @@ import {
   recordLine,
   Trailer,
   unreadableLine,
+  type ExportedRecord,
   type ExportHeader,
   type ExportScope,
 } from '../export-lines.ts'
@@ -77,6 +78,9 @@ export interface ProvenExport {
   readonly verdicts: 'recomputed' | 'signed'
 }
 
+/** A record as its proof opens it. */
+export type OpenedRecord = Omit<ExportedRecord, 'messageKey' | 'ciphertext'>
+
 interface OwedAppend {
   readonly index: number
   readonly position: string
@@ -117,6 +121,7 @@ const lineFeed = 0x0a
  * @param file - the bytes of the export, in the chunks of a file stream.
  * @param audit - is called once the header fits the demands.
  * @param onProgress - may pause the check with a promise.
+ * @param onRecord - gets each record that matches the log. A later line can still make the export invalid.
  * @throws as `auditExport`.
  */
 export async function verifyExport<Report>(
@@ -124,6 +129,7 @@ export async function verifyExport<Report>(
   options: ExportDemands,
   audit: (scope: ExportScope) => Promise<AuditedAppends<Report>>,
   onProgress: (progress: { step: 'records'; done: number; total: number }) => unknown,
+  onRecord?: (record: OpenedRecord) => void,
 ): Promise<ProvenExport & { readonly trail: Report }> {
   const lines = linesOf(file)
   // Bytes that are not UTF-8 are noticed when their line is compared.
@@ -146,7 +152,8 @@ export async function verifyExport<Report>(
       if (last !== undefined) throw malformed('The export continues after its last line')
       if (isTrailer(text)) last = text
       else {
-        check.see(line, text)
+        const record = check.see(line, text)
+        if (record !== undefined) onRecord?.(record)
         trailer.add(line)
         await settle()
         await onProgress({ step: 'records', done: check.lines, total: owed.count })
@@ -225,7 +232,8 @@ class RecordCheck {
     this.#names = createMap()
   }
 
-  see(line: Uint8Array, text: string): void {
+  /** Returns undefined for a record that is listed as unreadable. */
+  see(line: Uint8Array, text: string): OpenedRecord | undefined {
     const number = ++this.lines + 1
     const claimed = parseRecord(text)
     const position = claimed?.position ?? (this.#scope.version === 1 ? undefined : parseUnreadable(text))
@@ -248,7 +256,7 @@ class RecordCheck {
       if (!equalBytes(utf8(unreadableLine(append)), line)) throw wrong('shows another text than the log has recorded')
       const { logTime, client } = append
       if (++this.#unreadable <= leftOutMax) this.#unreadableRecords.push({ position, logTime, client })
-      return
+      return undefined
     }
     let opened: ReturnType<typeof openDisclosed>
     try {
@@ -272,6 +280,7 @@ class RecordCheck {
       throw wrong('is sealed for another partition than the other records with its partition id')
     }
     if (this.#scope.partitionId !== undefined) this.#partition = content.partition
+    return { ...content, position: append.position, logTime: append.logTime, client: append.client }
   }
 
   #fitsPartition(key: Uint8Array | undefined, partition: string | undefined): boolean {

@@ -1,11 +1,13 @@
 /** Verifies a dropped export in the auditor's worker, with the functions that `cipherlog audit export` uses. */
 import type { AuditOptions, TrailSource } from '@cipherlog/audit'
 import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
-import { verifyExport, type ExportDemands } from '@cipherlog/client/verify/export'
+import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
 import { exportText, type ExportText } from '@cipherlog/client/verify/export-text'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { bytesIn } from '../dropped-files.ts'
 import type { AuditRequest, Progress } from '../thread-api.ts'
+import { EventTable } from '../viewer/event-table.ts'
+import type { ViewerLimits } from '../viewer/limits.ts'
 
 export interface ExportRequest extends Omit<AuditRequest, 'filesOnly'> {
   readonly file: Blob
@@ -18,22 +20,38 @@ export interface CheckedExport {
   readonly says: string
   /** Only a valid export has them. */
   readonly facts?: ExportText['facts']
+  readonly contents?: ExportContents
+}
+
+export interface ExportContents extends Pick<
+  ProvenExport,
+  'namespace' | 'since' | 'until' | 'records' | 'erased' | 'expired' | 'unreadable'
+> {
+  readonly fitsViewer: boolean
 }
 
 const chunkBytes = 1_048_576
 
-/** @throws as `auditExport`. */
+/**
+ * The events leave this function only with a valid verdict, and only if all of them fit the viewer.
+ * @throws as `auditExport`.
+ */
 export async function checkExport(
   { file, demands, policy }: ExportRequest,
   trail: TrailSource,
   audit: AuditOptions & { readonly onProgress: (progress: Progress) => unknown },
-): Promise<CheckedExport> {
+  limits?: ViewerLimits,
+): Promise<{ readonly checked: CheckedExport; readonly events: EventTable | undefined }> {
+  let events: EventTable | undefined = new EventTable(limits)
   const { trustPolicy, onProgress } = audit
   const verified = await verifyExport(
     chunksOf(file),
     { ...demands, trustPolicy },
     (scope) => auditAppends(scope, memoryTables, (store, ofHeads) => auditInto(store, trail, { ...audit, ...ofHeads })),
     onProgress,
+    (record) => {
+      if (events?.add(record) === false) events = undefined
+    },
   )
   const { facts, verdict } = exportText(verified)
   const cluster = toHex(trustPolicy.cluster)
@@ -42,7 +60,12 @@ export async function checkExport(
     policy === undefined
       ? `It matches the log of the cluster ${cluster}. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
-  return { tone: isPlain ? 'good' : 'warning', headline: `This export is ${verdict}`, says, facts }
+  const { namespace, since, until, records, erased, expired, unreadable } = verified
+  const contents = { namespace, since, until, records, erased, expired, unreadable, fitsViewer: events !== undefined }
+  return {
+    checked: { tone: isPlain ? 'good' : 'warning', headline: `This export is ${verdict}`, says, facts, contents },
+    events,
+  }
 }
 
 /** The other errors are about the trail or the user's demands, and do not show that the file is wrong. */
@@ -50,7 +73,7 @@ const faultsOfFile = new Set(['ERR_EXPORT_FORMAT', 'ERR_EXPORT_RECORD', 'ERR_EXP
 
 /** The messages name the options of the command, for which the page has fields. */
 const fieldsOfOptions = [
-  ['with --partition-id', 'under “Partition id”'],
+  ['with --partition-id', 'under “Partition id”, or drop your receipt with its bundle'],
   ['with --namespace', 'under “Namespace”'],
   ['trustWriter or --trust-writer', '“Trust the writers”'],
   ['acceptUnreadable or --accept-unreadable', '“Accept unreadable records”'],

@@ -1,13 +1,20 @@
 /**
- * A dropped export: the user's demands, the progress of its check, and the verdict.
+ * A dropped export: the user's demands, the progress of its check, the verdict, and its events.
  *
- * Invariant: no field is filled from the file, because an id or a range that arrives with an export proves nothing.
+ * Invariant: no field is filled from the export, because an id or a range that arrives with it proves nothing.
  */
 import { html, nothing, type TemplateResult } from 'lit-html'
+import { keyed } from 'lit-html/directives/keyed.js'
+import { bytesText, countOfText, countText } from '../../shell/text.ts'
 import { factList } from '../disclosure/view.ts'
+import { momentText } from '../moment.ts'
+import type { ReceiptPartition } from '../receipt-steps.ts'
+import { commandsText } from '../receipt-view.ts'
 import { barOf } from '../result-view.ts'
 import type { AuditProgressEvent } from '../thread-api.ts'
-import type { CheckedExport, ExportRequest } from './check.ts'
+import { viewerLimits } from '../viewer/limits.ts'
+import type { CheckedExport, ExportContents, ExportRequest } from './check.ts'
+import { servedWarning } from './served-warning.ts'
 
 export interface OpenExport {
   readonly name: string
@@ -15,10 +22,14 @@ export interface OpenExport {
   /** The folder of a dropped trail, which replaces the address. */
   readonly trail: string | undefined
   running?: { progress?: AuditProgressEvent; silence?: string | undefined } | undefined
-  checked?: CheckedExport | undefined
+  checked?: (CheckedExport & { readonly viewer: HTMLElement | undefined }) | undefined
 }
 
+/** The valid receipts that the user has dropped last. */
+export type OwnReceipts = readonly { readonly name: string; readonly partitions: readonly ReceiptPartition[] }[]
+
 interface ExportActions {
+  readonly receipts: OwnReceipts
   readonly trailUrl: string | undefined
   readonly onVerify: (url: string | undefined, demands: ExportRequest['demands']) => void
   /** A verdict holds only for the fields with which it was made. */
@@ -30,7 +41,7 @@ interface ExportActions {
 const steps = { files: 'Reading the trail', replay: 'Recomputing its verdicts', records: 'Comparing the records' }
 
 export function exportView(open: OpenExport, actions: ExportActions): TemplateResult {
-  const { trailUrl, onVerify, onEdit, onStop, onClose } = actions
+  const { receipts, trailUrl, onVerify, onEdit, onStop, onClose } = actions
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
     const form = new FormData(event.target as HTMLFormElement)
@@ -45,18 +56,13 @@ export function exportView(open: OpenExport, actions: ExportActions): TemplateRe
       acceptUnreadable: form.has('acceptUnreadable'),
     })
   }
-  return html`${stateView(open, onStop)}
+  return html`${servedWarning()} ${stateView(open, onStop)}
     <section class="card export" ?hidden=${open.running !== undefined}>
       <h2>The export that you expect</h2>
-      <p class="about">
-        Enter the partition id from the receipt of your first event. Without it, the export must cover a whole
-        namespace. The namespace and the dates are optional.
-      </p>
+      <p class="about">${receiptsText(receipts)} The namespace and the dates are optional.</p>
       <form @submit=${submit} @input=${onEdit}>
         <div class="filters">
-          <label
-            >Partition id <input name="partitionId" size="38" pattern=" *[0-9a-fA-F]{32} *" title="32 hex digits"
-          /></label>
+          <label>Partition id ${keyed(receipts, partitionField(receipts))}</label>
           <label>Namespace <input name="namespace" /></label>
           <label>From (UTC) <input name="since" type="date" max="9999-12-31" /></label>
           <label>Before (UTC) <input name="until" type="date" max="9999-12-31" /></label>
@@ -92,6 +98,64 @@ export function exportView(open: OpenExport, actions: ExportActions): TemplateRe
     </section>`
 }
 
+const idsOf = (receipts: OwnReceipts): string[] => [
+  ...new Set(receipts.flatMap(({ partitions }) => partitions.map(({ id }) => id))),
+]
+
+function receiptsText(receipts: OwnReceipts): string {
+  if (receipts.length === 0) {
+    return 'Drop the receipt of your first event together with its bundle, or enter its partition id. Without an id, the export must cover a whole namespace.'
+  }
+  const valid = `Valid: ${receipts.map(({ name }) => name).join(', ')}.`
+  const { length } = idsOf(receipts)
+  if (length === 0)
+    return `${valid} To fill in the partition id, drop one receipt of an event together with its bundle.`
+  const use =
+    length === 1 ? 'The partition id is from this receipt.' : 'It covers several partitions, so choose your command.'
+  return `${valid} ${use} Use a receipt that you have kept, and not one that came with the export.`
+}
+
+function partitionField(receipts: OwnReceipts): TemplateResult {
+  const ids = idsOf(receipts)
+  if (ids.length <= 1) {
+    return html`<input
+      name="partitionId"
+      size="38"
+      pattern=" *[0-9a-fA-F]{32} *"
+      title="32 hex digits"
+      value=${ids[0] ?? ''}
+    />`
+  }
+  return html`<select name="partitionId" required>
+    <option value="">Choose your command</option>
+    ${receipts.flatMap(({ partitions }) => partitions).map((each) => html`<option value=${each.id}>${commandsText(each)}</option>`)}
+  </select>`
+}
+
+function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): TemplateResult {
+  const { namespace, since, until, records, erased, expired, unreadable, fitsViewer } = contents
+  const leftOut = Object.entries({ erased, expired, unreadable }).flatMap(([why, count]) =>
+    count === 0 ? [] : countOfText(count, `${why} event`),
+  )
+  return html`<section class="events" aria-labelledby="events-title">
+    <h2 id="events-title">Events in ${namespace}</h2>
+    <p class="about">
+      ${countOfText(records, 'verified event')} from ${since <= 0 ? 'the start of the log' : momentText(since)} until
+      ${momentText(until)}.
+      ${leftOut.length === 0 ? 'No event is left out.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
+    </p>
+    ${
+      fitsViewer
+        ? viewer
+        : html`<p class="card">
+            The verdict covers the whole file, but this page shows at most ${countText(viewerLimits.eventsMax)} events,
+            in ${bytesText(viewerLimits.bytesMax)} of memory. Ask for exports of shorter ranges, or read the file with
+            any tool for JSON Lines. <code>cipherlog audit export</code> verifies a file of any size.
+          </p>`
+    }
+  </section>`
+}
+
 function stateView({ name, running, checked }: OpenExport, onStop: () => void): TemplateResult {
   if (running !== undefined) {
     const { progress, silence } = running
@@ -113,6 +177,7 @@ function stateView({ name, running, checked }: OpenExport, onStop: () => void): 
       <p>${checked?.says ?? 'The check needs the trail of its cluster. Enter its URL below, or drop its folder.'}</p>
       <p class="about">${name}</p>
     </section>
+    ${checked?.contents === undefined ? nothing : eventsView(checked.contents, checked.viewer)}
     ${
       checked?.facts === undefined
         ? nothing

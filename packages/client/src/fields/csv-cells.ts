@@ -2,8 +2,8 @@
  * Cells of an exported table (RFC 4180). No text in them runs as a formula when a spreadsheet opens the file: a tab is put
  * before its first character, as OWASP recommends, and an import of the file takes the tab away.
  */
-import type { Value } from '@cipherlog/client'
-import { toStrictJson } from '../arguments/exact-json.ts'
+import type { Value } from '../model/content.ts'
+import { toStrictJson } from './json-text.ts'
 
 /**
  * Where a spreadsheet may see the start of a formula: at the start of a text, and after a character that separates

@@ -1,0 +1,21 @@
+/** `cipherlog audit page`: writes the page as one file. It comes from this installation, so no node can have altered it. */
+import { fileURLToPath } from 'node:url'
+import type { CliCommand } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readBytes, writeNew } from '../../files.ts'
+
+export function addAuditPage(audit: CliCommand): void {
+  audit
+    .command('page')
+    .summary('write the page that verifies and shows exports')
+    .description('write the page that verifies and shows exports in a browser, as one file that comes from no node')
+    .argument('<file>', 'a new file, such as viewer.html')
+    .handle(async ({ output }, file: string) => {
+      if (!/\.html?$/i.test(file)) throw new UsageError('Name a file that ends in .html, so that a browser opens it.')
+      // The path is the same in a checkout and in an installation.
+      const page = new URL('../../../../web/dist/cipherlog.html', import.meta.url)
+      await writeNew(file, await readBytes(fileURLToPath(page)))
+      output.result({ file }, `page written to ${file}`)
+      output.note('Open it in a browser, and drop the trust policy, a receipt with its bundle, and the export.')
+    })
+}

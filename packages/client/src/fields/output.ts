@@ -1,0 +1,19 @@
+/** How the command and the page write records for other programs, as JSON and as CSV. Nothing here needs Node. */
+export { csvCell, withFormulas } from './csv-cells.ts'
+export {
+  addedPrefix,
+  csvTable,
+  expiryField,
+  exportedFields,
+  isAdded,
+  nameField,
+  partitionField,
+  positionField,
+  subjectField,
+  tagsField,
+  timeField,
+  valueField,
+  type Attributes,
+  type ExportedFields,
+} from './exported-record.ts'
+export { toExactJson, toStrictJson } from './json-text.ts'
