@@ -226,6 +226,14 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(await page.getByRole('heading', { level: 1 }).allInnerTexts()).toEqual(['Audit'])
   })
 
+  test.each(['', 'cipherlog.html'])(
+    'warns at /%s that the node could read an export, before it takes one',
+    async (path) => {
+      await using opened = await open(`${cluster.endpoints[0]!}/${path}#audit`)
+      expect(await opened.page.getByRole('note').innerText()).toMatch(/could read an export[^]*cipherlog audit page/)
+    },
+  )
+
   test('verifies an export against the id that the user gives, and requests no ciphertext', async () => {
     await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
     const { page, complaints } = opened

@@ -25,7 +25,6 @@ import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Progress, 
 import { TimeLeft } from './time-left.ts'
 import { trustIn } from './trust-in.ts'
 import type { EventDetails, EventFilter, EventPage, EventTable } from './viewer/event-table.ts'
-import type { ViewerLimits } from './viewer/limits.ts'
 
 /** How long the audit runs before it yields to pending calls. */
 const breatheEveryMs = 25
@@ -41,7 +40,6 @@ export interface AuditorOptions {
   /** Yields, so that the worker can answer pending calls. */
   readonly breathe: () => Promise<void>
   readonly wait: (ms: number, signal: AbortSignal) => Promise<void>
-  readonly viewerLimits?: ViewerLimits
 }
 
 /** Ends an audit from its progress function. */
@@ -215,7 +213,7 @@ export class Auditor implements AuditThread {
         groups: groups.map(({ source }) => source),
         onProgress: this.#pacer(running),
       }
-      const { checked, events } = await checkExport(request, trail, audit, this.#options.viewerLimits)
+      const { checked, events } = await checkExport(request, trail, audit)
       // A check may reach its end after it was stopped, and its events must not appear under the next file's verdict.
       if (running.abort.signal.aborted) return undefined
       this.#events = events

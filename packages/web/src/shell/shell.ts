@@ -145,6 +145,8 @@ export class Shell implements PageContext {
 
   #drawHeader(): void {
     const shown = shownTab()
+    // Without a node, the other tabs would be empty.
+    const offered = tabs.filter(({ id }) => this.node !== undefined || id === 'cluster' || id === 'audit')
     const name = this.watch?.proof?.proven?.registry.genesis.name
     render(
       html`<a class="brand" href="#cluster">
@@ -153,7 +155,7 @@ export class Shell implements PageContext {
         </a>
         ${name === undefined ? nothing : html`<span class="cluster-name">${name}</span>`}
         <nav aria-label="Sections">
-          ${tabs.map(
+          ${offered.map(
             (tab) => html`<a href="#${tab.id}" aria-current=${tab.id === shown.id ? 'page' : nothing}>${tab.name}</a>`,
           )}
         </nav>`,

@@ -25,7 +25,7 @@ export interface CheckedExport {
 
 export interface ExportContents extends Pick<
   ProvenExport,
-  'namespace' | 'since' | 'until' | 'records' | 'erased' | 'expired' | 'unreadable'
+  'namespace' | 'since' | 'until' | 'records' | 'erased' | 'expired' | 'unreadable' | 'restores'
 > {
   readonly fitsViewer: boolean
 }
@@ -60,8 +60,18 @@ export async function checkExport(
     policy === undefined
       ? `It matches the log of the cluster ${cluster}. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
-  const { namespace, since, until, records, erased, expired, unreadable } = verified
-  const contents = { namespace, since, until, records, erased, expired, unreadable, fitsViewer: events !== undefined }
+  const { namespace, since, until, records, erased, expired, unreadable, restores } = verified
+  const contents = {
+    namespace,
+    since,
+    until,
+    records,
+    erased,
+    expired,
+    unreadable,
+    restores,
+    fitsViewer: events !== undefined,
+  }
   return {
     checked: { tone: isPlain ? 'good' : 'warning', headline: `This export is ${verdict}`, says, facts, contents },
     events,

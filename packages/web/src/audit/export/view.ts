@@ -133,16 +133,17 @@ function partitionField(receipts: OwnReceipts): TemplateResult {
 }
 
 function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): TemplateResult {
-  const { namespace, since, until, records, erased, expired, unreadable, fitsViewer } = contents
+  const { since, until, records, erased, expired, unreadable, restores, fitsViewer } = contents
   const leftOut = Object.entries({ erased, expired, unreadable }).flatMap(([why, count]) =>
     count === 0 ? [] : countOfText(count, `${why} event`),
   )
   return html`<section class="events" aria-labelledby="events-title">
-    <h2 id="events-title">Events in ${namespace}</h2>
+    <h2 id="events-title">Events</h2>
     <p class="about">
       ${countOfText(records, 'verified event')} from ${since <= 0 ? 'the start of the log' : momentText(since)} until
       ${momentText(until)}.
-      ${leftOut.length === 0 ? 'No event is left out.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
+      ${leftOut.length === 0 ? 'The log has no others in that range.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
+      ${restores.length === 0 ? nothing : html`<strong>A restore of the log may have lost further events.</strong>`}
     </p>
     ${
       fitsViewer

@@ -10,7 +10,8 @@ const barsMin = 24
 
 export function chartView({ from, spanMs, counts }: EventChart): TemplateResult {
   const most = Math.max(...counts)
-  const timeText = (ms: number): string => (spanMs < dayMs ? momentText(ms) : momentText(ms).split(' ')[0]!)
+  const timeText = (ms: number): string =>
+    spanMs < dayMs ? momentText(ms).replace(' UTC', '') : momentText(ms).split(' ')[0]!
   const [first, last] = [timeText(from), timeText(from + counts.length * spanMs - 1)]
   const scale = `Events per ${spanText(spanMs).replace(/^1 /, '')}, at most ${countText(most)}`
   const width = 0.8 * Math.min(1, counts.length / barsMin)

@@ -115,15 +115,12 @@ export class EventTable {
     return {
       fields: fields
         .slice(0, detailsMax)
-        .map(([name, inner]) => [
-          shortened(plainText(name), cellLengthMax),
-          shortened(exactText(inner), detailLengthMax),
-        ]),
+        .map(([name, inner]) => [shortened(plainText(name), cellLengthMax), detailText(inner)]),
       fieldsLeftOut: Math.max(0, fields.length - detailsMax),
       facts: [
         ['Log time', new Date(logTime).toISOString()],
-        ...(partition === undefined ? [] : [['Partition', exactText(partition)] as const]),
-        ...(tags === undefined ? [] : [['Tags', exactText(tags)] as const]),
+        ...(partition === undefined ? [] : [['Partition', detailText(partition)] as const]),
+        ...(tags === undefined ? [] : [['Tags', detailText(tags)] as const]),
         ['Writer', toHex(client)],
         ['Position', position],
       ],
@@ -163,6 +160,8 @@ export class EventTable {
     }
   }
 }
+
+const detailText = (value: Value): string => shortened(exactText(value), detailLengthMax)
 
 /** The decoder has bounded the depth of the value. */
 function memoryOf(value: Value): number {

@@ -139,7 +139,7 @@ export class EventViewer {
       @submit=${(event: Event) => event.preventDefault()}
       @reset=${() => void this.load({ filter: noFilter })}
     >
-      <label class="search"
+      <label class="words"
         >Search
         <input
           type="search"

@@ -1,0 +1,151 @@
+/** A customer verifies, reads, filters and saves an export in real Chromium. */
+import { execFile } from 'node:child_process'
+import { openAsBlob } from 'node:fs'
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { trailDirectory } from '@cipherlog/audit/node'
+import { describeUnless, needs } from '@cipherlog/testkit/skipping'
+import type { Page } from 'playwright-core'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { checkExport } from '../../packages/web/src/audit/export/check.ts'
+import { hasBrowser } from '../support/browser.ts'
+import { savedRows, startViewer, untilCount } from '../support/viewer.ts'
+
+const receipt = ['acme/first.receipt', 'acme/first.receipt.bundle']
+const actionsOn = (page: Page): Promise<string[]> => page.locator('td[data-head=action]').allInnerTexts()
+
+describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
+  let viewer: Awaited<ReturnType<typeof startViewer>>
+
+  beforeAll(async () => {
+    viewer = await startViewer()
+    const { own, at } = viewer
+    const env = { ...process.env, CIPHERLOG_DIR: own.folder, CIPHERLOG_PASSPHRASE: own.passphrase }
+    await promisify(execFile)(
+      process.execPath,
+      [join(import.meta.dirname, '../../examples/audit-log.ts'), at('acme')],
+      { env },
+    )
+    // The last event is altered, so that five others have passed before the check fails.
+    await writeFile(
+      at('altered.jsonl'),
+      (await readFile(at('acme/acme.jsonl'), 'utf8')).replace('order-17', 'order-18'),
+    )
+  })
+  afterEach(() => expect(viewer.complaints.splice(0)).toEqual([]))
+  afterAll(() => viewer?.[Symbol.asyncDispose]())
+
+  test('verifies, filters and saves the export of examples/audit-log.ts, and shows no event of an altered one', async () => {
+    // The local day differs from that of UTC.
+    await using page = await viewer.open({ timezoneId: new Date().getUTCHours() < 11 ? 'Etc/GMT+12' : 'Etc/GMT-14' })
+    await viewer.drop(page, 'acme/acme.jsonl')
+    await viewer.drop(page, ...receipt)
+    expect(await page.getByRole('heading', { level: 1 }).allInnerTexts()).toEqual(['This export is not verified yet'])
+    expect(await page.getByRole('note').count()).toBe(0)
+    await viewer.verify(page)
+    expect(await actionsOn(page)).toEqual(['delete', 'download', 'login', 'upload', 'consent', 'sign up'])
+    await page.getByRole('img', { name: /^Events per / }).waitFor()
+    const times = (await savedRows(page)).map((row) => row['cipherlog.time']!)
+    expect(await page.locator('.opener').last().innerText()).toContain(times[0]!.slice(0, 19).replace('T', ' '))
+
+    await page.keyboard.press('Shift+Tab')
+    await page.keyboard.press('ArrowDown')
+    await expect.poll(async () => (await actionsOn(page))[0]).toBe('sign up')
+    await page.getByLabel('Search').pressSequentially('CONTRACT')
+    await page.keyboard.press('Tab')
+    await page.keyboard.press('End')
+    await untilCount(page, '1 of 6 events')
+    expect(await savedRows(page)).toMatchObject([
+      { action: 'download', target: 'contract.pdf', 'cipherlog.tags': '{"actor":"user-2"}' },
+    ])
+
+    await page.getByRole('button', { name: 'Clear' }).press('Enter')
+    await page.getByRole('button', { name: 'actor user-1' }).first().press('Enter')
+    await untilCount(page, '4 of 6 events')
+    const dayOf = (time: string, later: number): string =>
+      new Date(Date.parse(time) + later * 86_400_000).toISOString().slice(0, 10)
+    for (const [label, day, count] of [
+      ['Last day', dayOf(times[0]!, -1), 0],
+      ['Last day', dayOf(times[5]!, 0), 4],
+      ['First day', dayOf(times[5]!, 1), 0],
+      ['First day', dayOf(times[0]!, 0), 4],
+    ] as const) {
+      await page.getByLabel(label).fill(day)
+      await untilCount(page, `${count} of 6 events`)
+    }
+
+    await viewer.drop(page, 'altered.jsonl')
+    expect(await actionsOn(page)).toEqual([])
+    await viewer.verify(page, 'This export is not valid')
+    expect(await page.getByRole('main').textContent()).not.toMatch(/contract|order-1|Save as CSV/)
+  })
+
+  test('gives a file that is dropped during a check neither the verdict nor the events of the first', async () => {
+    await using page = await viewer.open()
+    await viewer.drop(page, ...receipt)
+    await viewer.drop(page, 'acme/acme.jsonl')
+    const held = Promise.withResolvers<void>()
+    await page.route('**/tile/bundle/*', (route) => held.promise.then(() => route.continue()))
+    await viewer.verify(page, 'Checking the export')
+    await viewer.drop(page, 'altered.jsonl')
+    held.resolve()
+    await viewer.verify(page, 'This export is not valid')
+    expect(await actionsOn(page)).toEqual([])
+  })
+
+  test('keeps hostile events as text at the width of a phone, counts an erased one, and asks whose receipt it is', async () => {
+    const { log } = viewer.own
+    const events = log.log('events', { partition: 'odd' })
+    const markup = '<img src=x onerror="document.title=1">'
+    const other = log.log('events', { partition: 'other' })
+    // Once the connection has its keys, appends of one turn share a bundle.
+    await other.append(1)
+    const [, first] = await Promise.all([other.append(2), events.append({ action: markup })])
+    await events.append(
+      { action: 'invoice\u202efdp.exe', [markup]: 'W'.repeat(100_000) },
+      { tags: { [markup]: 'W'.repeat(1000) } },
+    )
+    await events.append({ action: '=1+1' })
+    await events.append({ action: 'forgotten' }, { subject: 'odd/ada' })
+    await log.untilErased(await log.eraseSubject('odd/ada'), { timeoutMs: 60_000 })
+
+    await using page = await viewer.open({ viewport: { width: 360, height: 740 } })
+    await viewer.drop(page, ...(await viewer.filesOf('odd', first)))
+    expect(await page.getByLabel('Partition id').inputValue()).toBe('')
+    await page.getByLabel('Partition id').selectOption(`Command ${first.command} in events`)
+    await viewer.verify(page)
+    await page.getByText('Left out: 1 erased event.').waitFor()
+    expect(await actionsOn(page)).toEqual(['=1+1', String.raw`invoice\u{202e}fdp.exe`, markup])
+    await page.locator('.opener').nth(1).press('Enter')
+    await page.getByRole('heading', { name: 'On the log' }).waitFor()
+    expect(await page.locator('main img').count()).toBe(0)
+    for (const width of [360, 700]) {
+      await page.setViewportSize({ width, height: 740 })
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width)
+    }
+    const rows = await savedRows(page)
+    expect([rows[1]![markup]!.length, rows[2]!['action']]).toEqual([100_000, '\t=1+1'])
+  })
+
+  test('gives its verdict without any event above the limit', async () => {
+    const { own, at } = viewer
+    const file = await openAsBlob(at('acme/acme.jsonl'))
+    const demands = { partitionId: await own.log.log('activity', { partition: 'tenant-7f3a' }).partitionId() }
+    const audit = { trustPolicy: own.log.trustPolicy, onProgress: () => {} }
+    await own.cipherlog('backup', at('backup'))
+    for (const [eventsMax, fitsViewer] of [
+      [6, true],
+      [5, false],
+    ] as const) {
+      const { checked, events } = await checkExport(
+        { file, demands, earlier: [] },
+        trailDirectory(at('backup/trail')),
+        audit,
+        { eventsMax, bytesMax: 1e6 },
+      )
+      expect(checked).toMatchObject({ headline: 'This export is valid', contents: { records: 6, fitsViewer } })
+      expect(events !== undefined).toBe(fitsViewer)
+    }
+  })
+})

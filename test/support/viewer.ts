@@ -1,0 +1,72 @@
+/** Uses the viewer of exports as a customer does: from the file that `cipherlog audit page` writes, in real Chromium. */
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { parse } from 'csv-parse/sync'
+import type { BrowserContextOptions, Page } from 'playwright-core'
+import { openOwnLog } from '../../examples/own-log.ts'
+import { startBrowser } from './browser.ts'
+
+/** Starts a node with the log `events`, and a browser. Files are named by their paths in the cluster's folder. */
+export async function startViewer() {
+  await using scope = new AsyncDisposableStack()
+  const own = scope.use(await openOwnLog({ events: 'log' }))
+  const browser = scope.use(await startBrowser())
+  const at = (name: string): string => join(own.folder, name)
+  await own.cipherlog('audit', 'page', at('viewer.html'))
+  /** The errors of all pages, and their requests that go elsewhere or upload something. */
+  const complaints: string[] = []
+  const trailUrl = `${own.log.replicas.preferred}/trail/`
+
+  async function drop(page: Page, ...names: string[]): Promise<void> {
+    await page.getByLabel('Choose files').setInputFiles(names.map(at))
+    await page.getByText('Reading the files').waitFor({ state: 'hidden' })
+  }
+
+  async function open(options: BrowserContextOptions = {}): Promise<Page> {
+    const page = await browser.newPage({ ignoreHTTPSErrors: true, ...options })
+    page.on('pageerror', (error) => complaints.push(String(error)))
+    page.on('request', (request) => {
+      const isOwn = [own.log.replicas.preferred, 'file:', 'blob:', 'data:'].some((start) =>
+        request.url().startsWith(start),
+      )
+      if (!isOwn || (request.postData() ?? '').length > '{}'.length)
+        complaints.push(`${request.method()} ${request.url()}`)
+    })
+    await page.goto(pathToFileURL(at('viewer.html')).href)
+    await drop(page, 'trust-policy.cbor')
+    return page
+  }
+
+  /** Returns when the page has the headline. */
+  async function verify(page: Page, headline = 'This export is valid'): Promise<void> {
+    await page.getByLabel('URL of the trail').fill(trailUrl)
+    await page.getByRole('button', { name: 'Verify the export' }).press('Enter')
+    await page.getByRole('heading', { name: headline, exact: true }).waitFor()
+  }
+
+  /** Writes a tenant's export and one of its receipts, and returns the names of the files. */
+  async function filesOf(
+    partition: string,
+    write: { receipt(): Promise<{ bytes: Uint8Array; bundle: Uint8Array }> },
+  ): Promise<string[]> {
+    const { bytes, bundle } = await write.receipt()
+    const files = { jsonl: own.log.log('events', { partition }).exportWithProof(), receipt: bytes, bundle }
+    for (const [kind, content] of Object.entries(files)) await writeFile(at(`${partition}.${kind}`), content)
+    return Object.keys(files).map((kind) => `${partition}.${kind}`)
+  }
+
+  const ends = scope.move()
+  return { own, complaints, at, open, drop, verify, filesOf, [Symbol.asyncDispose]: () => ends.disposeAsync() }
+}
+
+export const untilCount = (page: Page, text: string): Promise<void> =>
+  page.getByRole('status').getByText(text, { exact: true }).waitFor()
+
+export async function savedRows(page: Page): Promise<Record<string, string>[]> {
+  const [file] = await Promise.all([
+    page.waitForEvent('download'),
+    page.getByRole('button', { name: 'Save as CSV' }).press('Enter'),
+  ])
+  return parse<Record<string, string>>(await readFile(await file.path()), { bom: true, columns: true })
+}
