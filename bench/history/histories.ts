@@ -57,7 +57,14 @@ export async function historyOf(leaves: number, context: BenchContext): Promise<
 async function write(directory: string, leaves: number, context: BenchContext): Promise<void> {
   const { scope, say } = context
   say(`writing a history of ${leaves} leaves`)
-  const profile = await createCluster(directory, { name: 'history.example', nodes: 3, passphrase, logN: 14 })
+  // Releases open this history too.
+  const profile = await createCluster(directory, {
+    name: 'history.example',
+    nodes: 3,
+    passphrase,
+    logN: 14,
+    rulesVersion: 5,
+  })
   const nodes = await listNodes(directory)
   for (const { configFile } of nodes) await appendFile(configFile, '\n[storage]\nscrub_bytes_per_second = 0\n')
   // The second node waits so long for a leader that the first one always leads.

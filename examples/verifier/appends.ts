@@ -29,7 +29,7 @@ const routingKey = (namespace: string, key: Buffer = Buffer.alloc(0)): Buffer =>
 export class Appends {
   /** By position. */
   readonly owed = new Map<string, Append>()
-  readonly restores: (Range & { startedAt: number; subjects: Buffer[] })[]
+  readonly restores: (Range & { startedAt: number; subjects: Buffer[] })[] = []
   readonly #chain: PolicyChain
   readonly #scope: Scope
   /** The namespaces of applications' own state machines, whose `erase` erases nothing. */
@@ -39,9 +39,11 @@ export class Appends {
   readonly #envelopes = new Map<string, { keyset: Buffer; subject: Buffer; at: Order }>()
   readonly #erasures = new Map<string, Order>()
   readonly #erasedInBatch = new Set<string>()
+  /** By partition id: the generation, leaf and command of its newest erasure. */
+  readonly #erasedPartitions = new Map<string, Order>()
   readonly #periods: { from: number; keepMs: number | undefined }[] = []
-  /** The subjects of `listErasures` events, by the group that begins with them. */
-  readonly #listed = new Map<string, Buffer[]>()
+  /** The lists of `listErasures` events, by the group that begins with them. */
+  readonly #listed = new Map<string, format.ListedErasures[]>()
   /** The roots of the directory since the last leaf that can begin a change of groups or members. */
   #directories: Buffer[] = []
   #operators: Operators
@@ -54,11 +56,7 @@ export class Appends {
     this.#scope = scope
     this.#operators = stages[0]!.operators
     this.#head = stages[0]!.head
-    this.restores = starts.map(({ startedAt, erasures }) => ({
-      from: Buffer.alloc(0),
-      startedAt,
-      subjects: erasures?.subjects ?? [],
-    }))
+    for (const start of starts) this.#readRestore({ ...start, from: Buffer.alloc(0) }, [start.erasures])
     const rootTime = this.#read(trails.readRootLog())
     check(this.#periods.length > 0, 'The trail has no such namespace.')
     const [root, ...groups] = this.#verifyDirectory(directory)
@@ -77,7 +75,8 @@ export class Appends {
     )
   }
 
-  excuseOf({ head, logTime }: Append): 'erased' | 'expired' | undefined {
+  excuseOf({ head, logTime, order }: Append): 'erased' | 'expired' | undefined {
+    if (head.key && isBefore(order, this.#erasedPartitions.get(hex(head.key)) ?? order)) return 'erased'
     const envelope = head.envelope && this.#envelopes.get(hex(head.envelope))
     if (envelope) {
       const { keyset, subject, at } = envelope
@@ -183,13 +182,26 @@ export class Appends {
       this.#periods.push({ from: logTime, keepMs: setRetention.retention.keepMs })
     } else if (listErasures) {
       const group = hex(listErasures.group)
-      this.#listed.set(group, [...(this.#listed.get(group) ?? []), ...listErasures.erasures.subjects])
+      this.#listed.set(group, [...(this.#listed.get(group) ?? []), listErasures.erasures])
     } else if (restoreGroup) {
-      const { from, to, startedAt, group } = decode(format.successorStart, restoreGroup.start)
-      const subjects = [...(this.#listed.get(hex(group)) ?? []), ...(restoreGroup.erasures?.subjects ?? [])]
-      this.restores.push({ from, to, startedAt, subjects })
+      const start = decode(format.successorStart, restoreGroup.start)
+      this.#readRestore(start, [...(this.#listed.get(hex(start.group)) ?? []), restoreGroup.erasures])
       this.#directories = []
     }
+  }
+
+  #readRestore(
+    start: Range & { startedAt: number; generation: number },
+    lists: (format.ListedErasures | undefined)[],
+  ): void {
+    this.restores.push({ ...start, subjects: lists.flatMap((list) => list?.subjects ?? []) })
+    for (const [namespace, id] of lists.flatMap((list) => list?.partitions ?? []))
+      if (contains(start, routingKey(namespace, id))) this.#erasePartition(namespace, id, [start.generation, 0, 0])
+  }
+
+  #erasePartition(namespace: string, id: Buffer, at: Order): void {
+    if (namespace === this.#scope.namespace && !isBefore(at, this.#erasedPartitions.get(hex(id)) ?? at))
+      this.#erasedPartitions.set(hex(id), at)
   }
 
   #readBundle({
@@ -209,15 +221,17 @@ export class Appends {
     for (const [command, head] of heads.entries()) {
       if (verdicts[command] !== format.applied) continue
       this.#readSubject(head, [logTime, generation, index])
+      if (erasesPartition(head)) this.#erasePartition(head.namespace, head.key!, [generation, index, command])
       if (head.op !== 'append' || head.namespace !== namespace || logTime < since || logTime >= until) continue
       if (partitionId !== undefined && partitionId !== head.key?.toString('hex')) continue
       this.owed.set(`${origin}#${index}.${command}`, { order: [generation, index, command], logTime, client, head })
     }
   }
 
-  #readSettle({ origin, index }: Leaf, signed: Buffer): void {
+  #readSettle({ origin, generation, index }: Leaf, signed: Buffer): void {
     check(index >= (tailOf(this.#chain, origin)?.held ?? Infinity), 'No rescue has added this settle leaf.')
-    const { subjects = [] } = decode(format.settleLeaf, decode(format.unsignedLeaf, signed)[0])
+    const { subjects = [], partitions = [] } = decode(format.settleLeaf, decode(format.unsignedLeaf, signed)[0])
+    for (const [namespace, id] of partitions) this.#erasePartition(namespace, id, [generation, index, 0])
     for (const [keyset, subject] of subjects) this.#erasedInBatch.add(hex(keyset) + hex(subject))
   }
 
@@ -232,6 +246,10 @@ export class Appends {
     }
   }
 }
+
+/** The arguments are the map {5: key} and nothing else. */
+const erasesPartition = ({ op, suite, key, args }: format.CommandHead): boolean =>
+  op === 'erase' && suite === format.hpkeXwing && key?.length === 16 && args?.toString('hex') === `a10550${hex(key)}`
 
 /** A rewrap has the operation `envelope` too, with arguments of another format. */
 function subjectIn(rule: Rule<{ subject?: Buffer }>, args: Buffer): Buffer | undefined {

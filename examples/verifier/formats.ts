@@ -120,10 +120,13 @@ const namespaceDefinition = map(
   },
 )
 const cosignerSetEvent = map({ set: [1, cosignerSet], possessions: [2, list(0, 7, tuple(uint(0, 6), bytes(64)))] })
-const listedErasures = map({
-  names: [1, list(0, 65_536, tuple(namespaceName, bytes(1, 512)))],
-  subjects: [2, list(0, 65_536, bytes(1, 64))],
-})
+const listedErasures = map(
+  {
+    names: [1, list(0, 65_536, tuple(namespaceName, bytes(1, 512)))],
+    subjects: [2, list(0, 65_536, bytes(1, 64))],
+  },
+  { partitions: [3, list(1, 65_536, tuple(namespaceName, bytes(16)))] },
+)
 const restoreGroup = map(
   { start: [1, bytes(1, 4096)], members: [2, list(1, 7, bytes(16))] },
   { erasures: [3, listedErasures] },
@@ -178,7 +181,7 @@ const rescuedLog = map({
   checkpoints: [5, list(0, 8, seen)],
   partsFrom: [6, uint()],
 })
-const rescue = map({ rules: [1, uint(6, 6)], logs: [2, list(1, 2048, rescuedLog)] }, { hasGaps: [3, uint(1, 1)] })
+const rescue = map({ rules: [1, uint(6, 7)], logs: [2, list(1, 2048, rescuedLog)] }, { hasGaps: [3, uint(1, 1)] })
 export const groupStart = map(
   {
     version: [0, uint(1, 1)],
@@ -420,9 +423,11 @@ export const settleLeaf = map(
     entries: [3, list(1, 32, groupEntry)],
     names: [4, list(1, 1024, tuple(namespaceName, bytes(1, 512)))],
     subjects: [5, list(1, 1024, tuple(bytes(16), bytes(1, 64)))],
+    partitions: [6, list(1, 1024, tuple(namespaceName, bytes(16)))],
   },
 )
 
+export type ListedErasures = ReturnType<typeof listedErasures>
 export type TrustPolicy = ReturnType<typeof trustPolicy>
 export type CosignerSet = ReturnType<typeof cosignerSet>
 export type KeyQuorum = ReturnType<typeof keyQuorum>

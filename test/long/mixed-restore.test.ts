@@ -57,7 +57,7 @@ test.each([
       releases.find(({ name }) => name === 'a354453f')!,
       folder,
     )
-    const runs = [{ nodes: 3, steps: stepsOf(seed, fast) }]
+    const runs = [{ nodes: 3, rules: 5, steps: stepsOf(seed, fast) }]
     const without = ['restored', 'keptKeyring', 'export', 'kit']
     for await (const result of runJob({ runs, auditor, without })) {
       expect(result.failures, report(result)).toEqual([])

@@ -90,6 +90,40 @@ test('an erasure listed by a restore explains missing bodies in earlier logs, bu
   expect(remarks.problems.map(({ where }) => where)).toEqual(['generation 3, leaf 1', 'generation 2, leaf 2'])
 })
 
+test('the erasure of a partition explains only the earlier bodies of that partition in its namespace', () => {
+  const inPartition = { ...put(1), key: new Uint8Array(49) }
+  const others = [
+    { ...inPartition, namespace: 'other' },
+    { ...put(1), key: new Uint8Array(33) },
+    { ...put(1), key: new Uint8Array(49).fill(1) },
+  ]
+  const unexplained = (args: Uint8Array | undefined, verdict: number, listedBy?: number): number[] => {
+    const bodies = new ErasedBodies()
+    const heads = [
+      inPartition,
+      { ...put(1), op: 'append', key: id },
+      ...others,
+      { ...put(1), op: 'erase', key: id, args },
+      inPartition,
+    ]
+    see(
+      bodies,
+      3,
+      bundleOf(...heads),
+      heads.map(({ op }) => (op === 'erase' ? verdict : applied)),
+      [0, 1, 2, 3, 4, 6],
+      0,
+    )
+    if (listedBy !== undefined) bodies.seeListed(listedBy, { names: [], subjects: [], partitions: [['orders', id]] })
+    return Array.from(bodies.unexplained(false), ({ command }) => command)
+  }
+  const whole = encode(commandArguments, { subject: id })
+  expect(unexplained(whole, applied)).toEqual([2, 3, 4, 6])
+  expect(unexplained(whole, rejected, 1)).toEqual([2, 3, 4])
+  expect(unexplained(whole, rejected, 0)).toEqual([0, 1, 2, 3, 4, 6])
+  expect(unexplained(undefined, applied)).toEqual([0, 1, 2, 3, 4, 6])
+})
+
 const subject = Uint8Array.of(9)
 const fixed = encode(keyEnvelope, {
   cluster: new Uint8Array(32),

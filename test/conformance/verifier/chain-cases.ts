@@ -99,6 +99,7 @@ export const chainCases: Cases = {
   },
   'policy-chains ERR_RULES_UNKNOWN': {
     'unknown-rules': withGenesis({ rulesVersion: 99 }),
+    'rules-of-a-rescue-in-a-genesis': withGenesis({ rulesVersion: 6 }),
   },
   'policy-chains ERR_VERIFY_GENESIS_QUORUM': {
     'threshold-above-its-keys': withGenesis({ operators: { ...paper.genesis.operators, threshold: 4 } }),

@@ -10,6 +10,8 @@ import { possessionOf } from '@cipherlog/registry'
 import { createdAt, keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { groups, wordOf } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import { erasureOf } from '../../../packages/machine/src/fixtures/partitions.fixture.ts'
+import { endOf } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { registryProposal } from '../../../packages/machine/src/plan/root-sync.ts'
 import { trustPolicyOf } from '../../../packages/registry/src/example-cluster.fixture.ts'
 import { witnessVkey } from '../audit/rich-trail.ts'
@@ -30,7 +32,7 @@ type Log = Awaited<ReturnType<typeof startLog>>
 type Files = Record<string, Uint8Array>
 
 /** The differences from the valid export of the namespace `events`. */
-interface Case extends Partial<Pick<ExportVector, 'lines' | 'options' | 'directory' | 'refused'>> {
+interface Case extends Partial<Pick<ExportVector, 'lines' | 'options' | 'directory' | 'refused' | 'result'>> {
   readonly files?: Files
   /** `files` replace the trail of the root log, instead of adding to it. */
   readonly replaces?: true
@@ -191,6 +193,41 @@ async function ofGroups({ cluster, root }: Log): Promise<Record<string, Case>> {
   }
 }
 
+/** The erasures of `zenith` excuse nothing: one is rejected, and the other names another namespace. */
+async function ofErasedPartitions({ cluster, root, append }: Log): Promise<Record<string, Case>> {
+  await append('events', idOf('acme'), 'acme')
+  const ofZenith = await append('events', idOf('zenith'), 'zenith')
+  await root.apply(keyEvent(cluster.event(cluster.addClient('bob', [{ namespaces: '*', operations: ['erase'] }]))))
+  const bob = new Writer(cluster, 'bob')
+  await root.apply(bob.open())
+  await root.apply(bob.bundle([erasureOf(bob, 'events', 'zenith')]))
+  await root.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 7 })))
+  await root.apply(bob.bundle([erasureOf(bob, 'events', 'acme'), erasureOf(bob, 'faulty', 'zenith')]))
+  const later = await append('events', idOf('acme'), 'acme')
+  root.now++
+  await root.mark()
+  const files = await filesOf(root)
+  const erasures: format.ListedErasures = { names: [], subjects: [], partitions: [['events', idOf('zenith')]] }
+  const next = await root.restored(cluster.groupStart(root.ledger, endOf(root), ['n1', 'n2', 'n3'], { erasures }))
+  const restored = {
+    ...Object.fromEntries(Object.entries(files).map(([path, bytes]) => [path.replace('trail', 'trail-0'), bytes])),
+    ...(await filesOf(next)),
+    'trail/checkpoint': checkpointOf(next, { cosigners: ['n1', 'n2'] }),
+  }
+  const showing = (...records: string[]): Case => ({
+    replaces: true,
+    files,
+    lines: withTrailer(exportOf('events', records).lines.slice(0, -1), 3 - records.length),
+  })
+  const counts = (records: number, erased: number) => ({ records, erased, expired: 0, unreadable: 0 })
+  return {
+    'erased-partition': { ...showing(ofZenith, later), result: counts(2, 1) },
+    'dropped-record-after-an-erased-partition': { ...showing(ofZenith), refused: ofExport('INCOMPLETE') },
+    'dropped-record-beside-an-erased-partition': { ...showing(later), refused: ofExport('INCOMPLETE') },
+    'partition-that-a-restore-lists': { ...showing(later), files: restored, result: counts(1, 2) },
+  }
+}
+
 export async function makeTrailVectors(): Promise<ExportVectors> {
   const log = await startLog()
   const { root, append } = log
@@ -211,6 +248,7 @@ export async function makeTrailVectors(): Promise<ExportVectors> {
     ...ofFiles(log, honest),
     ...(await ofLeaves(log)),
     ...(await ofGroups(log)),
+    ...(await ofErasedPartitions(await startLog())),
   }
   const inBase64 = (files: Files) =>
     Object.fromEntries(Object.entries(files).map(([name, bytes]) => [name, toBase64(bytes)]))
@@ -218,7 +256,9 @@ export async function makeTrailVectors(): Promise<ExportVectors> {
     name,
     ...exportOf('events', [record]),
     ...rest,
-    ...(rest.refused?.[1] === undefined && { result: { records: 1, erased: 0, expired: 0, unreadable: 0 } }),
+    ...(rest.refused?.[1] === undefined && {
+      result: rest.result ?? { records: 1, erased: 0, expired: 0, unreadable: 0 },
+    }),
     ...(replaces && { remove: 'trail/' }),
     files: Object.fromEntries(
       Object.entries(files).map(([path, bytes]) => [path, splitParts(Buffer.from(bytes), parts)]),

@@ -18,7 +18,7 @@ let released: ReleasedSoftware
 const releasedLogs: Cipherlog[] = []
 
 beforeAll(async () => {
-  world = await createWorld({ nodes: 1 })
+  world = await createWorld({ nodes: 1, rulesVersion: 5 })
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-deployments-'))
   released = await unpackSoftware(
     releases.find(({ name }) => name === 'a354453f')!,

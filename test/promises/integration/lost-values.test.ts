@@ -21,7 +21,7 @@ const passphrase = 'only for this test'
 const timeout = 600_000
 
 /** A cluster that has not started yet. */
-async function clusterOf(nodes: number) {
+async function clusterOf(nodes: number, ...initOptions: string[]) {
   const folder = fs.mkdtempSync(join(tmpdir(), 'cipherlog-lost-values-'))
   const directory = join(folder, 'cluster')
   const env = {
@@ -43,7 +43,7 @@ async function clusterOf(nodes: number) {
     await attempt('down')
     fs.rmSync(folder, { recursive: true })
   })
-  await cipherlog('init', '--nodes', String(nodes), '--base-port', '0')
+  await cipherlog('init', '--nodes', String(nodes), '--base-port', '0', ...initOptions)
   await quickenKeyring(directory, passphrase)
   const trailOf = (node: number, group: string): string =>
     ofNode(node, 'data', /^0+$/.test(group) ? '' : `groups/${group}`, 'trail')
@@ -90,7 +90,7 @@ test(
   { timeout },
   async () => {
     const { folder, directory, env, ofNode, attempt, cipherlog, bodyAt, open, split, losses, finding } =
-      await clusterOf(3)
+      await clusterOf(3, '--rules', '5')
     const { command } = await unpackSoftware(
       releases.find(({ name }) => name === '153edda4')!,
       join(folder, 'old'),

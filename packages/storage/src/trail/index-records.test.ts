@@ -31,6 +31,19 @@ async function stored() {
   return { folder, records, damage }
 }
 
+test('the records are discarded if some are from an older version of the index', async () => {
+  const { folder, records } = await stored()
+  await records.close()
+  for (const [firstKey, expected] of [
+    ['e', utf8('the value')],
+    ['f', undefined],
+  ] as const) {
+    const again = await openIndexRecords(folder, false, undefined, firstKey)
+    expect(await again.read(['the key'])).toEqual([expected])
+    await again.close()
+  }
+})
+
 test('records open after a crash has left an unfinished table', async () => {
   const { folder, records } = await stored()
   await records.close()
