@@ -76,6 +76,7 @@ function serviceFor(partition: string) {
     },
     id: () => events.partitionId(),
     export: () => events.exportWithProof(),
+    leave: async () => app.untilErased(await app.erasePartition(partition, { namespaces }), { timeoutMs: 120_000 }),
   }
 }
 
@@ -127,3 +128,7 @@ console.log('the export:', await check(exported))
 const altered = join(scratch, 'altered.jsonl')
 await writeFile(altered, (await readFile(exported, 'utf8')).replace(/^.*"download".*\n/m, ''))
 console.log('without the download:', await check(altered))
+
+console.log('Acme has left, and every replica has signed:', (await acme.leave()).isDone)
+await show('Globex', globex)
+await show('Acme', acme)

@@ -25,6 +25,7 @@ const sdkFolders = [
   'transactions',
   'files',
   'indexes',
+  'partitions',
   'replicate',
   'sql',
   'sums',

@@ -22,6 +22,7 @@ import type { TrustPolicy } from '@cipherlog/format'
 import type { DefinedMachine, MachineDefinition } from '@cipherlog/registry'
 import { defaultDial, environmentVariable, importClusterFolder, importSql } from '#runtime'
 import {
+  checkConnectOptions,
   connectOptionKinds,
   openOptionKinds,
   secretOptionKinds,
@@ -43,6 +44,7 @@ import { checkArgument, checkOptions } from './model/arguments.ts'
 import type { Value } from './model/content.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from './model/deadline.ts'
 import type { AppliedEvent } from './operator/operator.ts'
+import type { PartitionCount, PartitionErasureOptions } from './partitions/erase-partition.ts'
 import { Poll } from './polls/poll.ts'
 import { Reader } from './read/reader.ts'
 import type { SqlOptions, SqlView } from './sql/sql-view.ts'
@@ -74,7 +76,7 @@ import { Machine } from './values/machine.ts'
 import type { ProvenPuts } from './values/proven-puts.ts'
 import type { RewrapOptions, Rewrapped } from './values/rewrap.ts'
 import { eraseSubject } from './values/subject.ts'
-import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
+import { EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
 import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
@@ -339,6 +341,11 @@ export class Cipherlog {
     log.#writer.checkRecord = check
   }
 
+  /** @internal For the bridge. */
+  static contextOf(log: Cipherlog): LogContext {
+    return log.#log
+  }
+
   /** Returns a handle for a `kv` namespace. `kv<Customer>('customers')` accepts and returns values of that type. */
   kv<T = Value>(namespace: string, options: KvOptions = {}): Kv<T> {
     checkArgument('the namespace', namespace, 'string')
@@ -421,8 +428,26 @@ export class Cipherlog {
   }
 
   /**
+   * Erases all earlier records of a partition, such as a tenant, with their old versions, files and index entries. Later writes
+   * stay. Call it again after an error. Requires rules 7, and the `erase` right in each of the namespaces.
+   * @returns for `untilErased`: one result for each namespace, in their order, and further ones for files.
+   * @throws PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_NAMESPACE`, `ERR_POLICY_GRANT`, or CipherlogError `ERR_KEY_MISSING`, before
+   *   anything is erased; otherwise as {@link Kv.erase}.
+   */
+  async erasePartition(partition: string, options: PartitionErasureOptions): Promise<Done[]> {
+    const { erasePartition } = await import('./partitions/erase-partition.ts')
+    return erasePartition({ host: this, log: this.#log, writer: this.#writer }, partition, options)
+  }
+
+  /** Counts what {@link Cipherlog.erasePartition} would erase, by one replica's claim, and refuses what that would refuse. */
+  async countPartition(partition: string, options: PartitionErasureOptions): Promise<PartitionCount[]> {
+    const { countPartition } = await import('./partitions/erase-partition.ts')
+    return countPartition({ host: this, log: this.#log, writer: this.#writer }, partition, options)
+  }
+
+  /**
    * Reports each replica's progress in removing erased records from its disk.
-   * @param erased - the result of `erase` or `eraseSubject`, or its positions.
+   * @param erased - the result of `erase`, `eraseSubject` or `erasePartition`, or its positions.
    */
   async erasureStatus(erased: Erased, options: CallOptions = {}): Promise<ErasureStatus> {
     checkArgument('the erasure', erased, 'string', 'object')
@@ -771,26 +796,4 @@ export class Cipherlog {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
   }
-}
-
-/** Checks the required options, for callers without a compiler. @throws TypeError, RangeError */
-function checkConnectOptions(options: Partial<ConnectOptions> = {}): void {
-  const { endpoints, trustPolicy, identity } = options
-  if (!Array.isArray(endpoints)) {
-    throw new TypeError('endpoints must be a list of addresses, such as ["https://127.0.0.1:7101"]')
-  }
-  if (!Array.isArray(trustPolicy?.witnesses)) {
-    throw new TypeError(
-      'trustPolicy must be the result of decodeTrustPolicy() for the bytes of trust-policy.cbor; Cipherlog.open(folder) reads that file itself',
-    )
-  }
-  for (const name of ['registryMaxAgeMs', 'proposeMsMax', 'readMsMax'] as const) {
-    const ms = options[name]
-    // Not `ms <= 0`: NaN is to be refused too.
-    if (ms !== undefined && !(ms > 0)) throw new RangeError(`${name} must be a number of milliseconds above 0`)
-  }
-  if (!((options.bundleCacheBytesMax ?? 0) >= 0))
-    throw new RangeError('bundleCacheBytesMax must be a number of bytes, 0 or above')
-  checkEarly(options.early)
-  if (identity !== undefined) checkedIdentity(identity)
 }

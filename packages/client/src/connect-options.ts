@@ -1,7 +1,7 @@
 /** The options with which a program connects to a cluster. */
 import type { Clock, Random, TimedClock } from '@cipherlog/core'
 import { trustPolicy, type TrustPolicy } from '@cipherlog/format'
-import type { Identity } from './keys/identity.ts'
+import { checkedIdentity, type Identity } from './keys/identity.ts'
 import type { Keyring } from './keys/keyring.ts'
 import type { MissingKey } from './keys/sole-reader.ts'
 import type { OptionKinds } from './model/arguments.ts'
@@ -10,6 +10,7 @@ import type { TlsTrust } from './node/http2-session.ts'
 import type { AmountProver } from './sums/prover.ts'
 import type { ConnectionEvent } from './transport/connection-events.ts'
 import type { Dial } from './transport/connection.ts'
+import { checkEarly } from './verify/early/early-reads.ts'
 import type { KeyAge } from './verify/key-ages.ts'
 import type { BundleStore } from './verify/stored-leaves.ts'
 import type { ClientMemory } from './verify/trusted-state.ts'
@@ -152,3 +153,25 @@ export const connectOptionKinds: OptionKinds<ConnectOptions> = {
 
 /** The options that say whom a client trusts, with their fields. */
 export const trustOptions = { trustPolicy, tls: { kind: true, ca: true } } as const
+
+/** Checks the required options, for callers without a compiler. @throws TypeError, RangeError */
+export function checkConnectOptions(options: Partial<ConnectOptions> = {}): void {
+  const { endpoints, trustPolicy, identity } = options
+  if (!Array.isArray(endpoints)) {
+    throw new TypeError('endpoints must be a list of addresses, such as ["https://127.0.0.1:7101"]')
+  }
+  if (!Array.isArray(trustPolicy?.witnesses)) {
+    throw new TypeError(
+      'trustPolicy must be the result of decodeTrustPolicy() for the bytes of trust-policy.cbor; Cipherlog.open(folder) reads that file itself',
+    )
+  }
+  for (const name of ['registryMaxAgeMs', 'proposeMsMax', 'readMsMax'] as const) {
+    const ms = options[name]
+    // Not `ms <= 0`: NaN is to be refused too.
+    if (ms !== undefined && !(ms > 0)) throw new RangeError(`${name} must be a number of milliseconds above 0`)
+  }
+  if (!((options.bundleCacheBytesMax ?? 0) >= 0))
+    throw new RangeError('bundleCacheBytesMax must be a number of bytes, 0 or above')
+  checkEarly(options.early)
+  if (identity !== undefined) checkedIdentity(identity)
+}

@@ -117,7 +117,7 @@ export class LowLevel {
   }
 
   /**
-   * Erases names and subjects that are known only in blinded form, such as those that a restore has brought back.
+   * Erases names, partitions and subjects that are known only in blinded form, such as those that a restore has brought back.
    * @throws as `kv.erase` and `log.eraseSubject`.
    */
   async eraseBlinded(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {

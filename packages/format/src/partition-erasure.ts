@@ -13,7 +13,7 @@ import type { CommandHead } from './command-bundle.ts'
 export const partitionIdBytes = 16
 
 /** A blinded name in a partition: the partition id, the version of the name key, and a hash. */
-const partitionedNameBytes = 49
+export const partitionedNameBytes = 49
 
 /** The arguments of the `erase` command whose key is this partition id. It can have no others. */
 export const wholePartition = (partition: Uint8Array): CommandArguments => ({ subject: partition })

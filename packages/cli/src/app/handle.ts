@@ -3,9 +3,12 @@ import {
   Cipherlog,
   type AppendLog,
   type Counter,
+  type Done,
   type Files,
   type Kv,
   type KvOptions,
+  type PartitionCount,
+  type PartitionErasureOptions,
   type Poll,
   type SqlOptions,
   type SqlView,
@@ -45,6 +48,14 @@ export interface App<S extends Schema = Schema> extends Cipherlog {
   counter(namespace: NameOf<S, 'counter'>): Counter
   vector(namespace: NameOf<S, 'vector'>): Vector
   poll(namespace: NameOf<S, 'poll'>): Poll
+  erasePartition(
+    partition: string,
+    options: PartitionErasureOptions<NameOf<S, 'kv' | 'log' | 'files'>>,
+  ): Promise<Done[]>
+  countPartition(
+    partition: string,
+    options: PartitionErasureOptions<NameOf<S, 'kv' | 'log' | 'files'>>,
+  ): Promise<PartitionCount[]>
   /** Opens a view of all `kv` and `log` namespaces that the schema lets this client read, with their declared columns. */
   sql(options?: SqlOptions): Promise<SqlView>
   sql(namespaces: readonly NameOf<S, 'kv' | 'log'>[], options?: SqlOptions): Promise<SqlView>

@@ -67,6 +67,13 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       with: ['--list', '--export'],
       advice: 'Leave it out, because a list covers all namespaces and partitions.',
     },
+    {
+      refuse: ['NAMESPACE', '--partition'],
+      with: ['--whole-partition'],
+      advice: 'Name the namespaces of a whole partition with --namespaces.',
+    },
+    { refuse: ['--namespaces', '--dry-run'], without: ['--whole-partition'] },
+    { warn: ['--timeout', '--yes'], with: ['--dry-run'] },
     { refuse: ['--from'], without: ['--export'] },
     { warn: ['NAMESPACE', '--partition', '--yes'], with: ['--status'] },
     { warn: ['--timeout', '--yes'], with: ['--export'] },

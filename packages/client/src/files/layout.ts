@@ -9,6 +9,7 @@ import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Cipherlog } from '../cipherlog.ts'
 import { checkedName, type Value } from '../model/content.ts'
+import { nameBytesMax } from '../model/unicode-forms.ts'
 import type { Kv } from '../values/kv.ts'
 
 /** Whether a partition holds the records of files, which are valid only together and only as this folder writes them. */
@@ -24,6 +25,9 @@ export const partsMax = 2 ** 21
 export const fileBytesMax = partsMax * partBytes
 /** The name of an upload's lease. It lies beside the parts, so that one log orders both, and erases their subject at once. */
 export const leaseName = 'lease'
+
+/** The random beginning of an upload's id, in hex. The rest is a check of its partition. */
+const randomDigits = 20
 
 /** For puts of a transaction, which then need not read the old value. */
 export const noSubjectOrExpiry = { subject: null, expiresAt: null } as const
@@ -62,6 +66,34 @@ export class Layout {
     this.#partition = partition
     this.manifests = this.#kv(`files/${partition}`)
     this.loose = this.#kv('loose')
+  }
+
+  /** Whether a partition is short enough to have files. */
+  static fits(partition: string): boolean {
+    return utf8(`cipherlog/files/${partition}`).length <= nameBytesMax
+  }
+
+  /** Without a partition, uploads are not registered. */
+  get hasPartition(): boolean {
+    return this.#partition !== ''
+  }
+
+  /** An {@link Upload} under the id of each upload of this partition. Its `parts` is not kept up to date. */
+  get registered(): Kv {
+    return this.#kv(`uploads/of/${toHex(sha256(utf8(this.#partition)))}`)
+  }
+
+  newId(): string {
+    return this.#idFrom(toHex(this.host.random.bytes(randomDigits / 2)))
+  }
+
+  /** Any writer can register an upload, and must not direct the erasure of one partition at the parts of another. */
+  isOwnId(id: string): boolean {
+    return id === this.#idFrom(id.slice(0, randomDigits))
+  }
+
+  #idFrom(random: string): string {
+    return (random + toHex(sha256(utf8(random + this.#partition)))).slice(0, 32)
   }
 
   /** Stands for a name in the records that outlive its subject. Like a blinded name, it lets a reader only test guesses. */

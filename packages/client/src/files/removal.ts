@@ -9,8 +9,8 @@ import { noResult } from '../model/errors.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Transaction } from '../transactions/attempt.ts'
+import { LastErasures } from '../values/erasures.ts'
 import type { Kv } from '../values/kv.ts'
-import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
 import { faultyFile } from './download.ts'
 import {
@@ -88,11 +88,7 @@ export async function sweep(layout: Layout, options: CallOptions): Promise<numbe
 
 /** As `Files.erase`. @throws the error of a record that cannot be opened, after it has erased the others. */
 export async function eraseFile(layout: Layout, name: string, options: CallOptions): Promise<Done[]> {
-  const lastOfLog = new Map<string, Done>()
-  const record = (done: Done): void => {
-    const { origin } = parsePosition(done.position)
-    if (done.leaf > (lastOfLog.get(origin)?.leaf ?? -1)) lastOfLog.set(origin, done)
-  }
+  const last = new LastErasures()
   const file = layout.fileOf(name)
   const uploads = layout.uploadsOf(file)
   const confirmed = { timeoutMs: options.timeoutMs, signal: options.signal, confirmed: true }
@@ -105,9 +101,9 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
     const upload = { file, id: current.value.id, parts: partCountOf(current.value.size) }
     const noted = (await uploads.get(upload.id, confirmed).catch(noResult))?.value
     if (!isUpload(noted, upload.id) || noted.parts < upload.parts)
-      await forEachPart(upload, async (part) => record(await layout.partsOf(upload).erase(part, options)))
+      await forEachPart(upload, async (part) => last.note(await layout.partsOf(upload).erase(part, options)))
   }
-  record(await layout.manifests.erase(name, options))
+  last.note(await layout.manifests.erase(name, options))
   for await (const listed of uploads.list({ ...confirmed, onProblem: (problem) => (unreadable ??= problem) })) {
     const id = listed.name
     if (!isUpload(listed.value, id)) {
@@ -116,16 +112,17 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
       continue
     }
     const parts = layout.partsOf({ file, id })
-    record(await parts.erase(leaseName, options))
+    last.note(await parts.erase(leaseName, options))
     // Until here the upload could grow, or commit. A file that has appeared since the erasure is a later write, and stays.
     const [newest, manifest] = await Promise.all([uploads.get(id, confirmed), layout.manifests.get(name, confirmed)])
     if (isManifest(manifest?.value) && manifest.value.id === id) continue
     const upload = isUpload(newest?.value, id) ? newest.value : listed.value
-    await forEachPart(upload, async (part) => record(await parts.erase(part, options)))
-    record(await uploads.erase(id, options))
+    await forEachPart(upload, async (part) => last.note(await parts.erase(part, options)))
+    if (layout.hasPartition) last.note(await layout.registered.erase(id, options))
+    last.note(await uploads.erase(id, options))
   }
   if (unreadable !== undefined) throw unreadable.error
-  return [...lastOfLog.values()]
+  return last.all
 }
 
 type Work = (name: string) => Promise<unknown>

@@ -3,7 +3,6 @@
  * sums and nothing else. Anyone can verify the result.
  */
 import { CipherlogError, counted, namedLike, PolicyError } from '@cipherlog/core'
-import { babyJubjub, proveBallot } from '@cipherlog/crypto/zk'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { PollDefinition } from '@cipherlog/format/poll'
 import { ballotStatementOf, pollKeyOf, pollsSince, trusteesOf, type Registry } from '@cipherlog/registry'
@@ -16,8 +15,6 @@ import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
 import type { Writer } from '../write/writer.ts'
-import { openPoll } from './opening.ts'
-import { readPoll } from './replay.ts'
 
 export interface PollContext extends LogContext {
   readonly writer: Writer
@@ -111,11 +108,12 @@ export class Poll {
     for (const choice of choices) checkArgument('a choice', choice, 'string')
     checkOptions('vote', options, callOptionKinds)
     const { writer } = this.#context
-    const seal = ({ identity, namespace, active: { keyEpoch, version } }: SealContext) => {
+    const seal = async ({ identity, namespace, active: { keyEpoch, version } }: SealContext) => {
       const votes = votesOf(namespace.poll!, choices)
       const head = startHead({ namespace, op: 'vote', keyEpoch, random: writer.random })
       const context = contextOf(writer.cluster, identity.client, head)
       const statement = ballotStatementOf(version.publicKey!, namespace.poll!, context)
+      const { babyJubjub, proveBallot } = await import('../sums/zk-provers.ts')
       return withBodies(head, proveBallot(babyJubjub(), statement, votes, writer.random))
     }
     const place = { namespace: this.namespace, machine: 'poll', op: 'vote' } as const
@@ -132,6 +130,7 @@ export class Poll {
    */
   async open(options: PollOptions = {}): Promise<PollOpened> {
     checkOptions('open', options, pollOptionKinds)
+    const { openPoll } = await import('./opening.ts')
     return this.#whenFound(options, (deadline) => openPoll(this.#context, this.namespace, deadline, options.onProgress))
   }
 
@@ -143,6 +142,7 @@ export class Poll {
   async result(options: PollOptions = {}): Promise<PollResult> {
     checkOptions('result', options, pollOptionKinds)
     const context = this.#context
+    const { readPoll } = await import('./replay.ts')
     return readWithDeadline(context.replicas, options, async (signal) => {
       const namespace = await this.#find()
       const read = await readPoll(context, namespace, { signal, onProgress: options.onProgress })

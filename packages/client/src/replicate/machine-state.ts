@@ -133,7 +133,15 @@ export function machineStopped(
   position: string,
   reason: string,
   advice: string,
-  { cause, ...details }: { readonly cause?: unknown; readonly problem?: string; readonly version?: number } = {},
+  {
+    cause,
+    ...details
+  }: {
+    readonly cause?: unknown
+    readonly problem?: string
+    readonly version?: number
+    readonly snapshotPartition?: string
+  } = {},
 ): CipherlogError {
   const message = `The machine has stopped at ${position}, because ${reason}. ${advice}`
   return new CipherlogError('ERR_MACHINE_STOPPED', message, { cause, details: { position, ...details } })

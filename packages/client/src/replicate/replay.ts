@@ -4,8 +4,8 @@
  * Comparisons travel in the log. After the leaf of a request, every instance hashes its state. The first report of that hash
  * decides, and an instance with another hash stops there. So an instance cannot miss a comparison, however far it lags.
  */
-import { CipherlogError } from '@cipherlog/core'
-import { appendOperation, isSelected, type AppendSelection } from '@cipherlog/format'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { appendOperation, erasesPartition, isSelected, type AppendSelection } from '@cipherlog/format'
 import type { StoredEntry } from '../watch/log-entry.ts'
 import type { FollowedLeaf } from '../watch/proven/follower.ts'
 import { keyLifeMsDefault, type AnyMachine } from './definition.ts'
@@ -71,6 +71,8 @@ export class Replay {
     const { comparisons } = this.#options
     let isRequested = false
     for (const entry of entries) {
+      // An erasure before the first command takes nothing from the state, and not every instance reads it.
+      if (this.held.count > 0 && erasesPartition(entry.stored.head)) throw partitionErased(entry)
       if (entry.op !== appendOperation) continue
       const { head } = entry.stored
       const isCommand = head.args === undefined || !comparisons.some((each) => isSelected(head, each))
@@ -143,6 +145,16 @@ function valueOf({ position, problem, subjectId, value }: StoredEntry): unknown 
 function foreignRecord({ position }: StoredEntry): CipherlogError {
   const advice = `Append other records to another partition, and ${skipAdvice}`
   return machineStopped(position, 'the record does not come from propose', advice)
+}
+
+/** The partition of the files with a machine's snapshots. */
+export const partitionOfSnapshots = (namespace: string, partitionId: Uint8Array): string =>
+  `replicate/${namespace}/${toHex(partitionId)}`
+
+export function partitionErased({ position, namespace, key }: StoredEntry): CipherlogError {
+  const snapshotPartition = partitionOfSnapshots(namespace, key!)
+  const advice = `If it has snapshots, erase the partition ${snapshotPartition} in their namespace too. A new machine needs another partition.`
+  return machineStopped(position, 'its partition was erased', advice, { snapshotPartition })
 }
 
 export function superseded(position: string, version: number): CipherlogError {

@@ -3,7 +3,7 @@
  *
  * Invariant: everything that can refuse a new version is checked before its first record, which stops the older versions.
  */
-import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import type { StoredFile } from '../files/files.ts'
 import { withDeadline } from '../model/deadline.ts'
@@ -11,13 +11,14 @@ import { retryTransient } from '../transport/read-retries.ts'
 import type { AppendLog, AppendLogContext } from '../values/append-log.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { positionsOf } from '../watch/cursor.ts'
+import { findPartitionErasure } from '../watch/partition-history.ts'
 import { firstCursorOf } from '../watch/proven/first-cursor.ts'
 import { LostCursorError } from '../watch/restored-cursor.ts'
 import { checkArguments, type AnyMachine, type ReplicateOptions } from './definition.ts'
 import { Instance, type Beginning, type InstanceContext } from './instance.ts'
 import { MachineState, machineStopped } from './machine-state.ts'
 import { isReport, tagsOfKind } from './records.ts'
-import { superseded } from './replay.ts'
+import { partitionErased, partitionOfSnapshots, superseded } from './replay.ts'
 import { Replicated } from './replicated.ts'
 import { cannotReplay, order, readSnapshot, Snapshots, type Listing, type StoredSnapshot } from './snapshots.ts'
 import { Upkeep } from './upkeep.ts'
@@ -47,7 +48,7 @@ export function startMachine(
     const mayReplay = retention?.keepMs === undefined
     if (!mayReplay && options.snapshots === undefined) throw cannotReplay(namespace, 'pass the option snapshots')
     const scope = { namespaces: [namespace], selection: writer.names.selectionOf(records, undefined) }
-    const partition = `replicate/${namespace}/${toHex(scope.selection.partition)}`
+    const partition = partitionOfSnapshots(namespace, scope.selection.partition)
     const snapshots =
       options.snapshots === undefined
         ? undefined
@@ -58,8 +59,12 @@ export function startMachine(
       try {
         return await run(context, found, signal)
       } catch (error) {
-        // The snapshot that cannot be opened may include the command that is gone, so `skip` would be the wrong advice.
-        if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') throw found.problem ?? error
+        if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') {
+          const erasure = await findPartitionErasure(log, records, signal)
+          if (erasure !== undefined) throw partitionErased(erasure)
+          // The snapshot that cannot be opened may include the command that is gone, so `skip` would be the wrong advice.
+          throw found.problem ?? error
+        }
         // After a restore of one group, a snapshot in another group can include commands that are lost.
         if (found.file === undefined || !provesLoss(error, found.after!)) throw error
         snapshots!.lost.push(found.file)

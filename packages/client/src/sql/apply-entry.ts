@@ -4,7 +4,7 @@
  * Invariant: applying the commands from some position on gives the same rows, whichever of them the tables already showed.
  */
 import { CipherlogError, decode, equalBytes } from '@cipherlog/core'
-import { commandArguments, expiryTime } from '@cipherlog/format'
+import { commandArguments, erasesPartition, expiryTime } from '@cipherlog/format'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { wrongName } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
@@ -47,6 +47,10 @@ export function applyEntry(
     }
   }
   const table = tables.get(namespace)!
+  if (erasesPartition(entry.stored.head)) {
+    table.removePartition(entry.key!)
+    return { leavesRemains: true }
+  }
   const key = op === 'append' ? position : entry.key!
   if (op === 'delete' || op === 'erase' || problem === 'ERR_ERASED') {
     table.remove(key)
@@ -65,7 +69,13 @@ export function applyEntry(
   if (op === 'append') {
     const keepMs = registry.namespace(namespace)!.retention?.keepMs
     return {
-      misfit: table.put({ key, record: entry, time, expires: keepMs === undefined ? undefined : time + keepMs }),
+      misfit: table.put({
+        key,
+        otherKey: entry.key,
+        record: entry,
+        time,
+        expires: keepMs === undefined ? undefined : time + keepMs,
+      }),
     }
   }
   if (!reader.names.isKeyOf(entry, entry.name!, entry.key!)) {

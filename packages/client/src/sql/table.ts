@@ -8,6 +8,7 @@
  */
 import type { StatementSync } from 'node:sqlite'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { partitionedNameBytes } from '@cipherlog/format'
 import type { Value } from '../model/content.ts'
 import { isBytes } from '../model/realm.ts'
 import type { UnreadableValue } from '../read/listing.ts'
@@ -30,8 +31,8 @@ export interface TableLayout {
 export interface Row {
   /** The stored key under the current name key, or the position of an append. */
   readonly key: Uint8Array | string
-  /** The stored key of the value, if that is under an earlier name key. */
-  readonly earlierKey?: Uint8Array | undefined
+  /** The stored key of the value, if that is under an earlier name key; the partition id of an append. */
+  readonly otherKey?: Uint8Array | undefined
   readonly record: Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'position' | 'client' | 'subjectId'>
   readonly time: number
   readonly expires: number | undefined
@@ -130,6 +131,7 @@ export class Table {
       addRows: adding(`${rows} (${columns.join()})`, columns.length, this.#rowsPerInsert),
       remove: removing('key = ?'),
       removeEarlier: removing('earlier = ?'),
+      removeRange: removing('key between ? and ? and length(key) = ?'),
       removeSubject: removing('subject = ? and origin in (select value from json_each(?))'),
       forgetSubject: database.prepare(`delete from ${gone} where subject = ?`),
       forgetSubjects: database.prepare(`delete from ${gone}`),
@@ -182,6 +184,13 @@ export class Table {
     this.#statements.removeEarlier.run(key)
   }
 
+  removePartition(id: Uint8Array): void {
+    const last = new Uint8Array(partitionedNameBytes).fill(0xff)
+    last.set(id)
+    this.#statements.removeRange.run(id, last, last.length)
+    this.#statements.removeEarlier.run(id)
+  }
+
   /**
    * Removes the rows of a subject that were written in one of these logs.
    * @returns whether the file may have traces of the subject.
@@ -221,7 +230,7 @@ export class Table {
   }
 
   #cellsOf(row: Row): Cells {
-    const { key, earlierKey = null, record, time, expires = null } = row
+    const { key, otherKey = null, record, time, expires = null } = row
     const { name, tags = {}, partition = null, value, position, subjectId = null } = record
     const { namespace, isLog, columns, keepsMisfits = false } = this.#layout
     const id = ++this.#lastId
@@ -267,7 +276,7 @@ export class Table {
     const ofKey = [
       key,
       hasRow ? id : null,
-      earlierKey,
+      otherKey,
       subjectId,
       origin,
       expires,

@@ -7,7 +7,7 @@
  * Invariant: results are handed over in the order of the calls.
  */
 import { CipherlogError, sleep, type Random, type TimedClock } from '@cipherlog/core'
-import { babyJubjub, proveAmount, type AmountStatement, type ProvenAmount } from '@cipherlog/crypto/zk'
+import type { AmountStatement, ProvenAmount } from '@cipherlog/crypto/zk'
 import { importProvingThreads } from '#runtime'
 import type { ProvingThreads } from '../node/proving-threads.ts'
 import type { ProveStage } from './prover.ts'
@@ -109,6 +109,7 @@ export class RangeProver {
       this.#threads ??= importProvingThreads().then(({ ProvingThreads }) => new ProvingThreads())
       return (await this.#threads).prove(group.map(({ job }) => job))
     }
+    const { babyJubjub, proveAmount } = await import('./zk-provers.ts')
     const proven: ProvenAmount[] = []
     for (const { job } of group) {
       // The event loop gets a turn between two proofs.

@@ -1,5 +1,5 @@
 /**
- * Erases blinded names and subjects, and reports the progress of erasures. A name or a subject is erased as soon as the
+ * Erases blinded names, partitions and subjects, and reports the progress of erasures. Each is erased as soon as the
  * log has applied the command: no replica serves its contents any more. Replicas then remove the contents from their
  * disks, and each signs a statement when it has finished.
  */
@@ -15,13 +15,15 @@ import {
 } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
-import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
+import { erasureStatement, signedErasureStatement, wholePartition, type CosignerMember } from '@cipherlog/format'
+import { partitionErasuresSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import type { Connection, ReplicaErasures } from '../transport/connection.ts'
 import { memberAt } from '../transport/quorum-read.ts'
 import type { LogId } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
+import { requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
@@ -71,16 +73,27 @@ export const erasureOptionKinds: OptionKinds<ErasureOptions> = { ...callOptionKi
 /** The result of an erasing call, or the positions of its commands. */
 export type Erased = string | Pick<Done, 'position'> | readonly (string | Pick<Done, 'position'>)[]
 
-/** The last position in each log: replicas carry erasures out in order. */
-export function positionsOf(erased: Erased): string[] {
-  const last = new Map<string, string>()
-  for (const each of Array.isArray(erased) ? (erased as readonly (string | Done)[]) : [erased as string | Done]) {
-    const position = typeof each === 'string' ? each : each.position
-    const { origin, leaf } = parsePosition(position)
-    const before = last.get(origin)
-    if (before === undefined || parsePosition(before).leaf < leaf) last.set(origin, position)
+/** Keeps the last erasure in each log, because replicas carry erasures out in order. */
+export class LastErasures<T extends Pick<Done, 'position'> = Done> {
+  readonly #byOrigin = new Map<string, T>()
+
+  note(erasure: T): T {
+    const { origin, leaf } = parsePosition(erasure.position)
+    const before = this.#byOrigin.get(origin)
+    if (before === undefined || parsePosition(before.position).leaf < leaf) this.#byOrigin.set(origin, erasure)
+    return erasure
   }
-  return [...last.values()]
+
+  get all(): T[] {
+    return [...this.#byOrigin.values()]
+  }
+}
+
+/** The last position in each log. */
+export function positionsOf(erased: Erased): string[] {
+  const last = new LastErasures<Pick<Done, 'position'>>()
+  for (const each of [erased].flat()) last.note(typeof each === 'string' ? { position: each } : each)
+  return last.all.map(({ position }) => position)
 }
 
 type ErasureContext = Pick<LogContext, 'view' | 'clock'>
@@ -200,10 +213,12 @@ export interface BlindedName {
   readonly key: Uint8Array
 }
 
-/** Names and subjects in blinded form, such as those that a restore from an older backup has brought back. */
+/** Names, subjects and partitions in blinded form, such as those that a restore from an older backup has brought back. */
 export interface BlindedErasures {
   readonly names: readonly BlindedName[]
   readonly subjects: readonly Uint8Array[]
+  /** Each with its id, 16 bytes. Files have partitions of their own. Requires rules 7. */
+  readonly partitions?: readonly { readonly namespace: string; readonly partition: Uint8Array }[] | undefined
 }
 
 /** @deprecated Use {@link BlindedName}. */
@@ -220,14 +235,30 @@ export function eraseKey(
   return writer.write({ place: { namespace, machine: 'kv', op: eraseOperation, key } }, { deadline })
 }
 
+/** Erases all earlier records that are stored under a partition id. */
+export async function erasePartitionId(
+  writer: Writer,
+  { namespace, partition }: NonNullable<BlindedErasures['partitions']>[number],
+  deadline: Deadline | undefined,
+): Promise<Done> {
+  const definition = await writer.contexts.beforeSending(deadline, () =>
+    writer.view.find(({ registry }) => registry.namespace(namespace)),
+  )
+  const machine = definition?.machine === 'log' ? 'log' : 'kv'
+  const place = { namespace, machine, op: eraseOperation, key: partition } as const
+  return writer.write({ place, args: wholePartition(partition) }, { deadline })
+}
+
 /** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */
 export function eraseBlinded(
   writer: Writer,
-  { names, subjects }: BlindedErasures,
+  { names, subjects, partitions = [] }: BlindedErasures,
   options: CallOptions,
 ): Promise<Done[]> {
   return withDeadline(writer.clock, options, async (deadline) => {
     const done: Done[] = []
+    if (partitions.length > 0) await requireRules(writer.view, partitionErasuresSince, 'erasures of partitions')
+    for (const each of partitions) done.push(await erasePartitionId(writer, each, deadline))
     for (const name of names) done.push(await eraseKey(writer, name, deadline))
     return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
   })

@@ -15,7 +15,11 @@ export const isFaultOfWriter = (problem: string): boolean => !problemsOfReader.h
  * Whether a keyring has every key version to which the envelope of a command can be wrapped or rewrapped, apart from the
  * destroyed ones. If a key is still missing for that envelope, nobody has it.
  */
-export async function hasEveryKey(keyring: Keyring, registry: Registry, head: CommandHead): Promise<boolean> {
+export async function hasEveryKey(
+  keyring: Keyring,
+  registry: Registry,
+  head: Pick<CommandHead, 'keyset' | 'keyEpoch'>,
+): Promise<boolean> {
   const keyset = registry.keyset(head.keyset)
   if (keyset?.versions.has(head.keyEpoch) !== true) return false
   for (const version of keyset.versions.values()) {

@@ -130,7 +130,7 @@ export class SealContexts {
       proven,
       namespace,
       active:
-        machine === 'kv' && op === 'erase'
+        machine !== 'application' && op === 'erase'
           ? versionForErasure(proven, namespace.keyset)
           : activeVersion(proven, namespace.keyset),
       keyVersions: ofView.keyVersions,

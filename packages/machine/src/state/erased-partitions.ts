@@ -5,26 +5,12 @@
  * Invariant: no verdict, answer or snapshot depends on whether a replica has deleted such a value yet.
  */
 import { Batched, batchesOf, compareBytes, concatBytes, encode, release, type Sequence } from '@cipherlog/core'
-import {
-  partitionOfKey,
-  storedErasure,
-  storedValue,
-  suites,
-  type NamespaceDefinition,
-  type SnapshotPair,
-  type StoredErasure,
-} from '@cipherlog/format'
+import { partitionOfKey, storedErasure, storedValue, type SnapshotPair, type StoredErasure } from '@cipherlog/format'
 import { isAfter } from './positions.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, type ReadableState, type State } from './state.ts'
 
 type Records = Pick<State, 'get'>
-
-/** The names of an ordered namespace are clear, and have no partition id. */
-export function hasErasablePartitions({ machine, application, ordered, suite }: NamespaceDefinition): boolean {
-  const isBuiltIn = (machine === 'kv' || machine === 'log') && application === undefined
-  return isBuiltIn && ordered !== true && suite === suites.hpkeXwing
-}
 
 /** The newest erasure of the partition that a stored key belongs to. */
 export function partitionErasureOf(

@@ -33,6 +33,7 @@ import {
 import type { SettleLeaf } from '@cipherlog/format/rescue'
 import { storedSubjectErasure } from '@cipherlog/format/state'
 import {
+  hasErasablePartitions,
   erasureEndsBatchSince,
   erasuresSince,
   partitionErasuresSince,
@@ -44,7 +45,7 @@ import {
 import { hasExactly } from './head-parts.ts'
 import { argumentsOf } from './command-arguments.ts'
 import { storedEnvelopeOf, type EnvelopeOwners } from './envelopes.ts'
-import { hasErasablePartitions, partitionErasureOf } from './erased-partitions.ts'
+import { partitionErasureOf } from './erased-partitions.ts'
 import { isAfter, positionOf } from './positions.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'

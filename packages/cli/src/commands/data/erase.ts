@@ -1,6 +1,6 @@
-/** `cipherlog erase`: erases a name or a subject, and waits until every replica has signed that its disk is clear. */
+/** `cipherlog erase`: erases a name, a subject or a partition, and waits until every replica has signed that its disk is clear. */
 import { resolve } from 'node:path'
-import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
+import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
@@ -17,6 +17,9 @@ import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
 interface EraseOptions extends PartitionOptions {
   readonly subject?: string
+  readonly wholePartition?: string
+  readonly namespaces?: readonly string[]
+  readonly dryRun?: boolean
   readonly list?: string
   readonly export?: string
   readonly from?: string
@@ -31,14 +34,19 @@ const outOfReach =
 
 export function addErase(program: CliCommand): void {
   const erase = withPartition(program.command('erase'))
-    .summary('permanently erase a name or a subject')
-    .description('erase all values that a name ever had (kv), or all data of a subject, from every replica')
+    .summary('permanently erase a name, a subject or a partition')
+    .description(
+      'erase all values that a name ever had (kv), or all data of a subject or a partition, from every replica',
+    )
     .argument('[namespace]', 'the namespace of the name')
     .argument('[name]', 'the name to erase')
     .option(
       '--subject <subject>',
       'erase everything that was written with this subject, in all namespaces and partitions',
     )
+    .option('--whole-partition <name>', 'erase all records and files of this partition, such as a tenant')
+    .option('--namespaces <name...>', 'with --whole-partition: the log and kv namespaces in which it is erased')
+    .option('--dry-run', 'with --whole-partition: erase nothing, but count the records')
     .option('--list <file>', 'erase everything on a list that --export wrote')
     .option(
       '--export <file>',
@@ -48,9 +56,15 @@ export function addErase(program: CliCommand): void {
     .option('--status <position...>', 'show the progress of earlier erasures, by the positions that they printed')
   withErasureOptions(erase).handle(
     async (context, namespace: string | undefined, name: string | undefined, options: EraseOptions) => {
-      const { subject, list, status, timeout, yes = false, export: exported, from } = options
-      if ([name, subject, list, status, exported].filter((each) => each !== undefined).length !== 1)
-        throw new UsageError('Give a namespace and a name, or --subject, --list, --status or --export. See --help.')
+      const { subject, wholePartition, list, status, timeout, yes = false, export: exported, from } = options
+      if ([name, subject, wholePartition, list, status, exported].filter((each) => each !== undefined).length !== 1)
+        throw new UsageError(
+          'Give a namespace and a name, or --subject, --whole-partition, --list, --status or --export. See --help.',
+        )
+      if (wholePartition !== undefined) {
+        await erasePartition(context, wholePartition, options)
+        return
+      }
       if (exported !== undefined) {
         await exportErasures(context, exported, from)
         return
@@ -93,6 +107,40 @@ export function addErase(program: CliCommand): void {
   )
 }
 
+async function erasePartition(
+  context: Context,
+  partition: string,
+  { namespaces, dryRun = false, yes, timeout }: EraseOptions,
+): Promise<void> {
+  const { output } = context
+  if (partition === '') throw new UsageError('--whole-partition is empty. Give the name of the partition.')
+  if (namespaces === undefined)
+    throw new UsageError('Name the namespaces of the partition, as in --namespaces activity attachments.')
+  await withLog(context, async (log) => {
+    const counts = await log.countPartition(partition, { namespaces })
+    const rows = counts.map(({ namespace, records, uploads }) => [namespace, String(records), String(uploads)])
+    const text = table(['namespace', 'records', 'uploads'], rows)
+    if (dryRun) output.result({ partition, counts }, text)
+    else output.note(text)
+    if (counts.every(({ records, uploads }) => records + uploads === 0))
+      output.note(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
+    if (dryRun) return output.note('Nothing was erased.')
+    await confirmErasure(context, `the whole partition ${partition} in ${namespaces.join(', ')}`, yes)
+    const done = await log.erasePartition(partition, { namespaces }).catch((error: unknown) => {
+      output.note('The partition may be partly erased. Run the same command again to finish it.')
+      throw error
+    })
+    output.note(`The partition ${partition} can no longer be read. The replicas are now removing it from their disks.`)
+    await waitForErasure(
+      context,
+      log,
+      done.map(({ position }) => position),
+      timeout,
+      { counts },
+    )
+  })
+}
+
 export function withErasureOptions(command: CliCommand): CliCommand {
   return command
     .addOption(
@@ -123,7 +171,7 @@ function requireNames({ view }: Cipherlog, namespace: string): void {
   if (machine === undefined || machine === 'kv') return
   throw new UsageError(
     machine === 'log'
-      ? `${namespace} is a log, whose records are erased by their subject: \`cipherlog erase --subject SUBJECT\``
+      ? `${namespace} is a log, whose records are erased by their subject: \`cipherlog erase --subject SUBJECT\`, or with --whole-partition.`
       : `${namespace} is a ${machine}, and only names of a kv can be erased.`,
   )
 }
@@ -179,7 +227,7 @@ export async function waitForErasure(
   log: Cipherlog,
   positions: readonly string[],
   timeoutMs: number,
-  found: { readonly wasStored?: boolean } = {},
+  found: { readonly wasStored?: boolean; readonly counts?: readonly PartitionCount[] } = {},
 ): Promise<void> {
   let status = await log.erasureStatus(positions)
   try {

@@ -2,6 +2,7 @@
 import type { Value } from '@cipherlog/client'
 import { z } from 'zod'
 import { digestHeaders } from './content-digest.ts'
+import { erasureRoutes } from './erasure-routes.ts'
 import { fileRoutes } from './file-routes.ts'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
@@ -14,6 +15,7 @@ export const routes: readonly Route[] = [
   ...fileRoutes,
   ...sqlRoutes,
   ...logRoutes,
+  ...erasureRoutes,
   route({
     id: 'describe',
     method: 'GET',

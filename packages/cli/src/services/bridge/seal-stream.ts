@@ -4,7 +4,8 @@
  * Invariant: a batch of messages and the new offset are one atomic write, on the condition that the offset has not changed. So
  * the offset always names the last sealed message, whichever process dies, and however many bridges run.
  */
-import { RejectedError, type Cipherlog, type Kv } from '@cipherlog/client'
+import { Cipherlog, RejectedError, type Kv } from '@cipherlog/client'
+import { findPartitionErasure } from '@cipherlog/client/watch/partition-history'
 import { CipherlogError } from '@cipherlog/core'
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { z } from 'zod'
@@ -86,7 +87,7 @@ class Sealer {
       const { data } = offsetShape.safeParse(stored.value)
       if (data === undefined) throw this.#foreignValue(offsetName)
       this.#offset = { ...data, position: stored.position }
-    }
+    } else await this.#checkNotErased()
     const { created, lastSequence } = await this.#stream.state()
     this.#created = created
     await this.#checkSameStream()
@@ -100,6 +101,19 @@ class Sealer {
       }
       if (once === true && pending === 0) return this.#checkEnd(lastSequence)
     }
+  }
+
+  /** An erasure takes the offset too, and the stream may still have the erased messages. */
+  async #checkNotErased(): Promise<void> {
+    const { namespace, partition, since, signal } = this.#options
+    const erasure = await findPartitionErasure(Cipherlog.contextOf(this.#log), this.#kv, signal)
+    if (erasure === undefined || (since?.getTime() ?? 0) >= erasure.logTime) return
+    const time = new Date(erasure.logTime).toISOString()
+    throw new CipherlogError(
+      'ERR_BRIDGE_OFFSET',
+      `Partition ${partition} of ${namespace} was erased, and the bridge would seal its old messages again. To seal only the newer ones, add --since ${time}.`,
+      { details: { since: time } },
+    )
   }
 
   /** No later message shows that a stream has deleted its newest ones. */

@@ -1,6 +1,6 @@
 /**
  * Checks a replica's claim that a body is gone. The reason lies later on the log, so the entry waits while the signed heads are
- * read up to the present. They give `judgeBody` its facts: the erasures of the key or subject, and the end of the value.
+ * read up to the present. They give `judgeBody` its facts: the erasures of the key, partition or subject, and the end of the value.
  *
  * Replicas do not serve an erased envelope, so its subject is unknown. The log must then have the erasure of a subject in its
  * keyset, and a quorum must call that envelope erased.
@@ -12,6 +12,7 @@ import {
   expiryTime,
   isBodyGone,
   leafKinds,
+  partitionOfKey,
   readPolicies,
   suites,
   verdicts,
@@ -28,7 +29,7 @@ import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } 
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
 import { kindOf, provenLeaves } from './proven-leaves.ts'
-import { keyName, RemovalRules } from './removal-rules.ts'
+import { keyName, partitionName, RemovalRules } from './removal-rules.ts'
 
 const envelopesMax = 4096
 /** For so long, a registry that was fetched for this purpose shows that the client lacks a grant. */
@@ -49,7 +50,7 @@ export interface Claim extends Place, Pick<WatchEntry, 'position' | 'logTime'> {
 /** The result of the search between a claim and the cursor. */
 interface Search {
   cursor: string | undefined
-  /** By key: its newest erasure. */
+  /** By key or partition: its newest erasure. */
   readonly erased: Map<string, Place>
   /** By key of a namespace with retention: its newest write. */
   readonly written: Map<string, Place>
@@ -131,13 +132,16 @@ export class GoneBodies {
   async #isExplained(claim: Claim, signal: AbortSignal): Promise<boolean> {
     const { head, logTime } = claim
     const rules = this.#rules
-    // The key of an append is its partition, so no later command replaces or erases it.
+    // The key of an append is its partition, so no later command replaces it.
     const name = head.op === 'append' || head.key === undefined ? undefined : keyName(head.namespace, head.key)
-    const isLater = (what: 'erased' | 'written'): boolean =>
-      name !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(name)))
+    const partition = partitionOfKey(head.key)
+    const isLater = (what: 'erased' | 'written', of = name): boolean =>
+      of !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(of)))
     const { view } = this.#whole
     const canErase = head.suite === suites.hpkeXwing && !isOwn(view, head.namespace)
-    const isErased = isLater('erased') || (name !== undefined && rules.listsKey(name, logTime))
+    const isErased = [name, partition && partitionName(head.namespace, partition)].some(
+      (each) => each !== undefined && (isLater('erased', each) || rules.listsKey(each, logTime)),
+    )
     const expiry = head.args && argumentsIn(head.args)?.expiry
     const hasEnded =
       head.op !== 'put' || isLater('written') || (expiry !== undefined && expiryTime(expiry, logTime) <= this.#now)
@@ -225,9 +229,11 @@ export class GoneBodies {
     }
     if (!mayErase) return
     const verified = verifyLeaf({ entry: read.record, signed: read.signed }, 'proven')
-    const { names, subjects } = erasuresOf(verified, (namespace) => isOwn(view, namespace))
+    const { names, subjects, partitions } = erasuresOf(verified, (namespace) => isOwn(view, namespace))
     for (const { namespace, key, command = 0 } of names)
       search.erased.set(keyName(namespace, key), { generation, leaf, command })
+    for (const { namespace, key, command = 0 } of partitions)
+      search.erased.set(partitionName(namespace, key), { generation, leaf, command })
     for (const { keyset } of subjects) this.#keysetsWithErasure.add(toHex(keyset!))
   }
 }

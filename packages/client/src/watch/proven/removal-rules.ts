@@ -12,12 +12,14 @@ interface Period {
 }
 
 export const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
+/** Differs from the result of {@link keyName} for a plaintext name with the same bytes. */
+export const partitionName = (namespace: string, id: Uint8Array): string => `${keyName(namespace, id)}*`
 
 export class RemovalRules {
   readonly #view: RegistryView
   /** By namespace. */
   readonly #periods = new Map<string, Period[]>()
-  /** By key: when the newest log began that lists its erasure. Generations would not do, because the root log counts its own. */
+  /** By key or partition: when the newest log began that lists its erasure. Generations would not do, because the root log counts its own. */
   readonly #listedKeys = new Map<string, number>()
   #listedSubjectsAt = 0
   /** Lists whose restore has not been read yet. */
@@ -93,7 +95,8 @@ export class RemovalRules {
   #seeList(startedAt: number, list: ListedErasures | undefined): void {
     if (list === undefined) return
     if (list.subjects.length > 0) this.#listedSubjectsAt = Math.max(this.#listedSubjectsAt, startedAt)
-    for (const name of list.names.map((each) => keyName(...each))) {
+    const partitions = list.partitions?.map((each) => partitionName(...each)) ?? []
+    for (const name of [...list.names.map((each) => keyName(...each)), ...partitions]) {
       this.#listedKeys.set(name, Math.max(startedAt, this.#listedKeys.get(name) ?? 0))
     }
   }

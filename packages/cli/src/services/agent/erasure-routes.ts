@@ -1,0 +1,70 @@
+/** The agent's calls that erase a partition, and that follow an erasure. */
+import { toBase64 } from '@cipherlog/core'
+import { z } from 'zod'
+import { callQuery, position, present, route } from './route.ts'
+
+const query = z.strictObject(callQuery)
+const target = z.strictObject({
+  partition: z.string().min(1),
+  namespaces: z.array(z.string()).min(1).describe('The `log` and `kv` namespaces, including those of files.'),
+})
+const erased = z.strictObject({ positions: z.array(position).min(1) })
+
+const erase = route({
+  id: 'erasePartition',
+  method: 'POST',
+  path: '/v1/partitions/erase',
+  summary: 'Erase all records of a partition permanently; repeat the call after an error',
+  query,
+  body: target,
+  answer: erased,
+  async handle({ log, query: { timeoutMs }, body: { partition, namespaces } }) {
+    const done = await log.erasePartition(partition, { namespaces, timeoutMs })
+    return { json: { positions: done.map((each) => each.position) } }
+  },
+})
+
+const count = route({
+  id: 'countPartition',
+  method: 'POST',
+  path: '/v1/partitions/count',
+  summary: 'Count the records that the erasure of a partition would remove',
+  query,
+  body: target,
+  answer: z.strictObject({
+    counts: z.array(z.strictObject({ namespace: z.string(), records: z.int(), uploads: z.int() })),
+  }),
+  async handle({ log, query: { timeoutMs }, body: { partition, namespaces }, untilLeft }) {
+    const counts = await log.countPartition(partition, { namespaces, timeoutMs, signal: untilLeft() })
+    return { json: { counts: counts.map((each) => ({ ...each })) }, isRead: true }
+  },
+})
+
+const status = route({
+  id: 'erasureStatus',
+  method: 'POST',
+  path: '/v1/erasures/status',
+  summary: 'Show which replicas have signed that erased records are gone from their disks',
+  query,
+  body: erased,
+  answer: z.strictObject({
+    isDone: z.boolean(),
+    replicas: z.array(
+      z.strictObject({
+        replica: z.string(),
+        isDone: z.boolean(),
+        step: z.string().optional().describe('The step for which the replica waits.'),
+        statement: z.base64().optional().describe('Its signed statement.'),
+      }),
+    ),
+  }),
+  async handle({ log, query: { timeoutMs }, body: { positions } }) {
+    const found = await log.erasureStatus(positions, { timeoutMs })
+    const replicas = found.replicas.map(({ replica, isDone, step, statement }) =>
+      present({ replica, isDone, step, statement: statement && toBase64(statement) }),
+    )
+    return { json: { isDone: found.isDone, replicas }, isRead: true }
+  },
+})
+
+export const erasureRoutes = [erase, count, status]

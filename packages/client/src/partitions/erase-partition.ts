@@ -1,0 +1,160 @@
+/**
+ * `log.erasePartition` and `log.countPartition` (docs/reference/partition-erasure.md).
+ *
+ * Invariant: every namespace is checked, and its files and index entries are read, before the first command is sent.
+ */
+import { PolicyError } from '@cipherlog/core'
+import { erasesPartition, readPolicies, type NamespaceDefinition } from '@cipherlog/format'
+import { hasErasablePartitions, partitionErasuresSince } from '@cipherlog/registry'
+import { isPartitionOfFiles, type FileHost } from '../files/layout.ts'
+import { checkMayWrite } from '../keys/identity.ts'
+import type { NameScope } from '../keys/names.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { checkedPartition } from '../model/content.ts'
+import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { erasePartitionId, LastErasures } from '../values/erasures.ts'
+import { eraseOperation } from '../values/subject.ts'
+import { checkGrant, findNamespace, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
+import { erased, type LogContext } from '../watch/log-entry.ts'
+import { partitionHistory } from '../watch/partition-history.ts'
+import type { Done } from '../write/done.ts'
+import type { Writer } from '../write/writer.ts'
+import { planEntries } from './partition-entries.ts'
+import { PartitionFiles } from './partition-files.ts'
+
+/** Options of `erasePartition` and `countPartition`. `timeoutMs` limits the whole call. */
+export interface PartitionErasureOptions<Name extends string = string> extends CallOptions {
+  /** The `log` and `kv` namespaces, including those of files. The partition keeps its records in all others. */
+  readonly namespaces: readonly Name[]
+}
+
+/** The size of a partition in one namespace. */
+export interface PartitionCount {
+  readonly namespace: string
+  /** Its appends, or its values with their old versions and deletions. */
+  readonly records: number
+  /** The uploads of its files, including replaced, deleted and unfinished ones. */
+  readonly uploads: number
+}
+
+export interface PartitionContext {
+  readonly host: FileHost
+  readonly log: LogContext
+  readonly writer: Writer
+}
+
+const optionKinds: OptionKinds<PartitionErasureOptions> = { ...callOptionKinds, namespaces: ['Array'] }
+
+export function erasePartition(
+  context: PartitionContext,
+  partition: string,
+  options: PartitionErasureOptions,
+): Promise<Done[]> {
+  const scopes = scopesOf('erasePartition', partition, options)
+  const { writer } = context
+  return withDeadline(writer.clock, options, async (deadline) => {
+    const plans = await plan(context, scopes, deadline)
+    const [done, last] = [new Array<Done>(), new LastErasures()]
+    for (const { id, files } of plans) {
+      done.push(last.note(await erasePartitionId(writer, id, deadline)))
+      await files?.erase(last)
+    }
+    // An entry holds nothing readable, so no erasure waits for an index.
+    for (const { deleteEntries } of plans) await deleteEntries?.()
+    return [...new Set([...done, ...last.all])]
+  })
+}
+
+export function countPartition(
+  context: PartitionContext,
+  partition: string,
+  options: PartitionErasureOptions,
+): Promise<PartitionCount[]> {
+  const scopes = scopesOf('countPartition', partition, options)
+  return withDeadline(context.writer.clock, options, async (deadline) => {
+    const counts: PartitionCount[] = []
+    for (const { scope, files } of await plan(context, scopes, deadline)) {
+      let records = 0
+      for await (const { op, problem, stored } of partitionHistory(context.log, scope, deadline?.signal)) {
+        // Where the namespace is not public, a replica does not say why it withholds a record.
+        if (erasesPartition(stored.head)) records = 0
+        else if (op !== eraseOperation && problem !== erased) records++
+      }
+      counts.push({ namespace: scope.namespace, records, uploads: files?.count ?? 0 })
+    }
+    return counts
+  })
+}
+
+/** @throws TypeError, RangeError */
+function scopesOf(method: string, given: string, options: Partial<PartitionErasureOptions> = {}) {
+  checkArgument('the partition', given, 'string')
+  const partition = checkedPartition(given)
+  if (isPartitionOfFiles(partition))
+    throw new RangeError('this partition holds the records of files; name the partition with which they were stored')
+  checkOptions(method, options, optionKinds)
+  const { namespaces = [] } = options
+  if (namespaces.length === 0)
+    throw new TypeError(`${method}() needs at least one namespace, as in { namespaces: ['activity'] }`)
+  for (const namespace of namespaces) checkArgument('each namespace', namespace, 'string')
+  return [...new Set(namespaces)].map((namespace) => ({ namespace, partition }))
+}
+
+async function plan(
+  context: PartitionContext,
+  scopes: readonly (NameScope & { partition: string })[],
+  deadline: Deadline | undefined,
+) {
+  const { writer } = context
+  const { view, names, contexts } = writer
+  await contexts.beforeSending(deadline, async () => {
+    // The log would notice a lost grant only halfway, and a new index not at all.
+    await refreshByQuorum(view, () => Promise.resolve([view.logs.root]))
+    await requireRules(view, partitionErasuresSince, 'erasures of partitions')
+    await checkMayWrite(writer.identity, view)
+    for (const { namespace } of scopes) await checkNamespace(writer, namespace)
+  })
+  const plans = []
+  for (const scope of scopes) {
+    const { namespace } = scope
+    const id = { namespace, partition: names.selectionOf(scope, undefined).partition }
+    const isKv = view.current.registry.namespace(namespace)!.machine === 'kv'
+    const files = isKv ? await PartitionFiles.find(context, scope, deadline) : undefined
+    plans.push({ scope, id, files, deleteEntries: await planEntries(context, scope, deadline) })
+  }
+  return plans
+}
+
+/** @throws PolicyError `ERR_POLICY_NAMESPACE`, `ERR_POLICY_GRANT` */
+async function checkNamespace({ view, client }: Writer, name: string): Promise<void> {
+  const definition = view.current.registry.namespace(name) ?? (await findNamespace(view, name, 'log'))
+  const { registry, batchRecord } = view.current
+  const indexes = registry.indexesOf(name)
+  if (indexes?.companion === name) throw notErasable(name, `holds the indexes of ${indexes.namespace}`)
+  if (!hasErasablePartitions(definition)) throw notErasable(name, kindOf(definition))
+  await checkGrant(view, client, name, eraseOperation)
+  const require = (operation: string, purpose: string, namespace = name): void => {
+    if (registry.grantFor(client, namespace, operation, batchRecord.logTime) !== undefined) return
+    throw new PolicyError(
+      'ERR_POLICY_GRANT',
+      `Erasing a partition of ${name} also requires the grant ${operation} there, to ${purpose}. Nothing was erased; ask an operator for it.`,
+      { details: { namespace: name, operation } },
+    )
+  }
+  if (definition.machine === 'kv' && definition.readPolicy !== readPolicies.public) require('read', 'find its files')
+  if (indexes?.definitions === undefined) return
+  for (const operation of ['delete', 'envelope']) require(operation, 'delete its index entries', indexes.companion)
+}
+
+function kindOf({ application, ordered, machine }: NamespaceDefinition): string {
+  if (application !== undefined) return "has an application's own machine"
+  return ordered === true ? 'is ordered' : `is a ${machine}`
+}
+
+function notErasable(namespace: string, reason: string): PolicyError {
+  return new PolicyError(
+    'ERR_POLICY_NAMESPACE',
+    `The namespace ${namespace} ${reason}, so it has no partitions to erase. Nothing was erased; leave it out.`,
+    { details: { namespace } },
+  )
+}
