@@ -109,7 +109,9 @@ async function plan(
   const { view, names, contexts } = writer
   await contexts.beforeSending(deadline, async () => {
     // The log would notice a lost grant only halfway, and a new index not at all.
-    await refreshByQuorum(view, () => Promise.resolve([view.logs.root]))
+    await refreshByQuorum(view, async () => [
+      ...new Set((await Promise.all(scopes.map(({ namespace }) => view.logs.newestOf(namespace)))).flat()),
+    ])
     await requireRules(view, partitionErasuresSince, 'erasures of partitions')
     await checkMayWrite(writer.identity, view)
     for (const { namespace } of scopes) await checkNamespace(writer, namespace)
