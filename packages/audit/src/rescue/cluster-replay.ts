@@ -5,6 +5,7 @@
 import { decode, emptyBytes, encode, equalBytes, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
+  erasuresOf,
   group0,
   leafKinds,
   leafRecord,
@@ -66,6 +67,8 @@ export class ClusterReplay {
   readonly wrapDigests: TableMap<string[]>
   readonly transactions: RescuedTransactions
   readonly erasures = new RescuedErasures()
+  /** The namespaces in which a `settle` leaf of this generation erases a partition. */
+  readonly partitionsErasedIn = new Set<string>()
   readonly values: LostValues
   /** The root log of the newest generation so far. */
   root!: RebuiltLog
@@ -285,6 +288,8 @@ export class ClusterReplay {
     const verified = verifyLeaf({ entry: leaf.record, signed, body: leaf.trailBody }, 'proven')
     const { bundle } = verified
     this.values.see(log, leaf.leafIndex, verified)
+    if (kind === leafKinds.settle && !log.name.isOlder)
+      for (const { namespace } of erasuresOf(verified).partitions) this.partitionsErasedIn.add(namespace)
     if (leaf.leafIndex >= log.held) return
     this.options.onLeaf(log, leaf)
     if (kind === leafKinds.keyEvent && decided.length === 0) this.options.sources.events.add(signed, true)

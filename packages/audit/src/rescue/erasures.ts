@@ -13,12 +13,12 @@ import {
 } from '@cipherlog/format'
 import { settledItemsMax, type SettleLeaf } from '@cipherlog/format/rescue'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
+import { hasErasablePartitions, rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { descendantsOf, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
 import { bundleIn, unlessInvalid, type TrailCopy } from './trail-copy.ts'
 
-type Erased = Pick<SettleLeaf, 'names' | 'subjects'>
+type Erased = Pick<SettleLeaf, 'names' | 'subjects' | 'partitions'>
 
 /** A client erases a subject in all groups within this time, or its call fails. */
 const spreadMsMax = 60_000
@@ -48,7 +48,8 @@ export class RescuedErasures {
     const range = start && unlessInvalid(() => decode(successorStart, decode(unsignedLeaf, start.signed)[0]))
     for await (const leaf of copy.leavesFrom(log?.held ?? 0)) {
       const erased = unlessInvalid(() => erasedInLeaf(leaf.verified, registry))
-      if (erased?.names?.length || erased?.subjects?.length) this.#later.push({ ...erased, range })
+      if (erased?.names?.length || erased?.partitions?.length || erased?.subjects?.length)
+        this.#later.push({ ...erased, range })
       if (log && erased?.subjects?.length && kindOf(leaf.record) === leafKinds.commandBundle) {
         this.see(log, erased, decode(leafRecord, leaf.record).logTime)
       }
@@ -59,9 +60,16 @@ export class RescuedErasures {
   async settle(log: RebuiltLog): Promise<number> {
     const range = log.ledger.role.kept!
     const later = this.#later.filter((each) => each.range === undefined || overlap(each.range, range))
-    const names = later
-      .flatMap((each) => each.names ?? [])
-      .filter(([namespace, key]) => rangeContains(range, routingKeyOf(namespace, key)))
+    const inRange = (kind: 'names' | 'partitions') =>
+      later
+        .flatMap((each) => each[kind] ?? [])
+        .filter(([namespace, key]) => rangeContains(range, routingKeyOf(namespace, key)))
+    const names = inRange('names')
+    // A namespace that was created later has nothing to erase, and must not raise the rules.
+    const partitions = inRange('partitions').filter(([name]) => {
+      const namespace = log.ledger.registry.namespace(name)
+      return namespace !== undefined && hasErasablePartitions(namespace)
+    })
     const lacking = [...this.#subjects.keys()].filter((name) => this.#lacks(log, name))
     const subjects = [
       ...new Set([...later.flatMap((each) => each.subjects ?? []).map((each) => each.map(toHex).join('')), ...lacking]),
@@ -72,7 +80,9 @@ export class RescuedErasures {
     const { erasures: step } = settledItemsMax
     for (let at = 0; at < names.length; at += step) await log.settle({ names: names.slice(at, at + step) })
     for (let at = 0; at < subjects.length; at += step) await log.settle({ subjects: subjects.slice(at, at + step) })
-    return names.length + subjects.length
+    for (let at = 0; at < partitions.length; at += step)
+      await log.settle({ partitions: partitions.slice(at, at + step) })
+    return names.length + subjects.length + partitions.length
   }
 
   /**
@@ -101,20 +111,25 @@ const overlap = (a: KeyRange, b: KeyRange): boolean =>
 export function erasedInLeaf(leaf: VerifiedLeaf, registry: Registry): Erased {
   // The list in a group start concerns the logs before it.
   if (leaf.kind === leafKinds.groupStart) return {}
-  const { names, subjects, listed } = erasuresOf(leaf, (name) => registry.namespace(name)?.application !== undefined)
+  const { names, subjects, partitions, listed } = erasuresOf(
+    leaf,
+    (name) => registry.namespace(name)?.application !== undefined,
+  )
   if (listed !== undefined) return erasedByList(listed, registry)
   return {
     names: names.map(({ namespace, key }) => [namespace, key.slice()]),
+    partitions: partitions.map(({ namespace, key }) => [namespace, key.slice()]),
     subjects: subjects.map(({ keyset, subject }) => [keyset!.slice(), subject.slice()]),
   }
 }
 
 /** The list of a group's restore names subjects in all keysets. */
-export function erasedByList({ names, subjects }: ListedErasures, registry: Registry): Erased {
+export function erasedByList({ names, subjects, partitions }: ListedErasures, registry: Registry): Erased {
   const sealed = registry.namespaces().filter(({ suite, application }) => suite === suites.hpkeXwing && !application)
   const keysets = [...new Set(sealed.map(({ keyset }) => toHex(keyset)))].map((keyset) => fromHex(keyset))
   return {
     names,
+    partitions,
     subjects: keysets.flatMap((keyset) => subjects.map((subject): [Uint8Array, Uint8Array] => [keyset, subject])),
   }
 }

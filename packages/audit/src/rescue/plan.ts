@@ -35,6 +35,8 @@ export interface RescuePlan {
   readonly covers: { readonly from: number; readonly to: number }
   /** The numbers of key events that the root log took from groups, of finished transactions, and of repeated erasures. */
   readonly added: { readonly keyEvents: number; readonly transactions: number; readonly erasures: number }
+  /** The namespaces in which the erasure of a partition is repeated. */
+  readonly partitionsErasedIn: readonly string[]
   /** The signed key events that the sources have beyond the root log's end. A restore repeats the revocations among them. */
   readonly laterEvents: readonly Uint8Array[]
   /** One sentence for each thing that is not whole. */

@@ -8,7 +8,7 @@ import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { RescuedLog } from '@cipherlog/format/rescue'
 import { fillWraps } from '@cipherlog/machine'
-import { rescuedNote, rescueRules, tailOf, verifyGroupCheckpoint } from '@cipherlog/registry'
+import { partitionErasuresSince, rescuedNote, rescueRules, tailOf, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { BaseChoice, NoValidBase, type BaseOptions } from './bases/base-choice.ts'
 import { proveValues } from './bases/needed-tiles.ts'
 import { checkTimeOfBase, checkTransactions, lookBack } from './bases/skipped-leaves.ts'
@@ -154,13 +154,19 @@ async function rescueWith(
     await writeWraps(cluster, sources, options, hasBases)
     const tails = await publish(cluster, sources, gaps.length > 0)
     const logs = plannedLogs(cluster, whole, options)
-    const rescue = { rules: rescueRules, logs: tails, hasGaps: gaps.length > 0 ? 1 : undefined } as const
+    const partitionsErasedIn = [...cluster.partitionsErasedIn]
+    const rules = Math.max(
+      cluster.root.ledger.registry.rulesVersion,
+      partitionsErasedIn.length > 0 ? partitionErasuresSince : rescueRules,
+    )
+    const rescue = { rules, logs: tails, hasGaps: gaps.length > 0 ? 1 : undefined } as const
     const laterEvents =
       gaps.length > 0 || isPublished ? sources.events.after(cluster.root.ledger.registry.head.number) : []
     return {
       logs,
       covers,
       added,
+      partitionsErasedIn,
       laterEvents,
       lostValues,
       rebuilt: hasBases ? statesOf(cluster) : undefined,

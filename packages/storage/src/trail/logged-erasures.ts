@@ -133,7 +133,7 @@ export async function loggedChanges(
 export async function loggedErasures(trail: string | Disk, from: number): Promise<LoggedErasures[] | undefined> {
   const { erasures, unread, size } = await loggedChanges(trail, from)
   if (size === 0 || unread.length > 0) return undefined
-  return erasures.map(({ leaf, names, subjects }) => ({ leaf, names, subjects }))
+  return erasures.map(({ leaf, names, subjects, partitions }) => ({ leaf, names, subjects, partitions }))
 }
 
 /** The leaves that some copy of a log should have, and that none has verified. All must have been read from the same leaf on. */
@@ -168,13 +168,14 @@ async function readItems(disk: Disk, row: TileRowFormat, tile: number): Promise<
 
 /** The bytes are copied, because a view would keep a whole piece of the pack. */
 function scopedErasuresOf(leaf: VerifiedLeaf): ScopedErasures | undefined {
-  const { names, subjects, listed } = erasuresOf(leaf)
-  if (names.length + subjects.length === 0) return undefined
+  const { names, subjects, partitions, listed } = erasuresOf(leaf)
+  if (names.length + subjects.length + partitions.length === 0) return undefined
   // The leaf of a rescue keeps only the keyset of each command. No namespace and no client have these names.
   const client = leaf.bundle?.client.slice() ?? new Uint8Array(16)
   return {
     names: names.map(({ namespace, key }) => [namespace, key.slice()]),
     subjects: subjects.map(({ subject }) => subject.slice()),
+    ...(partitions.length > 0 && { partitions: partitions.map(({ namespace, key }) => [namespace, key.slice()]) }),
     ...(listed === undefined && {
       scopes: subjects.map(({ namespace = '*', keyset }) => ({ namespace, keyset: keyset!.slice(), client })),
     }),

@@ -5,6 +5,7 @@
  * | key | value |
  * | --- | --- |
  * | `body NAMESPACE KEY POSITION` | none: a body of that name |
+ * | `append NAMESPACE PARTITION POSITION` | none: the body of an append to that partition |
  * | `newest NAMESPACE KEY` | the position of its value, under retention |
  * | `ended NAMESPACE TIME POSITION` | none: retention counts from that time |
  * | `until POSITION` | the time at which that value was replaced or deleted |
@@ -22,6 +23,7 @@ import {
   commandArguments,
   expiryTime,
   keyEnvelope,
+  partitionOfKey,
   suites,
   verdicts,
   type CommandHead,
@@ -83,7 +85,7 @@ export class ContentIndex {
     this.#logs = logs
   }
 
-  /** Takes every command but the erasures of names. */
+  /** Takes every command but the erasures of names and partitions. */
   see(seen: SeenCommand): void {
     const { head, verdict, time, log } = seen
     const { op, namespace, args } = head
@@ -105,6 +107,7 @@ export class ContentIndex {
     }
     if (head.ciphertext === undefined) return
     if (name !== undefined) store.mark(`body ${name} ${position}`)
+    else if (head.key !== undefined) store.mark(`append ${nameOf(namespace, head.key)} ${position}`)
     if (seen.hasRetention) {
       const expiry = isApplied && op === 'put' && args ? decode(commandArguments, args).expiry : undefined
       if (expiry !== undefined) end(expiryTime(expiry, time))
@@ -146,10 +149,22 @@ export class ContentIndex {
 
   /** @param name - the result of {@link nameOf}. It is skipped if another group has it. */
   async eraseName(log: number, name: string): Promise<void> {
-    const [namespace, key] = name.split(' ')
-    if (!this.#serves(log, routingKeyOf(namespace!, fromHex(key!)))) return
+    if (!this.#servesName(log, name)) return
     this.#store.delete(`newest ${name}`)
     for await (const [found] of this.#store.entries(`body ${name} `)) this.#removeBody(found, 'erased')
+  }
+
+  /** @param partition - the result of {@link nameOf} for its id. It is skipped if another group has it. */
+  async erasePartition(log: number, partition: string): Promise<void> {
+    if (!this.#servesName(log, partition)) return
+    for (const kind of ['newest', 'body', 'append']) {
+      for await (const [found] of this.#store.entries(`${kind} ${partition}`)) {
+        // A writer can make a key of another length begin with the same bytes.
+        if (partitionOfKey(fromHex(found.split(' ')[2]!)) === undefined) continue
+        if (kind === 'newest') this.#store.delete(found)
+        else this.#removeBody(found, 'erased')
+      }
+    }
   }
 
   /** @param subject - in hex, followed by a space and the keyset unless it is erased in all keysets. */
@@ -261,6 +276,11 @@ export class ContentIndex {
   /** Also true for the log itself. */
   #precedes(log: number, other: number): boolean {
     return log === other || descendantsOf(this.#logs[log]!).has(this.#logs[other]!)
+  }
+
+  #servesName(log: number, name: string): boolean {
+    const [namespace, key] = name.split(' ')
+    return this.#serves(log, routingKeyOf(namespace!, fromHex(key!)))
   }
 
   #serves(log: number, routingKey: Uint8Array): boolean {

@@ -6,7 +6,7 @@
  */
 import { BoundedCache, decode, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { erasuresOf, keyEnvelope, verdicts, type CommandHead } from '@cipherlog/format'
+import { erasuresOf, keyEnvelope, partitionOfKey, verdicts, type CommandHead } from '@cipherlog/format'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import type { Run } from './fetch-run.ts'
 
@@ -16,12 +16,16 @@ const countMax = 4096
 interface Omission {
   readonly leaf: number
   readonly round: number
-  /** The name and the subject whose erasure would explain it. */
+  /** The name, the partition and the subject whose erasure would explain it. */
   readonly causes: readonly (string | undefined)[]
 }
 
 const nameIn = ({ namespace, key }: Pick<CommandHead, 'namespace' | 'key'>): string | undefined =>
   key && `name ${namespace} ${toHex(key)}`
+function partitionIn({ namespace, key }: Pick<CommandHead, 'namespace' | 'key'>): string | undefined {
+  const id = partitionOfKey(key)
+  return id && `partition ${namespace} ${toHex(id)}`
+}
 const subjectIn = (keyset: Uint8Array, subject: Uint8Array | undefined): string | undefined =>
   subject && `subject ${toHex(keyset)} ${toHex(subject)}`
 
@@ -42,15 +46,17 @@ export class Omissions {
     for (const [i, leaf] of run.leaves.entries()) {
       const { bundle, decided, bodies } = leaf
       if (bundle === undefined) continue
-      const { names, subjects } = erasuresOf(leaf)
+      const { names, subjects, partitions } = erasuresOf(leaf)
       const erasures = new Map([
         ...names.map((name) => [name.command, nameIn(name)] as const),
+        ...partitions.map((partition) => [partition.command, partitionIn(partition)] as const),
         ...subjects.map(({ command, keyset, subject }) => [command, subjectIn(keyset!, subject)] as const),
       ])
       const omit = (...causes: Omission['causes']): void => void this.#open.push({ leaf: firstLeaf + i, round, causes })
       for (const [command, head] of bundle.heads.entries()) {
         const { op, args, envelope } = head
-        if (bodies[command] !== 'intact') omit(nameIn(head), envelope && this.#subjects.get(toHex(envelope)))
+        if (bodies[command] !== 'intact')
+          omit(nameIn(head), partitionIn(head), envelope && this.#subjects.get(toHex(envelope)))
         if (decided[command] !== verdicts.applied) continue
         if (erasures.has(command)) erased.set(erasures.get(command), this.#open.length)
         else if (args && head.wraps) {

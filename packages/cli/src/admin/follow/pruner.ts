@@ -61,11 +61,13 @@ interface Progress {
 interface Erased {
   readonly names: readonly string[]
   readonly subjects: readonly string[]
+  readonly partitions: readonly string[]
 }
 
-const erasedBy = ({ names, subjects }: ListedErasures): Erased => ({
+const erasedBy = ({ names, subjects, partitions = [] }: ListedErasures): Erased => ({
   names: names.map((name) => nameOf(...name)),
   subjects: subjects.map((subject) => toHex(subject)),
+  partitions: partitions.map((partition) => nameOf(...partition)),
 })
 
 export class Pruner {
@@ -243,6 +245,9 @@ export class Pruner {
     for (const { subject, keyset } of erased.subjects) subjects.push(`${toHex(subject)} ${toHex(keyset!)}`)
     const names = Map.groupBy(erased.names, ({ command }) => command)
     for (const { namespace, key } of names.get(undefined) ?? []) await index.eraseName(log, nameOf(namespace, key))
+    const partitions = Map.groupBy(erased.partitions, ({ command }) => command)
+    for (const { namespace, key } of partitions.get(undefined) ?? [])
+      await index.erasePartition(log, nameOf(namespace, key))
     let [last, isOwn, hasRetention] = ['', false, false]
     for (const [command, head] of bundle?.heads.entries() ?? []) {
       const { namespace } = head
@@ -252,6 +257,7 @@ export class Pruner {
         hasRetention = this.#progress.limited.some((each) => each === namespace || companionOf(each) === namespace)
       }
       if (names.has(command)) await index.eraseName(log, nameOf(namespace, head.key!))
+      else if (partitions.has(command)) await index.erasePartition(log, nameOf(namespace, head.key!))
       else index.see({ head, verdict: decided[command]!, time, log, leaf, command, isOwn, hasRetention })
     }
   }
@@ -266,7 +272,8 @@ export class Pruner {
       return begins && erasures !== undefined ? [erasedBy(erasures)] : []
     })
     for await (const [, list] of this.#store.entries<Erased>(`listed ${log.group} `)) lists.push(list!)
-    for (const { names, subjects } of lists) {
+    for (const { names, subjects, partitions } of lists) {
+      for (const partition of partitions) await index.erasePartition(log.number, partition)
       for (const name of names) await index.eraseName(log.number, name)
       for (const subject of subjects) await index.eraseSubject(log.number, subject)
     }

@@ -54,7 +54,7 @@ export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | r
     )
   if (rules !== undefined)
     output.note(
-      `The restored cluster follows rules ${rules}, so its nodes, clients and auditors need Cipherlog 0.3.0 or newer.`,
+      `The restored cluster follows rules ${rules}, so its nodes, clients and auditors need Cipherlog ${rules === 6 ? '0.3.0' : '0.5.0'} or newer.`,
     )
   if (accepted !== 'all' && gaps.some((gap) => !accepted.includes(gap))) {
     const message = `The data cannot be made whole. ${gaps.join(' ')} Use a further node or another backup, or accept the loss with --force.`

@@ -164,10 +164,17 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
     const { size, unread, publishedSize, log = '' } = logged
     // Under a damaged origin, erasures from before the backup would look new, and remove later values.
     if (!origin.endsWith(log)) return undefined
-    const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects, scopes }): Erasure[] => [
-      ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
-      ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
-    ])
+    const erasures = logged.erasures.flatMap(
+      ({ leaf, logTime, names, subjects, scopes, partitions = [] }): Erasure[] => [
+        ...partitions.map(([namespace, partition]) => ({
+          partition: { namespace, partition },
+          position: { origin, leaf },
+          logTime,
+        })),
+        ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
+        ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
+      ],
+    )
     const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
     // A restore may have given up groups of an older generation.
     const groups = basename(trail) === 'trail' && logged.groups.size > 0 && { groups: logged.groups }

@@ -69,6 +69,7 @@ export async function commitRestore(
   }))
   const outcome = await repeatEvents(lostEvents(registry, [...lost.events, ...leftOut]), staged, {
     registry,
+    rules: prepared.rules,
     keyring,
     skipsRevocations: options.skipRevocations === true,
     onStart: () => options.onStep?.('Repeating the revocations and settings …'),

@@ -25,6 +25,8 @@ test('an erasure list survives a round trip, also with Windows line endings', ()
 test.each([
   'name customers',
   'name customers 0',
+  'partition activity',
+  'partition activity 0a',
   'subject',
   'subject xy',
   'customers ada',
@@ -58,4 +60,25 @@ test('the policy chain stays within the limit of clients, however many restores 
   expect(chain.length).toBeLessThan(policyChainBytesMax)
   expect(rooms.slice(0, 3)).toEqual([listedErasuresBytesMax, listedErasuresBytesMax, expect.any(Number)])
   expect(fitting([{ name }], rooms.at(-1)).rest).toEqual([{ name }])
+})
+
+test('partitions are listed once for each namespace, and take the room before other erasures', () => {
+  const id = new Uint8Array(16).fill(0xab)
+  const partitions = ['a', 'b', 'a', 'c'].map((namespace, leaf) => ({
+    partition: { namespace, partition: id },
+    position: { ...position, leaf },
+  }))
+  expect(formatErasures([partitions[1]!])).toBe(`partition b ${'ab'.repeat(16)} ${position.origin}#1\n`)
+  expect(parseErasures(formatErasures(partitions))).toEqual(partitions)
+  const { first, rest } = fitting([{ name }, ...partitions], 70)
+  expect(first).toEqual({
+    names: [],
+    subjects: [],
+    partitions: [
+      ['a', id],
+      ['b', id],
+    ],
+  })
+  expect(rest).toEqual([{ partition: partitions[3]!.partition }, { name }])
+  expect(fitting(erasures).first).not.toHaveProperty('partitions')
 })

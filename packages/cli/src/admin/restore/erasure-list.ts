@@ -1,7 +1,9 @@
 /**
  * Lists of erasures, which a restore from an older backup must repeat. Their names are blinded, as on the log. A line
- * is `name`, namespace and key, or `subject` and its bytes, in hex, followed by the position of the erasure:
- * origin#leaf. A line `event` has a signed key event in base64 and its position, and a line `end` says how far a log was
+ * is `name`, namespace and key, or `partition`, namespace and id, or `subject` and its bytes, in hex, followed by the
+ * position of the erasure: origin#leaf.
+ *
+ * A line `event` has a signed key event in base64 and its position, and a line `end` says how far a log was
  * searched: origin#size and the log time there. A line `scope` has the subject, namespace, keyset, client and position of
  * the command behind a line `subject`.
  */
@@ -13,9 +15,10 @@ import { decodeKeyEvent } from '@cipherlog/registry'
 import type { LeafRange } from '@cipherlog/storage'
 import { UsageError } from '../../exit-codes.ts'
 
-/** One name or one subject. */
+/** One name, one partition or one subject. */
 export interface Erasure {
   readonly name?: BlindedErasures['names'][number]
+  readonly partition?: NonNullable<BlindedErasures['partitions']>[number]
   readonly subject?: Uint8Array
   /** Where a command has erased the subject, and whose it was. Absent: in all keysets. */
   readonly scope?: { readonly namespace: string; readonly keyset: Uint8Array; readonly client: Uint8Array } | undefined
@@ -72,6 +75,7 @@ export const generationOf = (origin: string): number => Number(origin.slice(orig
 const hex = '((?:[0-9a-f]{2}){1,512})'
 const position = '(?: (\\S{1,256})#(0|[1-9][0-9]{0,14}))?'
 const namePattern = new RegExp(`^name (\\S+) ${hex}${position}$`)
+const partitionPattern = new RegExp(`^partition (\\S+) ([0-9a-f]{32})${position}$`)
 const subjectPattern = new RegExp(`^subject ${hex}${position}$`)
 const logPosition = '(\\S{1,256}/[0-9]{1,15})#(0|[1-9][0-9]{0,14})'
 const eventPattern = new RegExp(`^event (\\S+) ${logPosition}$`)
@@ -123,10 +127,15 @@ function parseScopes(text: string): Erasure[] {
 const malformed = (line: number): UsageError =>
   new UsageError(`Line ${line + 1} is not part of a list of erasures as \`cipherlog erase --export\` writes it.`)
 
+function targetOf({ name, partition, subject }: Erasure): string {
+  if (partition !== undefined) return `partition ${partition.namespace} ${toHex(partition.partition)}`
+  return name === undefined ? `subject ${toHex(subject!)}` : `name ${name.namespace} ${toHex(name.key)}`
+}
+
 /** A line for each erasure. */
 export function formatErasures(erasures: readonly Erasure[]): string {
-  const lines = erasures.map(({ name, subject, position: at }) => {
-    const what = name === undefined ? `subject ${toHex(subject!)}` : `name ${name.namespace} ${toHex(name.key)}`
+  const lines = erasures.map((erasure) => {
+    const [what, at] = [targetOf(erasure), erasure.position]
     return at === undefined ? what : `${what} ${at.origin}#${at.leaf}`
   })
   return [...new Set(lines)].map((line) => `${line}\n`).join('')
@@ -142,17 +151,27 @@ export function parseErasures(text: string): Erasure[] {
       return [{ name: { namespace: name[1]!, key: fromHex(name[2]!) }, ...positionOf(name[3], name[4]) }]
     }
     if (subject !== null) return [{ subject: fromHex(subject[1]!), ...positionOf(subject[2], subject[3]) }]
+    const [, namespace, id, origin, leaf] = partitionPattern.exec(line) ?? []
+    if (namespace !== undefined)
+      return [{ partition: { namespace, partition: fromHex(id!) }, ...positionOf(origin, leaf) }]
     if (line.trim() === '' || [eventPattern, endPattern, scopePattern].some((pattern) => pattern.test(line))) return []
     throw malformed(i)
   })
 }
 
-/** The blinded names and subjects of a list, without positions and duplicates. */
+/** The blinded names, subjects and partitions of a list, without positions and duplicates. */
 export function blindedOf(erasures: readonly Erasure[]): BlindedErasures {
-  const names = new Map(erasures.flatMap(({ name }) => (name ? [[`${name.namespace} ${toHex(name.key)}`, name]] : [])))
-  const subjects = new Map(erasures.flatMap(({ subject }) => (subject ? [[toHex(subject), subject]] : [])))
-  return { names: [...names.values()], subjects: [...subjects.values()] }
+  const distinct = [...new Map(erasures.map((each) => [targetOf(each), each])).values()]
+  const partitions = distinct.flatMap(({ partition }) => partition ?? [])
+  return {
+    names: distinct.flatMap(({ name }) => name ?? []),
+    subjects: distinct.flatMap(({ subject }) => (subject ? [subject] : [])),
+    ...(partitions.length > 0 && { partitions }),
+  }
 }
+
+export const countListed = ({ names, subjects, partitions = [] }: ListedErasures): number =>
+  names.length + subjects.length + partitions.length
 
 /** Bytes of a policy chain that are reserved for all past and future cosigner sets. */
 const setsBytesMax = 1_048_576
@@ -181,11 +200,18 @@ export function fitting(
   erasures: readonly Erasure[],
   bytesMax = listedErasuresBytesMax,
 ): { readonly first: ListedErasures; readonly rest: Erasure[] } {
-  const { names, subjects } = blindedOf(erasures)
+  const { names, subjects, partitions = [] } = blindedOf(erasures)
   const listed: ListedErasures = { names: [], subjects: [] }
   const rest: Erasure[] = []
   let bytes = encode(listedErasures, listed).length + 8
   const takes = (length: number): boolean => (bytes += length + 8) <= bytesMax
+  // Partitions come first, because only a listed one raises the rules that the rest of them need.
+  const ids: NonNullable<ListedErasures['partitions']> = []
+  for (const partition of partitions) {
+    if (takes(partition.namespace.length + partition.partition.length))
+      ids.push([partition.namespace, partition.partition])
+    else rest.push({ partition })
+  }
   for (const subject of subjects) {
     if (takes(subject.length)) listed.subjects.push(subject)
     else rest.push({ subject })
@@ -194,5 +220,5 @@ export function fitting(
     if (takes(name.namespace.length + name.key.length)) listed.names.push([name.namespace, name.key])
     else rest.push({ name })
   }
-  return { first: listed, rest }
+  return { first: ids.length === 0 ? listed : { ...listed, partitions: ids }, rest }
 }

@@ -6,7 +6,7 @@
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import type { Registry } from '@cipherlog/registry'
+import { hasErasablePartitions, type Registry } from '@cipherlog/registry'
 import { formatErasures, type Erasure } from './erasure-list.ts'
 
 export interface ScopedErasures {
@@ -41,6 +41,21 @@ export function withinScope(found: readonly Erasure[], registry: Registry, logTi
     listed: erasures.filter(({ subject }) => subject === undefined || !partly.has(toHex(subject))),
     partlyErased: [...partly],
   }
+}
+
+/**
+ * Leaves out the partitions of which the backup can have nothing, because listing one would raise its rules. An application's own
+ * machine can apply a command that only looks like such an erasure.
+ */
+export function withoutAbsentPartitions(
+  erasures: readonly Erasure[],
+  registry: Pick<Registry, 'namespace'>,
+): Erasure[] {
+  return erasures.filter(({ partition }) => {
+    if (partition === undefined) return true
+    const namespace = registry.namespace(partition.namespace)
+    return namespace !== undefined && hasErasablePartitions(namespace)
+  })
 }
 
 export const partlyErasedWarning = (subject: string): string =>

@@ -58,7 +58,7 @@ export function erasedAfter(
   return found.filter(({ subject, position, logTime }) => {
     if (position === undefined) return true
     if (position.origin === copy.origin) return position.leaf >= copy.treeSize
-    // The names of another log are in another range.
+    // The names and partitions of another log are in another range.
     if (subject === undefined) return false
     const isLater = copy.endOf ? position.leaf >= copy.endOf(position.origin) : (logTime ?? 0) > copy.logTime
     if (isLater || logTime === undefined || logTime < copy.logTime - spreadMsMax) return isLater

@@ -7,7 +7,7 @@ import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
 import type { KeyQuorum } from '@cipherlog/format'
 import { rescue as rescueCodec } from '@cipherlog/format/rescue'
 import { baseStream, digestOfStream, Ledger } from '@cipherlog/machine'
-import { openPolicyChain, signersOf, type OperatorSigner } from '@cipherlog/registry'
+import { openPolicyChain, signersOf, type OperatorSigner, rulesAfterStart } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { readIdentity } from '@cipherlog/storage'
 import {
@@ -22,6 +22,7 @@ import { policyOf } from '../backup/rebuild-backup.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
 import { fitting, roomBeside } from './erasure-list.ts'
+import { withoutAbsentPartitions } from './erasure-scope.ts'
 import { chooseGeneration } from './generation.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { lostChanges, type LostChanges } from './lost-changes.ts'
@@ -38,6 +39,8 @@ export interface PreparedRestore extends Rebuilt {
   readonly lost: LostChanges
   /** The lost erasures for which the group start has room, and the others. */
   readonly erasures: ReturnType<typeof fitting>
+  /** The rules version of the new generation. */
+  readonly rules: number
   /** The generation under whose number the old files are set aside, and the new one. */
   readonly ended: number
   readonly generation: number
@@ -92,7 +95,7 @@ export async function prepareRestore(
     ...own,
     ...others.flatMap((source) => [source, join(source, 'data')]).map(folderSource),
   ])
-  const erasures = fitting(lost.erasures, room)
+  const erasures = fitting(withoutAbsentPartitions(lost.erasures, registry), room)
   return {
     ...rebuilt,
     ...generations,
@@ -102,6 +105,7 @@ export async function prepareRestore(
     signers,
     lost,
     erasures,
+    rules: rulesAfterStart(registry.rulesVersion, { rescue, erasures: erasures.first }),
     modules,
     ceremonies,
     filesLacking,

@@ -7,11 +7,13 @@ import { join } from 'node:path'
 import type { RescuePlan } from '@cipherlog/audit/rescue'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
+import { partitionErasuresSince } from '@cipherlog/registry'
 import { withScratchTables } from '@cipherlog/storage'
 import { isRestoreScratch, listNodes } from '../cluster/layout.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
 import type { SourceFolder } from '../rescue/sources.ts'
 import { commitRestore, type Committed } from './commit-restore.ts'
+import { countListed } from './erasure-list.ts'
 import type { LostChanges, SearchOptions } from './lost-changes.ts'
 import { logEnds, prepareRestore, type LogEnd, type PreparedRestore } from './prepare-restore.ts'
 import { lostEvents } from './revocations/lost-events.ts'
@@ -58,8 +60,12 @@ export interface Planned extends Pick<
   readonly treeSize: number
   /** Number of leaves in all logs, also those that have ended. */
   readonly leaves: number
-  /** Number of names and subjects that were erased after the restored leaves, and stay erased. */
+  /** Number of names, subjects and partitions that were erased after the restored leaves, and stay erased. */
   readonly erased: number
+  /** Set if repeating the erasure of a partition needs newer rules than the backup has. */
+  readonly raisedRules: { readonly from: number; readonly to: number } | undefined
+  /** The namespaces with indexes in which such an erasure is repeated. The deletions of their entries are lost. */
+  readonly staleIndexes: readonly string[]
   /** The circuits whose files were not found. */
   readonly filesLacking: readonly string[]
   /** The backup that must stay until the new nodes have copied the history from it. */
@@ -131,14 +137,23 @@ function plannedOf({
   erasures: { first },
   filesLacking,
   seed,
+  rules,
+  rescued,
 }: PreparedRestore): Planned {
   const { mayHaveReturned, partlyErased, searchedUntil, laterLeavesHere } = lost
-  const erased = first.names.length + first.subjects.length
+  const { registry } = old
+  const isRaised = registry.rulesVersion < partitionErasuresSince && rules >= partitionErasuresSince
+  const namespaces = new Set([
+    ...(first.partitions ?? []).map(([name]) => name),
+    ...(rescued?.plan.partitionsErasedIn ?? []),
+  ])
   return {
     generation,
     treeSize: old.treeSize,
     leaves,
-    erased,
+    erased: countListed(first),
+    raisedRules: isRaised ? { from: registry.rulesVersion, to: rules } : undefined,
+    staleIndexes: [...namespaces].filter((name) => registry.indexesOf(name)?.definitions !== undefined),
     filesLacking,
     seed,
     mayHaveReturned,

@@ -11,8 +11,8 @@ import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { UsageError } from '../../exit-codes.ts'
 import { checkpointOfTrail, type EndOf } from './changes-since.ts'
 import type { GroupCopy } from './group-erasures.ts'
-import { inLists, type Erasure } from './erasure-list.ts'
-import { withinScope, type ScopedErasures } from './erasure-scope.ts'
+import { countListed, inLists, type Erasure } from './erasure-list.ts'
+import { withinScope, withoutAbsentPartitions, type ScopedErasures } from './erasure-scope.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { machinesOf } from '../backup/named-files.ts'
 import { replayBackup } from '../backup/rebuild-backup.ts'
@@ -27,7 +27,7 @@ export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'> {
   readonly group: RestoredGroup
   /** Trails of the copy in which its values are proven: those of the lost group, and of the groups before that. */
   readonly trails: Backup['groupTrails']
-  /** Number of names and subjects that were erased after the copy, and stay erased. */
+  /** Number of names, subjects and partitions that were erased after the copy, and stay erased. */
   readonly erased: number
   /** Leaves of the lost group in the copy, and its log time there in milliseconds. */
   readonly treeSize: number
@@ -105,7 +105,7 @@ export async function rebuildGroup(
     registry,
     found.logTime,
   )
-  const lists = inLists(listed)
+  const lists = inLists(withoutAbsentPartitions(listed, registry))
   if (lists.length > listsMax) {
     const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
     throw new UsageError(message)
@@ -124,7 +124,7 @@ export async function rebuildGroup(
     group: { state: found.state, started },
     trails,
     partlyErased,
-    erased: lists.reduce((sum, { names, subjects }) => sum + names.length + subjects.length, 0),
+    erased: lists.reduce((sum, list) => sum + countListed(list), 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,
   }

@@ -59,7 +59,8 @@ export function showRestored(
   )
   for (const { message } of [...revocations.repeated, ...settings.repeated]) output.note(`Repeated: ${message}`)
   for (const warning of warnings) output.note(warning)
-  if (hasErasures(restored, plan)) output.note('The names and subjects that were erased after the backup stay erased.')
+  if (hasErasures(restored, plan))
+    output.note('The names, subjects and partitions that were erased after the backup stay erased.')
   if (restored.erasures !== undefined) {
     output.note(
       `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${shown(restored.erasures)}\``,
@@ -82,7 +83,7 @@ function afterFast(seed: string, areLocal: boolean): string[] {
 }
 
 function warningsOf(
-  { mayHaveReturned, searchedUntil, filesLacking, partlyErased, laterLeavesHere }: Planned,
+  { mayHaveReturned, searchedUntil, filesLacking, partlyErased, laterLeavesHere, raisedRules, staleIndexes }: Planned,
   { hasSurvivors, goesBack }: Circumstances,
 ): string[] {
   const what = mayHaveReturned
@@ -104,5 +105,14 @@ function warningsOf(
         `The file of ${user} was not found, so its writers get ERR_CEREMONY_MISSING. Register it again with \`cipherlog ceremony register\` or \`cipherlog circuits register\`.`,
     ),
     ...partlyErased.map(partlyErasedWarning),
+    ...(raisedRules === undefined
+      ? []
+      : [
+          `To repeat the erasure of a partition, the restore raises the rules from ${raisedRules.from} to ${raisedRules.to}. All nodes, clients and auditors then need Cipherlog 0.5.0 or newer.`,
+        ]),
+    ...staleIndexes.map(
+      (namespace) =>
+        `The indexes of ${namespace} may have stale entries of an erased partition, which hold no text and match no lookup. After the restore, delete them with \`cipherlog indexes check ${namespace} --repair\`.`,
+    ),
   ]
 }

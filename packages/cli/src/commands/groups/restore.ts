@@ -100,7 +100,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
       mayHaveReturned: ['erasures'],
       warnings: [unknownErasures(logTime), ...warnings],
     },
-    `Group ${next} is restored on node ${node.number}. ${erased} names and subjects that were erased after the copy stay erased.`,
+    `Group ${next} is restored on node ${node.number}. ${erased} names, subjects and partitions that were erased after the copy stay erased.`,
   )
   for (const warning of warnings) context.output.note(warning)
 }

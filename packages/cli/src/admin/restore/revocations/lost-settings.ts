@@ -15,7 +15,8 @@ export type SettingsPlan = Pick<RevocationPlan, 'steps' | 'notRepeated'>
 
 type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
 
-export function planSettings(backup: Registry, lost: readonly LostEvent[]): SettingsPlan {
+/** @param rules - the rules version of the new generation. */
+export function planSettings(backup: Registry, lost: readonly LostEvent[], rules = backup.rulesVersion): SettingsPlan {
   const draft = new Draft(backup)
   const operations = lost.flatMap(({ operation, signedBy }) => (signedBy === undefined ? [] : [operation]))
   const all = <T extends KeyOperation['type']>(...types: T[]) =>
@@ -23,7 +24,7 @@ export function planSettings(backup: Registry, lost: readonly LostEvent[]): Sett
   for (const each of lastBy(all('setRetention'), ({ namespace }) => namespace)) repeatRetention(draft, each)
   for (const each of lastBy(all('setKeyRules'), ({ keyset }) => toHex(keyset))) repeatKeyRules(draft, each)
   for (const each of lastBy(all('setIndexes'), ({ namespace }) => namespace)) nameIndexes(draft, each)
-  nameRules(draft, all('setRules'))
+  nameRules(draft, all('setRules'), rules)
   const groups = all('groups').at(-1)
   if (groups !== undefined && !isDeepStrictEqual(groups, { ...backup.groups, type: 'groups' })) {
     const change =
@@ -80,9 +81,9 @@ function nameIndexes(draft: Draft, operation: Operation<'setIndexes'>): void {
   )
 }
 
-function nameRules(draft: Draft, operations: readonly Operation<'setRules'>[]): void {
+function nameRules(draft: Draft, operations: readonly Operation<'setRules'>[], rules: number): void {
   const { rulesVersion, circuits } = draft.registry
-  const raised = operations.findLast((each) => each.rulesVersion > rulesVersion)
+  const raised = operations.findLast((each) => each.rulesVersion > rules)
   if (raised !== undefined) {
     draft.giveUp(
       raised,

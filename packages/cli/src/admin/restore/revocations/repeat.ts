@@ -81,6 +81,8 @@ function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
 interface RepeatOptions {
   /** The registry of the backup. */
   readonly registry: Registry
+  /** The rules version of the new generation. */
+  readonly rules: number
   readonly keyring: Keyring
   /** Only names the revocations. Settings are still repeated, because a lost retention would drop data. */
   readonly skipsRevocations: boolean
@@ -99,9 +101,9 @@ const noRevocations: RevocationPlan = {
 export async function repeatEvents(
   lost: readonly LostEvent[],
   nodes: readonly NodeFiles[],
-  { registry, keyring, skipsRevocations, onStart }: RepeatOptions,
+  { registry, rules, keyring, skipsRevocations, onStart }: RepeatOptions,
 ): Promise<Outcome & { readonly settings: Revocations }> {
-  const [revocations, settings] = [planRevocations(registry, lost), planSettings(registry, lost)]
+  const [revocations, settings] = [planRevocations(registry, lost), planSettings(registry, lost, rules)]
   const chosen = skipsRevocations ? noRevocations : revocations
   const plan = { ...chosen, steps: [...chosen.steps, ...settings.steps.map(({ operation }) => ({ operation }))] }
   let outcome = skipRevocations(revocations, registry)
