@@ -172,6 +172,7 @@ export const wearKinds: readonly string[] = [
   ...['bit', 'sector', 'cut', 'file'].map((damage) => `rot by ${damage}`),
   'rot in an ended log',
   'rot in an erased body',
+  'partition erased',
   'trail file repaired',
   'restarted during a backfill',
   'snapshot installed',

@@ -1,4 +1,4 @@
-/** Faults of releases that ordinary wear brings out. The simulator must notice each with `--wear`; see mutants.ts. */
+/** Faults that ordinary wear brings out. The simulator must notice each with `--wear`; see mutants.ts. */
 import type { Mutant } from './mutants.ts'
 
 export const wearMutants: readonly Mutant[] = [
@@ -119,5 +119,35 @@ export const wearMutants: readonly Mutant[] = [
     caughtBy: 'wear',
     seeds: 5,
     says: /A trail stays damaged/,
+  },
+  {
+    name: 'partition-not-indexed',
+    about: 'the trail index has no term for the partition of a name, so an erasure does not find its values',
+    source: 'protocol.md "Erasure of a partition"',
+    patches: [
+      {
+        file: 'packages/server/src/pipeline/trail-index/terms.ts',
+        find: 'terms.push(keyTerm(partition))',
+        replace: 'void partition',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 5,
+    says: /An erased body is in a trail/,
+  },
+  {
+    name: 'later-values-erased',
+    about: 'the erasure of a partition also hides the values that are written after it',
+    source: 'protocol.md "Erasure of a partition"',
+    patches: [
+      {
+        file: 'packages/machine/src/state/erased-partitions.ts',
+        find: '  if (!isAfter(erasure, value)) return bytes\n',
+        replace: '',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 10,
+    says: /wrong records of a tenant/,
   },
 ]

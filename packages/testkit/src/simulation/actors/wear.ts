@@ -14,6 +14,7 @@ import { simulatedDial } from '../world/client-link.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { fillDisks } from './full-disks.ts'
 import { Rot } from './rot.ts'
+import { Tenants } from './tenants.ts'
 import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'
 
 /** The history has a full tile before the faults begin. In half of the runs the second one fills up during them. */
@@ -41,6 +42,7 @@ export class Wear {
   readonly #expectations: Expectations
   readonly #spawn: (name: string) => SimulatedClient
   readonly rot: Rot
+  readonly #tenants: Tenants
   readonly #live = new Map<string, Written>()
   readonly #erased = new Map<string, Written>()
   readonly #deleted = new Set<string>()
@@ -52,6 +54,7 @@ export class Wear {
     this.#expectations = expectations
     this.#spawn = spawn
     this.rot = new Rot(world)
+    this.#tenants = new Tenants(world)
   }
 
   age(): Promise<void> {
@@ -72,7 +75,11 @@ export class Wear {
     return this.#work(
       what,
       async (client) => {
-        while (goesOn()) await this.#put(client, this.#world.prng.chance(0.85) ? client.process.name : undefined)
+        const { prng } = this.#world
+        while (goesOn()) {
+          if (prng.chance(0.2)) await this.#tenants.write(client)
+          else await this.#put(client, prng.chance(0.8) ? client.process.name : undefined)
+        }
       },
       writerCount,
       endFault,
@@ -113,6 +120,7 @@ export class Wear {
     await client.persist((log) => log.kv(wearNamespace).erase(name))
     this.#live.delete(name)
     this.#erased.set(name, written)
+    if (this.#world.prng.chance(0.6)) await this.#tenants.erase(client)
   }
 
   /** Each node misses an erasure, and so much that it needs a snapshot. The next one stops as soon as it is ready, although it cannot fetch. */
@@ -156,7 +164,9 @@ export class Wear {
       if (!(await this.#expectations.until(() => isReady(replica), scheduler.now + 10_000))) release()
       await this.#expectations.expect(() => isReady(replica), 'readiness after a restart')
       // A peer that lags still has this body, and a repair must not take it.
-      const { group, leaf } = this.#placeOf(prng.pick([...this.#erased.values()]))
+      const { group, leaf } = this.#placeOf(
+        prng.pick<Pick<Written, 'position'>>([...this.#erased.values(), ...this.#tenants.erased.slice(-2)]),
+      )
       if (this.rot.flipBody(prng.pick(fleet.replicas), group, leaf)) counts.add('rot in an erased body')
     }
     release()
@@ -224,7 +234,7 @@ export class Wear {
     const isErased = ({ running }: SimulatedReplica): boolean =>
       running!.groups.members.every((member) => member.erasures().step === undefined)
     await this.#expectations.expect(() => fleet.living.every(isErased), 'end of all erasures')
-    for (const written of this.#erased.values()) {
+    for (const written of [...this.#erased.values(), ...this.#tenants.erased]) {
       const { group, leaf } = this.#placeOf(written)
       for (const replica of fleet.living) {
         const [, files] = trailsOf(replica).find(([each]) => each === group) ?? []
@@ -238,7 +248,7 @@ export class Wear {
     }
   }
 
-  #placeOf({ position }: Written): { readonly group: string; readonly leaf: number } {
+  #placeOf({ position }: Pick<Written, 'position'>): { readonly group: string; readonly leaf: number } {
     const [generation, leaf] = /\/(\d+)#(\d+)\.\d+$/.exec(position)!.slice(1).map(Number) as [number, number]
     const entry = this.#world.fleet.directory.entries.find((each) => each.generation === generation)
     return { group: toHex(entry?.group ?? group0), leaf }
@@ -275,7 +285,9 @@ export class Wear {
               expected,
             })
           }
-          if (!mayAskOthers) counts.add('value read from one replica', names.length)
+          if (mayAskOthers) return
+          await this.#tenants.check(log)
+          counts.add('value read from one replica', names.length)
           return
         } catch (error) {
           client.expected(error)

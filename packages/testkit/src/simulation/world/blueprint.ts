@@ -42,6 +42,8 @@ export const namespaces = { kv: 'orders', log: 'events', counter: 'revenue' } as
 export const tellersNamespaces: readonly string[] = ['accounts', 'fees', 'stock']
 /** A `kv` namespace without a retention, in which runs with wear build a long history. */
 export const wearNamespace = 'archive'
+/** A `log` namespace without a retention, for the tenants of runs with wear. */
+export const wearLogNamespace = 'journal'
 /** The last namespace. Runs with wear have no tellers, and can give it a group that stays idle. */
 export const idleNamespace = tellersNamespaces.at(-1)!
 const circuit = 'sealed-amount-32'
@@ -215,6 +217,7 @@ async function makeBlueprint(
   })
   for (const name of manyLogs ? tellersNamespaces : []) add({ type: 'createNamespace', name, machine: 'kv', ...sealed })
   if (wear) add({ type: 'createNamespace', name: wearNamespace, machine: 'kv', ...sealed })
+  if (wear) add({ type: 'createNamespace', name: wearLogNamespace, machine: 'log', ...sealed })
   const operations = [
     'envelope',
     'append',

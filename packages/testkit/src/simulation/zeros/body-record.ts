@@ -24,6 +24,7 @@ export interface RecordedBody extends Place {
   readonly namespace: string
   /** Undefined for an append. */
   readonly name: string | undefined
+  readonly partition: string | undefined
   readonly subject: string | undefined
   readonly value: string
   /** When the call began that replaced or deleted it. An append ends when it is written. */

@@ -23,8 +23,12 @@ import { checkLaterErasures, checkRestoredBodies, copyTrails } from './restore-c
 const written = [wearNamespace, namespaces.log, namespaces.kv] as const
 const month = 30 * 86_400_000
 const [writerCount, faultCount] = [4, 4]
+/** The partition of each writer. */
+const partitions = [undefined, undefined, 'acme', 'zenith']
 const checkMs = 200
 const workMsMax = 600_000
+
+const scopeOf = (partition: string | undefined) => (partition === undefined ? {} : { partition })
 
 export class Zeros {
   readonly #world: OperatorWorld
@@ -134,17 +138,29 @@ export class Zeros {
     const name = namespace === namespaces.log ? undefined : `${client.process.name} ${prng.between(0, 12)}`
     const [value, { now }] = [`${canaryText} ${this.#writes++}`, scheduler]
     const subject = client === this.#writers[0] ? prng.pick(this.#subjects.slice(0, 2)) : undefined
+    const partition = partitions[this.#writers.indexOf(client)]
+    const scope = scopeOf(partition)
     for (const body of bodies)
       if (body.namespace === namespace && body.name === name) body.endedAt = Math.min(body.endedAt, now)
     // A deletion reads the subject of the value, whose only copy may be on the node that is away.
     const isNobodyAway = fleet.living.length === blueprint.names.length
     if (name !== undefined && prng.chance(0.1) && isNobodyAway)
-      return void (await client.persist((log) => log.kv(namespace).delete(name)))
+      return void (await client.persist((log) => log.kv(namespace, scope).delete(name)))
     const options = subject === undefined ? {} : { subject }
     const { position } = await client.persist((log) =>
-      name === undefined ? log.log(namespace).append(value, options) : log.kv(namespace).put(name, value, options),
+      name === undefined
+        ? log.log(namespace, scope).append(value, options)
+        : log.kv(namespace, scope).put(name, value, options),
     )
-    bodies.push({ ...placeOf(position), namespace, name, subject, value, endedAt: name === undefined ? now : Infinity })
+    bodies.push({
+      ...placeOf(position),
+      namespace,
+      name,
+      partition,
+      subject,
+      value,
+      endedAt: name === undefined ? now : Infinity,
+    })
   }
 
   /** Some bodies become zeros on one node, and others wherever another copy remains. A reader meets a part of them. */
@@ -183,11 +199,16 @@ export class Zeros {
     const live = this.#record.bodies.filter(
       ({ endedAt, erasure = 'begun' }) => endedAt === Infinity && erasure === 'begun',
     )
-    const compare = async (log: Cipherlog, namespace: string): Promise<void> => {
-      const names = [...new Set(bodies.flatMap((body) => (body.namespace === namespace ? body.name! : [])))]
-      const found = await Promise.all(names.map((name) => log.kv(namespace).get(name)))
+    const compare = async (log: Cipherlog, namespace: string, partition: string | undefined): Promise<void> => {
+      const kv = log.kv(namespace, scopeOf(partition))
+      const names = [
+        ...new Set(
+          bodies.flatMap((body) => (body.namespace === namespace && body.partition === partition ? body.name! : [])),
+        ),
+      ]
+      const found = await Promise.all(names.map((name) => kv.get(name)))
       const listed = new Map<string, unknown>()
-      for await (const { name, value } of log.kv(namespace).list()) listed.set(name, value)
+      for await (const { name, value } of kv.list()) listed.set(name, value)
       for (const [at, name] of names.entries()) {
         const body = live.find((each) => each.namespace === namespace && each.name === name)
         for (const value of [found[at]?.value, listed.get(name)]) {
@@ -199,7 +220,8 @@ export class Zeros {
     return this.#work('read of the live values', (client) =>
       client.persist(async () => {
         await using log = await this.#connect(client, simulatedDial(this.#world, client.process, { readsMany: true }))
-        for (const namespace of [wearNamespace, namespaces.kv]) await compare(log, namespace)
+        for (const namespace of [wearNamespace, namespaces.kv])
+          for (const partition of new Set(partitions)) await compare(log, namespace, partition)
       }),
     )
   }
@@ -237,17 +259,25 @@ export class Zeros {
     return { subject, bodies: this.#record.bodies.filter((body) => body.subject === subject) }
   }
 
+  /** Chooses the erasure of a body's partition, of its name, or else of a subject. */
+  #erasureOf({ namespace, name, partition }: RecordedBody) {
+    const all = this.#record.bodies
+    if (partition !== undefined) {
+      const call = (log: Cipherlog) => log.erasePartition(partition, { namespaces: [...written] })
+      return { bodies: all.filter((each) => each.partition === partition), call }
+    }
+    if (name !== undefined) {
+      const call = async (log: Cipherlog) => [await log.kv(namespace).erase(name)]
+      return { bodies: all.filter((each) => each.namespace === namespace && each.name === name), call }
+    }
+    const { subject, bodies } = this.#nextSubject()
+    return { bodies, call: (log: Cipherlog) => log.eraseSubject(subject) }
+  }
+
   /** Slow disks keep the repairs of these very bodies running. Afterwards their tiles are repaired again, beside seeds that have them. */
   async #eraseDuringRepair(): Promise<void> {
     const { prng, fleet, counts } = this.#world
-    const { namespace, name } = prng.pick(this.#record.bodies)
-    const { subject, bodies } =
-      name === undefined
-        ? this.#nextSubject()
-        : {
-            subject: undefined,
-            bodies: this.#record.bodies.filter((each) => each.namespace === namespace && each.name === name),
-          }
+    const { bodies, call } = this.#erasureOf(prng.pick(this.#record.bodies))
     const { stored } = this.#record
     const slow = prng.pick(fleet.living).disk
     slow.slowness = 20
@@ -255,9 +285,7 @@ export class Zeros {
     await this.#wait(prng.float() * 400)
     if (fleet.living.some(({ running }) => running?.groups.trailHealth.damagedTiles))
       counts.add('erasure during a repair')
-    await this.#erase(bodies, async (log) =>
-      subject === undefined ? [await log.kv(namespace).erase(name!)] : log.eraseSubject(subject),
-    )
+    await this.#erase(bodies, call)
     slow.slowness = 1
     await this.#loseBodies(stored.filter((_, at) => bodies.includes(stored[at + 1]?.body as RecordedBody)))
   }
