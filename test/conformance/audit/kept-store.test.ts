@@ -11,6 +11,7 @@ import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { policyOf } from '../../../packages/cli/src/admin/backup/rebuild-backup.ts'
 import { withReplayStore } from '../../../packages/cli/src/replay/kept-store.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { keyIn, ledgerWithTenants } from '../../../packages/machine/src/fixtures/partitions.fixture.ts'
 import { newReplicas, restored } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { published } from './rich-trail.ts'
 
@@ -169,4 +170,21 @@ test('a store continues with groups and across a restore', async () => {
     await inMemory(newer, all),
   )
   await withoutMemory.close()
+})
+
+test('a kept store accepts the zeros of a partition that was erased since, and no others', async () => {
+  const { cluster, driver, put, append, erase, write } = await ledgerWithTenants()
+  const more = { trustPolicy: policyOf(cluster.id) }
+  const first = driver.leaves.length
+  for (const tenant of ['acme', 'zenith']) await write(put(keyIn(tenant, 'a')), append(tenant))
+  await driver.mark()
+  expect(await audit(await published(driver), more)).toMatchObject({ valid: true, erased: 0 })
+  await write(erase('orders', 'acme'), erase('events', 'acme'), put(keyIn('acme', 'a'), { condition: {} }))
+  await driver.mark()
+  driver.leaves[first]!.trailBody.fill(0)
+  expect(await audit(await published(driver), more)).toMatchObject({ valid: true, erased: 2, leavesReplayed: 2 })
+  expect(await inMemory(await published(driver), more)).toMatchObject({ valid: true, erased: 2 })
+  driver.leaves[first + 1]!.trailBody.fill(0)
+  const { problems } = await audit(await published(driver), more)
+  expect(problems.map(({ code }) => code)).toEqual(['ERR_AUDIT_BODY', 'ERR_AUDIT_BODY'])
 })

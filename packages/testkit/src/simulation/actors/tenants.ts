@@ -1,7 +1,8 @@
 /** Tenants with a partition in a `kv` and in a `log` namespace, who leave and return. The calls alone say what each must have. */
-import type { Cipherlog } from '@cipherlog/client'
+import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { invariant } from '@cipherlog/core'
 import { wearLogNamespace, wearNamespace } from '../world/blueprint.ts'
+import { simulatedDial } from '../world/client-link.ts'
 import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'
 
 /** The first one never leaves. */
@@ -18,11 +19,11 @@ interface TenantWrite {
 }
 
 export class Tenants {
-  readonly #world: Pick<OperatorWorld, 'prng' | 'counts'>
+  readonly #world: OperatorWorld
   readonly #writes: TenantWrite[] = []
   #valueCount = 0
 
-  constructor(world: Pick<OperatorWorld, 'prng' | 'counts'>) {
+  constructor(world: OperatorWorld) {
     this.#world = world
   }
 
@@ -50,7 +51,11 @@ export class Tenants {
     const { prng, counts } = this.#world
     const partition = prng.pick(tenants.slice(1))
     const namespaces = prng.shuffle([wearNamespace, wearLogNamespace]).slice(prng.chance(0.7) ? 0 : 1)
-    await client.persist((log) => log.erasePartition(partition, { namespaces }))
+    await client.persist(async () => {
+      const dial = simulatedDial(this.#world, client.process, { readsMany: true })
+      await using log = await client.connect({ dial, memory: inMemory() })
+      await log.erasePartition(partition, { namespaces })
+    })
     for (const write of this.#writes) {
       const namespace = write.name === undefined ? wearLogNamespace : wearNamespace
       write.isErased ||= write.partition === partition && namespaces.includes(namespace)

@@ -243,7 +243,10 @@ export class Zeros {
     }
     await this.#work('confirmed erasure', async (client) => {
       mark('begun')
-      const done = await client.persist(call)
+      const done = await client.persist(async () => {
+        await using log = await this.#connect(client, simulatedDial(this.#world, client.process, { readsMany: true }))
+        return await call(log)
+      })
       mark('applied')
       this.#record.erasures.push(...done.map(({ position }) => placeOf(position)))
       await client.persist(async () => {
