@@ -123,7 +123,7 @@ export const wearMutants: readonly Mutant[] = [
   {
     name: 'partition-not-indexed',
     about: 'the trail index has no term for the partition of a name, so an erasure does not find its values',
-    source: 'protocol.md "Erasure of a partition"',
+    source: 'docs/reference/protocol.md "Erasure of a partition"',
     patches: [
       {
         file: 'packages/server/src/pipeline/trail-index/terms.ts',
@@ -138,7 +138,7 @@ export const wearMutants: readonly Mutant[] = [
   {
     name: 'later-values-erased',
     about: 'the erasure of a partition also hides the values that are written after it',
-    source: 'protocol.md "Erasure of a partition"',
+    source: 'docs/reference/protocol.md "Erasure of a partition"',
     patches: [
       {
         file: 'packages/machine/src/state/erased-partitions.ts',

@@ -1,9 +1,10 @@
+/** The bytes that a replica reads to erase a partition, with a real ledger, trail and index. */
 import { isAllZero } from '@cipherlog/core'
 import { openMemoryTrail } from '@cipherlog/storage'
 import { expect, test } from 'vitest'
-import { keyIn, ledgerWithTenants } from '../../../../machine/src/fixtures/partitions.fixture.ts'
-import { countingDisk, MemoryRecords } from '../trail-index/trail.fixture.ts'
-import { OverwritePass } from './overwrite-pass.ts'
+import { keyIn, ledgerWithTenants } from '../../packages/machine/src/fixtures/partitions.fixture.ts'
+import { countingDisk, MemoryRecords } from '../../packages/server/src/pipeline/trail-index/trail.fixture.ts'
+import { OverwritePass } from '../../packages/server/src/pipeline/erase/overwrite-pass.ts'
 
 interface Layout {
   /** The tenant writes this many leaves, alternating between `kv` and `log`. */
