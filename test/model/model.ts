@@ -13,6 +13,14 @@ export interface Target {
   readonly name: string
 }
 
+export interface WholePartition {
+  readonly partition: string
+  readonly namespaces: readonly string[]
+}
+
+/** A name, a partition, or a subject. */
+export type Erasure = Target | WholePartition | string
+
 export interface Write extends Target {
   readonly op: 'put' | 'delete' | 'append'
   readonly value?: unknown
@@ -31,7 +39,7 @@ export interface Command extends Write {
   readonly hour: number
   /** No reader may get the content, and no disk may keep it. */
   isErased: boolean
-  /** Its subject was erased, so even a deletion must not show its name. */
+  /** Its subject or its partition was erased, so even a deletion must not show its name. */
   isNameErased?: true
   /** The namespace's retention has passed, so replicas may drop the content at any time. */
   mayBeDropped: boolean
@@ -164,7 +172,7 @@ export class Model {
   /** The offline copies of the merging set, by device. */
   readonly #copies = new Map<string, MergingSet>()
   /** A restore undoes none of these. */
-  readonly erasures: (Target | string)[] = []
+  readonly erasures: Erasure[] = []
   readonly revocations: Revocation[] = []
   #tags = 0
 
@@ -243,20 +251,24 @@ export class Model {
     this.stored.contributions.push(contribution)
   }
 
-  /** Erases all versions of a name, or everything under a subject. Later writes stay. */
-  erase(what: Target | string): void {
+  /** Erases all versions of a name, or everything under a subject or in a partition. Later writes stay. */
+  erase(what: Erasure): void {
     this.erasures.push(what)
     this.#erase(what)
   }
 
-  #erase(what: Target | string): void {
-    for (const command of this.stored.commands) {
-      if (typeof what === 'string' ? command.subject === what : isSameName(command, what)) command.isErased = true
-      if (command.subject === what) command.isNameErased = true
+  #erase(what: Erasure): void {
+    const covers = (each: Command | FileVersion): boolean =>
+      typeof what === 'string'
+        ? each.subject === what
+        : 'name' in what
+          ? isSameName(each, what)
+          : isInPartition(each, what)
+    for (const command of this.stored.commands.filter(covers)) {
+      command.isErased = true
+      if (typeof what === 'string' || !('name' in what)) command.isNameErased = true
     }
-    for (const file of this.stored.files ?? []) {
-      if (typeof what === 'string' ? file.subject === what : isSameName(file, what)) file.isErased = true
-    }
+    for (const file of this.stored.files?.filter(covers) ?? []) file.isErased = true
     if (what === subjectOfSet) this.stored.sharedSet = undefined
   }
 
@@ -389,6 +401,10 @@ export class Model {
 
 export function isSameName(a: Target, b: Target): boolean {
   return a.namespace === b.namespace && a.partition === b.partition && a.name === b.name
+}
+
+export function isInPartition(target: Target, { partition, namespaces }: WholePartition): boolean {
+  return target.partition === partition && namespaces.includes(target.namespace)
 }
 
 export function targetOf({ namespace, partition, name }: Target): Target {

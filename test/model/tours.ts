@@ -112,6 +112,8 @@ export const tour: readonly Step[] = [
   { op: 'openPoll', by, trustees: ['me', 'ben'], waits: true },
   ...['ada', 'bob'].map((name) => ({ op: 'underRule', by, call: 'update', name })),
   { op: 'erase', ...ada },
+  { op: 'erasePartition', by, partition: 'zenith', namespaces: ['events'] },
+  { op: 'eraseTenant', partition: 'bank', namespaces: ['people', 'scans'] },
   { op: 'untilErased', snapshot: true },
   disclose,
   { op: 'followBackup', restores: true, rots: 'records', fast: true, altered: 'signatures' },

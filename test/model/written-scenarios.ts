@@ -62,3 +62,33 @@ export const appendsAfterTransactions: Scenario = {
     { op: 'tenantSequence', by: 'veteran', next: 'admin', namespace: 'events', partition: 'acme' },
   ],
 }
+
+const [bank, namespaces] = [{ partition: 'bank' }, ['events', 'people', 'prices', 'scans']]
+
+/** Two tenants leave a cluster with groups, an index and new keys, once it has rules 7. Then a backup with rules 5 is restored. */
+export const tenantsLeave: Scenario = {
+  nodes: 1,
+  rules: 5,
+  steps: [
+    { op: 'createIndex', namespace: 'people', index: 'team' },
+    ...['people', 'people', 'prices'].map((namespace) => put(namespace, 'ada', bank)),
+    put('people', 'ada'),
+    { op: 'tenantTransaction', by: 'veteran', namespace: 'events', partition: 'acme' },
+    ...[bank, bank, {}].map((where) => ({ op: 'putFile', by: 'veteran', name: 'ada', size: 5000, ...where })),
+    { op: 'splitFiles' },
+    { op: 'rotateNames' },
+    { op: 'view' },
+    { op: 'backup' },
+    { op: 'eraseTenant', ...bank, namespaces },
+    { op: 'raiseRules' },
+    { op: 'raceErasure', value: 0, erases: 'partition' },
+    { op: 'erasePartition', by: 'fresh', partition: 'acme', namespaces },
+    { op: 'eraseTenant', ...bank, namespaces, killedAfter: 60 },
+    put('people', 'bob', bank),
+    { op: 'rewrap', namespace: 'people' },
+    { op: 'view' },
+    { op: 'untilErased' },
+    { op: 'restore' },
+    { op: 'tenantAppend', by: 'veteran', namespace: 'events', partition: 'acme' },
+  ],
+}

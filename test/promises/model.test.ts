@@ -4,7 +4,12 @@ import { expect, test } from 'vitest'
 import { report, runJob } from '../model/runner.ts'
 import type { Scenario, Step } from '../model/scenario.ts'
 import type { Result } from '../model/worker.ts'
-import { appendsAfterTransactions, erasureOnFollower, groupsOnThreeNodes } from '../model/written-scenarios.ts'
+import {
+  appendsAfterTransactions,
+  erasureOnFollower,
+  groupsOnThreeNodes,
+  tenantsLeave,
+} from '../model/written-scenarios.ts'
 
 const runMsMax = 900_000
 
@@ -65,6 +70,8 @@ test(
   () => expectEachStepHolds(appendsAfterTransactions),
   runMsMax,
 )
+
+test('erased tenants stay erased through new keys and a restore', () => expectEachStepHolds(tenantsLeave), runMsMax)
 
 // These explore, and stand for no particular fault.
 const seeds = byForm([1, 2, 3], [1, 2, 3, 4, 5, 6])

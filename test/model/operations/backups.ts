@@ -7,10 +7,12 @@ import type { KeptBackup, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { followRestore } from './access.ts'
 import { restoreFast, speed, untilHistoryIsWhole, type Speed } from './bases.ts'
+import { cluster as changes } from './cluster.ts'
 import { erasing } from './erasing.ts'
 import { files } from './files.ts'
 import { endWatches } from './following.ts'
 import { killedAfter, oneOf, operation, picked, skipped } from './operation.ts'
+import { erasePartition } from './partitions.ts'
 import { checkRights, takeAwayAgain } from './rights.ts'
 import { sleep } from '../world/sleep.ts'
 
@@ -146,7 +148,11 @@ export async function eraseAgain(scene: Scene, erasures: Scene['model']['erasure
   const { view } = await scene.handle('admin')
   for (const what of erasures) {
     if (typeof what === 'string') await erasing.eraseSubject.run(scene, { by: 'admin', subject: what as never })
-    else if (what.namespace === filesNamespace)
+    else if ('namespaces' in what) {
+      // The backup may be older than the rules that the erasure needs.
+      await changes.raiseRules.run(scene, {})
+      await erasePartition(scene, { ...what, by: 'admin' })
+    } else if (what.namespace === filesNamespace)
       await files.removeFile.run(scene, { ...what, by: 'admin', erases: true } as never)
     else if (view.current.registry.namespace(what.namespace) !== undefined) {
       await erasing.erase.run(scene, { ...what, by: 'admin' } as never)

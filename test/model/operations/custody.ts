@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { equalBytes } from '@cipherlog/core'
-import { rulesVersionMax } from '@cipherlog/registry'
+import { erasureWithoutKeySince } from '@cipherlog/registry'
 import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { backUp } from './backups.ts'
@@ -80,7 +80,7 @@ export const custody = {
       if (meanwhile === 'eraseSubject') {
         await erasing.eraseSubject.run(scene, { by: 'fresh', subject: 'ada' }).catch(async (error: unknown) => {
           // Older rules refuse, and must then have erased nothing.
-          if (codeOf(error) !== 'ERR_POLICY_KEYSET' || (await rulesOf(scene)) >= rulesVersionMax) throw error
+          if (codeOf(error) !== 'ERR_POLICY_KEYSET' || (await rulesOf(scene)) >= erasureWithoutKeySince) throw error
           await checkValues(scene, await scene.handle('fresh'))
         })
       }

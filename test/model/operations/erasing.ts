@@ -6,7 +6,7 @@ import { peerIdOf } from '@cipherlog/cli/cluster'
 import { Operator } from '@cipherlog/client/operator'
 import { signKeyEvent } from '@cipherlog/registry'
 import type { Done } from '@cipherlog/client'
-import { targetOf, type Target } from '../model.ts'
+import { targetOf, type Erasure } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { cluster, groupsOn, serving } from './cluster.ts'
@@ -100,15 +100,15 @@ export const erasing = {
   }),
 }
 
-export function erased({ model, kept }: Scene, what: Target | string, done: readonly Done[]): void {
+export function erased({ model, kept }: Scene, what: Erasure, done: readonly Done[]): void {
   model.erase(what)
   kept.erasures.push(...done)
   for (const { n, pieces } of model.stored.files?.filter(({ isErased }) => isErased) ?? []) {
     for (const [i, piece] of pieces.entries()) kept.erasedBytes.set(`part ${i} of file ${n}`, Buffer.from(piece, 'hex'))
   }
-  for (const { position, subject, isErased, op } of model.stored.commands) {
+  for (const { position, subject, isErased, isNameErased, op } of model.stored.commands) {
     const { ciphertext, wraps = [] } = kept.bytes.get(position) ?? {}
-    if (isErased && op !== 'delete' && ciphertext !== undefined) {
+    if (isErased && (op !== 'delete' || isNameErased) && ciphertext !== undefined) {
       kept.erasedBytes.set(`the ciphertext at ${position}`, ciphertext)
     }
     if (subject !== what) continue

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog, FileDone } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { transactionsSince } from '@cipherlog/registry'
+import { partitionErasuresSince, transactionsSince } from '@cipherlog/registry'
 import { Layout, partBytes, partsMax } from '../../../packages/client/src/files/layout.ts'
 import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.ts'
 import { storedKeysOf } from '../../support/dishonest/writer.ts'
@@ -15,6 +15,7 @@ import { erased, erasing } from './erasing.ts'
 import { bytesOf, checkFile, checkFiles, filesOf } from './file-checks.ts'
 import { keys } from './keys.ts'
 import { hourMs, killedAfter, oneOf, operation, partition, skipped, subject, type Taken } from './operation.ts'
+import { erasePartition } from './partitions.ts'
 
 /** The guest has no grant for this namespace. */
 const by = oneOf('veteran', 'veteran', 'fresh', 'admin')
@@ -65,12 +66,28 @@ export const files = {
     {
       ...target,
       furtherParts: oneOf(undefined, undefined, 8),
-      meanwhile: oneOf('kill', 'kill', 'erase', 'eraseSubject', 'split', 'rotate', 'rotateNames', 'sweep'),
+      meanwhile: oneOf(
+        'kill',
+        'kill',
+        'erase',
+        'eraseSubject',
+        'erasePartition',
+        'split',
+        'rotate',
+        'rotateNames',
+        'sweep',
+      ),
     },
     async (scene, step) => {
       if (!(await createNamespace(scene))) return skipped
+      const isOfTenant = step.meanwhile === 'erasePartition'
+      if (isOfTenant && (await rulesOf(scene)) < partitionErasuresSince) return skipped
       const { cluster, model } = scene
-      const file = newFile(scene, { ...step, subject: 'bob' }, largeBytes + (step.furtherParts ?? 0) * partBytes)
+      const file = newFile(
+        scene,
+        { ...step, ...(isOfTenant && { partition: 'bank' }), subject: 'bob' },
+        largeBytes + (step.furtherParts ?? 0) * partBytes,
+      )
       const [log, admin] = [await cluster.open(), await scene.handle('admin')]
       const uploading = upload(
         scene,
@@ -80,6 +97,7 @@ export const files = {
           kill: () => cluster.close([log]),
           erase: () => erase(scene, admin, step),
           eraseSubject: () => erasing.eraseSubject.run(scene, { by: 'admin', subject: 'bob' }),
+          erasePartition: () => erasePartition(scene, { by: 'admin', partition: 'bank', namespaces: [namespace] }),
           split: () => split(scene),
           rotate: () => keys.rotate.run(scene, { namespace: 'people', by: 'command' }),
           rotateNames: () => keys.rotateNames.run(scene, {}),

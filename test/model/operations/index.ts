@@ -17,6 +17,7 @@ import { keys } from './keys.ts'
 import { machines } from './machines.ts'
 import { nodes } from './nodes.ts'
 import type { Operation } from './operation.ts'
+import { partitions } from './partitions.ts'
 import { polls } from './polls.ts'
 import { racing } from './racing.ts'
 import { reads } from './reads.ts'
@@ -42,6 +43,7 @@ const ofApplications = [
   following,
   racing,
   erasing,
+  partitions,
   retention,
   polls,
   rules,

@@ -1,12 +1,13 @@
 /** Writers that race or time out. Some serial order must explain each outcome. */
 import assert from 'node:assert/strict'
 import { CommandOutcomeUnknownError, type Done, type Value } from '@cipherlog/client'
-import { rulesVersionMax } from '@cipherlog/registry'
+import { claimsSince, partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'
 import { targetOf, type Write } from '../model.ts'
 import { sleep } from '../world/sleep.ts'
 import { rulesOf } from './cluster.ts'
 import { erased } from './erasing.ts'
 import { codeOf, kvNamespace, kvOf, names, oneOf, operation, pick, picked, skipped, target } from './operation.ts'
+import { erasePartition } from './partitions.ts'
 import { checkGet } from './reads.ts'
 import { putOf, record } from './writes.ts'
 
@@ -17,20 +18,27 @@ export const racing = {
   raceErasure: operation(
     'alone',
     5,
-    { value: pick, erases: oneOf('name', 'subject', 'subject') },
+    { value: pick, erases: oneOf('name', 'subject', 'subject', 'partition') },
     async (scene, step) => {
       const { model } = scene
       const found = picked(
-        ['people', 'sorted', 'prices'].flatMap((namespace) => model.values(namespace)),
+        ['people', 'sorted', 'prices']
+          .flatMap((namespace) => model.values(namespace))
+          .filter(({ partition }) => step.erases !== 'partition' || partition !== undefined),
         step.value,
       )
       if (found === undefined) return skipped
       const [log, admin] = [await scene.handle('veteran'), await scene.handle('admin')]
       const subject = step.erases === 'subject' ? found.subject : undefined
       // Under older rules, a condition cannot see the erasure of a value from before a new name key.
-      if (subject !== undefined && scene.history.hasNewNameKey && (await rulesOf(scene)) < rulesVersionMax)
+      if (subject !== undefined && scene.history.hasNewNameKey && (await rulesOf(scene)) < unerasedConditionsSince)
         return skipped
+      if (step.erases === 'partition' && (await rulesOf(scene)) < partitionErasuresSince) return skipped
       scene.cluster.wire.aroundNextBundle(async (send) => {
+        if (step.erases === 'partition') {
+          await erasePartition(scene, { by: 'admin', partition: found.partition!, namespaces: [found.namespace] })
+          return send()
+        }
         const done =
           subject === undefined ? [await kvOf(admin, found).erase(found.name)] : await admin.eraseSubject(subject)
         erased(scene, subject ?? targetOf(found), done)
@@ -64,7 +72,7 @@ export const racing = {
   raceJob: operation('alone', 3, { namespace: kvNamespace, name: pick }, async (scene, { namespace, name }) => {
     const workers = [await scene.handle('veteran'), await scene.handle('admin')]
     // Under older rules, each group decides a key by itself.
-    if (scene.history.hasSplit && (await rulesOf(scene)) < rulesVersionMax) return skipped
+    if (scene.history.hasSplit && (await rulesOf(scene)) < claimsSince) return skipped
     const idempotencyKey = `race-${scene.next()}`
     const all = workers.map((_, i) => putOf(scene, { namespace, name: picked(names, name + i)! }))
     const outcomes = await Promise.allSettled(

@@ -71,6 +71,28 @@ describe('the calls', () => {
     expect(String(await read('a/s%C3%B8ren%20+%3F', 'text/plain'))).toBe('=1+1\r\n')
   })
 
+  test('count and erase a partition, which the command does not without consent', async () => {
+    await agent.call('PUT', `${items}/a?partition=leaver`, { body: 1 })
+    const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+    const words = ['--dir', cluster.directory, ...'erase --whole-partition leaver --namespaces shop/items'.split(' ')]
+    expect([await run(words, io), await run([...words, '--dry-run', '--json'], io)]).toEqual([2, 0])
+    const counts = [{ namespace: 'shop/items', records: 1, uploads: 0 }]
+    expect(JSON.parse(io.out())).toEqual({ partition: 'leaver', counts })
+
+    const body = { partition: 'leaver', namespaces: ['shop/items'] }
+    const erase = (more = {}) => agent.call('POST', '/v1/partitions/erase', { body: { ...body, ...more } })
+    expect((await erase({ partition: '' })).status).toBe(400)
+    expect(await erase({ namespaces: ['shop/items', 'sales'] })).toMatchObject(
+      failure(404, 'ERR_POLICY_NAMESPACE', 'counter'),
+    )
+    expect((await agent.call('POST', '/v1/partitions/count', { body })).json).toEqual({ counts })
+    const { json } = await erase()
+    expect((await agent.call('GET', `${items}/a?partition=leaver`)).status).toBe(404)
+    await cluster.log.untilErased(json['positions']!)
+    const status = await agent.call('POST', '/v1/erasures/status', { body: json })
+    expect(status.json).toMatchObject({ isDone: true, replicas: [{ statement: expect.any(String) as string }] })
+  })
+
   test('list values in pages, and delete them', async () => {
     for (const name of 'abc') await agent.call('PUT', `${items}/${name}?partition=p`, { body: [name] })
     await agent.call('DELETE', `${items}/b?partition=p`)

@@ -43,6 +43,8 @@ test('a wrong namespace, machine, field or client does not compile, with zod and
   expectTypeOf(app.kv('plain')).toEqualTypeOf<Kv<Value>>()
   const mistakes: (() => unknown)[] = [
     // @ts-expect-error: no such namespace
+    () => app.erasePartition('a', { namespaces: ['nothing'] }),
+    // @ts-expect-error: no such namespace
     () => app.kv('ordres').get('a'),
     // @ts-expect-error: another machine
     () => app.kv('revenue'),

@@ -42,6 +42,8 @@ const methods: Record<string, Record<string, unknown[]>> = {
     read: [],
     consume: ['a'],
     eraseSubject: ['a'],
+    erasePartition: ['a'],
+    countPartition: ['a'],
     disclose: ['a#1.0'],
     erasureStatus: ['a#1'],
     untilErased: ['a#1'],

@@ -75,7 +75,7 @@ export function countPartition(
     const counts: PartitionCount[] = []
     for (const { scope, files } of await plan(context, scopes, deadline)) {
       let records = 0
-      for await (const { op, problem, stored } of partitionHistory(context.log, scope, deadline?.signal)) {
+      for await (const { op, problem, stored } of partitionHistory(context.log, scope, { signal: deadline?.signal })) {
         // Where the namespace is not public, a replica does not say why it withholds a record.
         if (erasesPartition(stored.head)) records = 0
         else if (op !== eraseOperation && problem !== erased) records++

@@ -107,8 +107,8 @@ export class PartitionFiles {
     // Only the history has the deleted names. No signature covers it, so each replica is asked.
     const selecting = { ...log, selection: writer.names.selectionOf(manifests, undefined) }
     const [serving] = await writer.contexts.beforeSending(this.#deadline, () => contextsFor(selecting, namespace))
-    const read = async (_address: string, replica: number): Promise<void> => {
-      for await (const entry of partitionHistory(log, manifests, signal, replica)) {
+    const read = async (_address: string, replicaOffset: number): Promise<void> => {
+      for await (const entry of partitionHistory(log, manifests, { signal, replicaOffset })) {
         const { name, value, problem } = (await entry.open?.()) ?? entry
         if (problem === 'ERR_KEY_MISSING') await this.#requireKeys(entry.position, entry.stored.head.keyEpoch)
         if (name && writer.names.isKeyOf(manifests, name, entry.key!)) this.#addName(name, value)

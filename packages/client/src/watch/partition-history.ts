@@ -9,17 +9,23 @@ import type { LogContext, SealedEntry, StoredEntry } from './log-entry.ts'
 import { plainReading } from './reading.ts'
 import { followWith } from './watch.ts'
 
-/** @param replicaOffset - the replica to ask first, counted from the preferred one. */
+interface HistoryOptions {
+  readonly signal: AbortSignal | undefined
+  /** The replica to ask first, counted from the preferred one. */
+  readonly replicaOffset?: number
+  readonly headsOnly?: boolean
+}
+
 export async function* partitionHistory(
   whole: LogContext,
   scope: NameScope,
-  signal = whole.replicas.closed,
-  replicaOffset = 0,
+  { signal = whole.replicas.closed, replicaOffset = 0, headsOnly = false }: HistoryOptions,
 ): AsyncGenerator<SealedEntry & StoredEntry> {
   const { namespace } = scope
   const selection = whole.reader.names.selectionOf(scope, undefined)
   const context = { ...whole, selection, opensLater: true, withStored: true } as const
   const reading = { ...plainReading(context, namespace), replicaOffset }
+  if (headsOnly) reading.filters = { ...reading.filters, bodies: { commands: [] } }
   for await (const entry of followWith(
     context,
     reading,
@@ -43,7 +49,7 @@ export async function findPartitionErasure(
 ): Promise<StoredEntry | undefined> {
   if (context.view.current.registry.rulesVersion < partitionErasuresSince) return undefined
   let newest: StoredEntry | undefined
-  for await (const entry of partitionHistory(context, scope, signal))
+  for await (const entry of partitionHistory(context, scope, { signal, headsOnly: true }))
     if (erasesPartition(entry.stored.head)) newest = entry
   return newest
 }

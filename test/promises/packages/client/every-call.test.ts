@@ -166,6 +166,8 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Cipherlog.resume': (options) => log.resume(unknown.bytes, options),
   'Cipherlog.lookUp': (options) => log.lookUp(unknown.bytes, options),
   'Cipherlog.eraseSubject': (options) => log.eraseSubject('ada', options),
+  'Cipherlog.erasePartition': (options) => log.erasePartition('a', { ...options, namespaces: ['orders'] }),
+  'Cipherlog.countPartition': (options) => log.countPartition('a', { ...options, namespaces: ['orders'] }),
   'Cipherlog.erasureStatus': (options) => log.erasureStatus(done, options),
   'Cipherlog.untilErased': (options) => log.untilErased(done, options),
   'Cipherlog.changeKey': (options) => log.changeKey(options),

@@ -117,13 +117,15 @@ async function erasePartition(
   if (namespaces === undefined)
     throw new UsageError('Name the namespaces of the partition, as in --namespaces activity attachments.')
   await withLog(context, async (log) => {
-    const counts = await log.countPartition(partition, { namespaces })
-    const rows = counts.map(({ namespace, records, uploads }) => [namespace, String(records), String(uploads)])
-    const text = table(['namespace', 'records', 'uploads'], rows)
-    if (dryRun) output.result({ partition, counts }, text)
-    else output.note(text)
-    if (counts.every(({ records, uploads }) => records + uploads === 0))
-      output.note(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
+    let counts: PartitionCount[] | undefined
+    try {
+      counts = await log.countPartition(partition, { namespaces })
+      showCounts(output, partition, counts, dryRun)
+    } catch (error) {
+      // A record that all nodes have lost must be erasable.
+      if (dryRun || errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+      output.note(`The records cannot be counted. ${(error as Error).message}`)
+    }
     if (dryRun) return output.note('Nothing was erased.')
     await confirmErasure(context, `the whole partition ${partition} in ${namespaces.join(', ')}`, yes)
     const done = await log.erasePartition(partition, { namespaces }).catch((error: unknown) => {
@@ -139,6 +141,15 @@ async function erasePartition(
       { counts },
     )
   })
+}
+
+function showCounts(output: Output, partition: string, counts: readonly PartitionCount[], isResult: boolean): void {
+  const rows = counts.map(({ namespace, records, uploads }) => [namespace, String(records), String(uploads)])
+  const text = table(['namespace', 'records', 'uploads'], rows)
+  if (isResult) output.result({ partition, counts }, text)
+  else output.note(text)
+  if (counts.every(({ records, uploads }) => records + uploads === 0))
+    output.note(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
 }
 
 export function withErasureOptions(command: CliCommand): CliCommand {
@@ -227,7 +238,7 @@ export async function waitForErasure(
   log: Cipherlog,
   positions: readonly string[],
   timeoutMs: number,
-  found: { readonly wasStored?: boolean; readonly counts?: readonly PartitionCount[] } = {},
+  found: { readonly wasStored?: boolean; readonly counts?: readonly PartitionCount[] | undefined } = {},
 ): Promise<void> {
   let status = await log.erasureStatus(positions)
   try {

@@ -180,3 +180,20 @@ test('a header that was not UTF-8 is reported', async () => {
   await seal()
   expect(gaps).toEqual([expect.stringContaining('message 1 is not UTF-8')])
 })
+
+test('the messages of an erased partition are not sealed again', async () => {
+  stream.add(2)
+  await seal()
+  const { key } = (await log.read({ namespace: 'orders' })).entries[0]!
+  await log.lowLevel.eraseBlinded({
+    names: [],
+    subjects: [],
+    partitions: [{ namespace: 'orders', partition: key!.slice(0, 16) }],
+  })
+  for (const since of [undefined, new Date(0)]) await expect(seal({ since })).rejects.toThrow(/was erased.*--since/)
+  const since = new Date(Date.now() + 60_000)
+  stream.add(1, { time: since })
+  await seal({ since })
+  const kv = log.kv('orders', { partition: 'p' })
+  expect([await kv.get('2'), (await kv.get('3'))?.value]).toEqual([undefined, stream.messages[2]])
+})
