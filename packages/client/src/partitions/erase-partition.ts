@@ -5,7 +5,7 @@
  */
 import { PolicyError } from '@cipherlog/core'
 import { erasesPartition, readPolicies, type NamespaceDefinition } from '@cipherlog/format'
-import { hasErasablePartitions, partitionErasuresSince } from '@cipherlog/registry'
+import { hasErasablePartitions, partitionErasuresSince, routingKeyOf } from '@cipherlog/registry'
 import { isPartitionOfFiles, type FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { NameScope } from '../keys/names.ts'
@@ -107,11 +107,12 @@ async function plan(
 ) {
   const { writer } = context
   const { view, names, contexts } = writer
+  const idOf = (scope: NameScope) => names.selectionOf(scope, undefined).partition
+  const logOf = (scope: NameScope) => view.logs.find(() => routingKeyOf(scope.namespace, idOf(scope)))
+  const exists = ({ namespace }: NameScope) => view.current.registry.namespace(namespace) !== undefined
   await contexts.beforeSending(deadline, async () => {
     // The log would notice a lost grant only halfway, and a new index not at all.
-    await refreshByQuorum(view, async () => [
-      ...new Set((await Promise.all(scopes.map(({ namespace }) => view.logs.newestOf(namespace)))).flat()),
-    ])
+    await refreshByQuorum(view, () => Promise.all(scopes.filter(exists).map(logOf)))
     await requireRules(view, partitionErasuresSince, 'erasures of partitions')
     await checkMayWrite(writer.identity, view)
     for (const { namespace } of scopes) await checkNamespace(writer, namespace)
@@ -119,7 +120,7 @@ async function plan(
   const plans = []
   for (const scope of scopes) {
     const { namespace } = scope
-    const id = { namespace, partition: names.selectionOf(scope, undefined).partition }
+    const id = { namespace, partition: idOf(scope) }
     const isKv = view.current.registry.namespace(namespace)!.machine === 'kv'
     const files = isKv ? await PartitionFiles.find(context, scope, deadline) : undefined
     plans.push({ scope, id, files, deleteEntries: await planEntries(context, scope, deadline) })
