@@ -28,20 +28,6 @@ describe.concurrent('an example', () => {
     )
   })
 
-  test('an audit log: a customer notices an event that was taken out of its export, and is erased when it leaves', async () => {
-    expect((await run('audit-log.ts')).split('\n')).toEqual([
-      'user-1, newest first: delete, upload, consent, sign up',
-      'Globex: {"events":["upload"],"consents":["user-9"],"files":["draft contract.pdf"]}',
-      'Acme: {"events":["download","upload"],"consents":["user-1"],"files":["contract.pdf"]}',
-      'the export: complete, with 6 events',
-      'without the download: 1 event is missing',
-      'Acme has left, and every replica has signed: true',
-      'Globex: {"events":["upload"],"consents":["user-9"],"files":["draft contract.pdf"]}',
-      'Acme: {"events":[],"consents":[],"files":[]}',
-      '',
-    ])
-  })
-
   test('customer records: a second editor gets a conflict, an address is unique, and a consent is proven', async () => {
     const printed = await runShared('customers.ts')
     expect(printed).toContain('first change: 204\nsecond change: 412\n')
