@@ -9,7 +9,7 @@
 import { CipherlogError, RefusedError, encode, equalBytes, errorCode, toBase64, toHex, utf8 } from '@cipherlog/core'
 import { checkElgamalPublicKey, sumOfPoints, verifyElgamalPop } from '@cipherlog/crypto/evaluate/elgamal'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
-import { dealKey, fitsCommitments, openFromSender, sealToReader, sumOfShares } from '@cipherlog/crypto/seal'
+import { openFromSender, sealToReader } from '@cipherlog/crypto/seal'
 import { publicKeyOf, signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
 import { suites, type KeysetMember, type KeyVersion } from '@cipherlog/format'
 import {
@@ -143,6 +143,7 @@ async function deal(
   dealer: number,
   { signingKey }: Entry<'reader'>,
 ): Promise<[Dealing, Uint8Array]> {
+  const { dealKey } = await import('../sums/zk-provers.ts')
   const statement = dealerStatement(plan.cluster, plan.keyset, clients[dealer]!.reader)
   const dealt = dealKey({ threshold: plan.threshold, trustees: clients.length }, statement, random)
   const shares: Dealing['shares'] = []
@@ -161,6 +162,7 @@ async function checkAndSign(
   own: number,
   { signingKey, kemKey }: Entry<'reader'>,
 ): Promise<Uint8Array> {
+  const { fitsCommitments, sumOfShares } = await import('../sums/zk-provers.ts')
   const { plan, clients, dealings } = file
   const shares: Uint8Array[] = []
   for (const [{ dealer, commitments, shares: sealed }] of dealings) {

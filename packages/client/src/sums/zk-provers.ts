@@ -1,2 +1,3 @@
-/** The provers without a set-up. They are a module of their own, so that a browser loads them only for its first proof. */
+/** The provers without a set-up, and the arithmetic of trustees. They share 15 kB of code, which a browser loads on first use. */
+export { dealKey, fitsCommitments, sumOfShares } from '@cipherlog/crypto/seal'
 export { babyJubjub, proveAmount, proveBallot } from '@cipherlog/crypto/zk'
