@@ -136,7 +136,7 @@ async function checkNamespace({ view, client }: Writer, name: string): Promise<v
   if (indexes?.companion === name) throw notErasable(name, `holds the indexes of ${indexes.namespace}`)
   if (!hasErasablePartitions(definition)) throw notErasable(name, kindOf(definition))
   await checkGrant(view, client, name, eraseOperation)
-  const require = (operation: string, purpose: string, namespace = name): void => {
+  const requireGrant = (operation: string, purpose: string, namespace = name): void => {
     if (registry.grantFor(client, namespace, operation, batchRecord.logTime) !== undefined) return
     throw new PolicyError(
       'ERR_POLICY_GRANT',
@@ -144,9 +144,10 @@ async function checkNamespace({ view, client }: Writer, name: string): Promise<v
       { details: { namespace: name, operation } },
     )
   }
-  if (definition.machine === 'kv' && definition.readPolicy !== readPolicies.public) require('read', 'find its files')
+  if (definition.machine === 'kv' && definition.readPolicy !== readPolicies.public)
+    requireGrant('read', 'find its files')
   if (indexes?.definitions === undefined) return
-  for (const operation of ['delete', 'envelope']) require(operation, 'delete its index entries', indexes.companion)
+  for (const operation of ['delete', 'envelope']) requireGrant(operation, 'delete its index entries', indexes.companion)
 }
 
 function kindOf({ application, ordered, machine }: NamespaceDefinition): string {
