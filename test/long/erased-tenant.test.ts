@@ -27,3 +27,5 @@ test('a fast restore from a later base takes no erased value from an older sourc
 
 test('a rescue of two survivors and an older backup keeps the erasure, and the write after it', () =>
   scenario.restore([at('cluster/nodes/1'), at('cluster/nodes/5'), at('old')], { isOlder: false }))
+
+test('the restore of one group from an older backup repeats the erasure', () => scenario.restoreGroup())

@@ -1,23 +1,17 @@
 /** Rescues of logs that a real ledger has written and that end at chosen moments, and what verifiers accept afterwards. */
 import { Readable } from 'node:stream'
-import { auditTrail, trailFiles } from '@cipherlog/audit'
 import { rescueLogs, type RescueSource, type StoredBase } from '@cipherlog/audit/rescue'
-import { memoryTables, rebuildInto, ReplayStore } from '@cipherlog/audit/store'
-import { concatBytes, decode, emptyBytes, encode, fromHex, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import { memoryTables } from '@cipherlog/audit/store'
+import { concatBytes, decode, emptyBytes, encode, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import {
   commandArguments,
   entryKinds,
-  group0,
   leafKinds,
-  logEntry,
-  mark,
-  markReasons,
   policyChain as policyChainCodec,
   signedGenesis,
   suites,
   unsignedLeaf,
-  type GroupStart,
-  type TrustPolicy,
+  wholePartition,
 } from '@cipherlog/format'
 import { baseStatement } from '@cipherlog/format/base'
 import { settleLeaf } from '@cipherlog/format/rescue'
@@ -39,7 +33,6 @@ import {
   encodeReceipt,
   formatSplitView,
   openPolicyChain,
-  rangeContains,
   rescuedNote,
   routingKeyOf,
   verifyCheckpointOrEnd,
@@ -54,7 +47,6 @@ import {
   packTableBytes,
   readSlot,
   trailEdge,
-  type MemoryDisk,
 } from '@cipherlog/storage'
 import { keyEvent, Writer, type FixtureCluster } from '@cipherlog/testkit/paper-cluster'
 import { idOf, seedOf } from '@cipherlog/testkit/paper-keys'
@@ -64,119 +56,9 @@ import { locate } from '../../../packages/client/src/verify/positions.ts'
 import { checkNothingLost } from '../../../packages/client/src/verify/restore-losses.ts'
 import { noteOf, opening, record, split, tell, wordOf } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
 import { ledgerOptions, type LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
-import { endOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
+import { endOf } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { storedKeyOf, transacting } from '../../../packages/machine/src/fixtures/transactions.fixture.ts'
-import { noteOf as signedNote, plainLeaf, storeTrail } from './rich-trail.ts'
-
-const verifier = { verify: async (checks: readonly unknown[]) => checks.map(() => true), close: async () => {} }
-const policyOf = ({ id }: FixtureCluster): TrustPolicy => ({
-  version: 1,
-  cluster: id,
-  group: group0,
-  generation: 0,
-  witnesses: [],
-  witnessesRequired: 0,
-})
-
-const all = <T>(items: AsyncIterable<T>): Promise<T[]> => Readable.from(items).toArray()
-const nodeKeysOf = (name: string) => ({ peerId: idOf(name), answer: seedOf(`${name} answer`) })
-
-/** A log as a disk has it now: a trail up to its last batch record, and all entries. */
-async function copyOf(driver: LedgerDriver) {
-  const { treeSize: size } = endOf(driver)
-  const policyChain = driver.ledger.registry.policyChain(() => undefined)
-  const files = await storeTrail(driver.leaves.slice(0, size).map(plainLeaf), [
-    { checkpoint: noteOf(driver), size, policyChain },
-  ])
-  const wraps = []
-  for await (const each of storedEnvelopes(driver.state)) wraps.push(each.wraps)
-  return { group: toHex(driver.ledger.group), files, entries: [...driver.entries], wraps }
-}
-type Copy = Awaited<ReturnType<typeof copyOf>>
-
-async function survivor(...logs: (Copy | LedgerDriver)[]): Promise<RescueSource> {
-  const copies = await Promise.all(logs.map(async (log) => ('files' in log ? log : copyOf(log))))
-  const held = ({ entries }: Copy) => ({
-    baseIndex: 0,
-    refs: entries.map(({ kind, logTime }, i) => ({ index: i + 1, term: 1, kind, time: logTime })),
-    async payload(index: number) {
-      const { proposal } = entries[index - 1]!
-      return proposal
-        ? encode(logEntry, [proposal.signed, proposal.body])
-        : encode(mark, { reason: markReasons.interval })
-    },
-  })
-  return {
-    name: 'the disk',
-    trails: copies.map(({ group, files }) => ({ group, files: trailFiles(files) })),
-    entries: new Map(copies.map((copy) => [copy.group, held(copy)])),
-    async *wraps() {
-      yield* copies.flatMap(({ wraps }) => wraps)
-    },
-  }
-}
-const backup = async (...logs: (Copy | LedgerDriver)[]): Promise<RescueSource> => ({
-  ...(await survivor(...logs)),
-  entries: undefined,
-})
-
-/** Rescues, begins the next generation, and audits that with the rescued trails. */
-async function rescue(
-  cluster: FixtureCluster,
-  sources: RescueSource[],
-  until?: number,
-  change = (own: GroupStart['rescue']) => own,
-) {
-  const trustPolicy = policyOf(cluster)
-  const [disks, wraps] = [new Map<string, MemoryDisk>(), new Map<string, Uint8Array>()]
-  const plan = await rescueLogs({
-    sources,
-    trustPolicy,
-    until,
-    tables: memoryTables,
-    tools: { machines: [], verifier },
-    createTrail: ({ origin }) => openMemoryTrail(0, disks.set(origin, createMemoryDisk()).get(origin)),
-    onWraps: async (id, bytes) => void wraps.set(toHex(id), bytes),
-  })
-  const filesOf = async (disk: MemoryDisk) =>
-    new Map(await Promise.all(disk.paths().map(async (path) => [path, (await disk.readFile(path))!] as const)))
-  const files = await Promise.all(plan.logs.map(({ origin }) => filesOf(disks.get(origin)!)))
-  const [root, ...groups] = files.map(trailFiles)
-  const rebuilt = await rebuildInto(new ReplayStore(memoryTables), root!, {
-    trustPolicy,
-    verifier,
-    groups,
-    wrapsOf: async (id) => wraps.get(toHex(id)),
-    rescue: plan.rescue,
-  })
-  expect(rebuilt.report).toMatchObject({ problems: [], complete: true })
-  const old = (await Ledger.open(rebuilt.state!, ledgerOptions))!
-  const end = { treeSize: old.treeSize, rootHash: fromHex(rebuilt.report.rootHash!) }
-  const start = cluster.groupStart(old, end, newReplicas, {
-    groups: rebuilt.groups.map(({ group, end }) => ({ group, end })),
-    rescue: change(plan.rescue),
-  })
-  const { ledger, leaf, closed } = await Ledger.startGeneration(
-    rebuilt.state!,
-    start,
-    rebuilt.policyChain!,
-    ledgerOptions,
-  )
-  const policyChain = ledger.registry.policyChain(() => undefined)
-  const checkpoint = signedNote(ledger.origin, { treeSize: 2, rootHash: closed.rootHash }, { cosigners: newReplicas })
-  const next = trailFiles(await storeTrail([leaf, closed.leaf].map(plainLeaf), [{ checkpoint, size: 2, policyChain }]))
-  const audit = (more = {}) => auditTrail(next, { trustPolicy, verifier, olderGenerations: [root!], groups, ...more })
-  const report = await audit()
-  if (change(plan.rescue) === plan.rescue) expect(report.problems).toEqual([])
-  const serving = await Promise.all(rebuilt.groups.map(async ({ state }) => (await Ledger.open(state, ledgerOptions))!))
-  const has = (name: string): boolean =>
-    serving.some(
-      ({ reads, role }) =>
-        rangeContains(role.kept!, routingKeyOf('orders', storedKeyOf(name))) &&
-        reads.value('orders', storedKeyOf(name)) !== undefined,
-    )
-  return { plan, ledger, serving, has, wraps, files, disks, policyChain, report, audit }
-}
+import { verifier, policyOf, all, nodeKeysOf, copyOf, survivor, backup, rescue } from './rescued-logs.ts'
 
 /** Two groups, each with a writer and a name in its range. */
 async function twoGroups() {
@@ -202,6 +84,34 @@ async function twoGroups() {
   })
   return { ...parts, early, left: await sides[0]!, right: await sides[1]! }
 }
+
+test.each([
+  ['orders', 7],
+  ['newer', 6],
+] as const)('a later erasure of a partition in %s gives a rescue of rules 4 the rules %i', async (namespace, rules) => {
+  const { cluster, root, group, alice } = await transacting()
+  const writer = new Writer(cluster, 'alice', group.ledger)
+  await group.apply(opening(writer, group, 5))
+  await alice.write(alice.put('kept'))
+  const time = Math.max(root.now, group.now)
+  root.now = group.now = time + 5
+  const events = [
+    cluster.event({ type: 'setRules', rulesVersion: 7 }),
+    cluster.event({ ...root.ledger.registry.namespace('orders')!, type: 'createNamespace', name: 'newer' }),
+  ]
+  for (const event of events) await root.apply(keyEvent(event))
+  await root.mark()
+  await group.apply(registryProposal(wordOf(root, group.ledger.group), events))
+  const key = idOf('tenant')
+  const head = { namespace, keyset: idOf('records'), suite: suites.hpkeXwing, op: 'erase', key }
+  await group.apply(
+    writer.bundle([writer.command({ ...head, args: encode(commandArguments, wholePartition(key)) }, {})]),
+  )
+  expect(group.ledger.erasures.newest).toBeDefined()
+  await group.mark()
+  const { ledger, has } = await rescue(cluster, [await backup(root, group)], time)
+  expect([ledger.registry.rulesVersion, has('kept')]).toEqual([rules, true])
+})
 
 describe('the serving groups follow from the groups themselves', () => {
   test('if the root log has never heard of a split', async () => {

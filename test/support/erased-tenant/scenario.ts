@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync } from 'node:fs'
 import { cp, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createCluster, nodeFiles } from '@cipherlog/cli/cluster'
+import { createCluster, nodeFiles, startNodes } from '@cipherlog/cli/cluster'
 import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
@@ -168,12 +168,45 @@ export class Scenario {
     // This folder has the tenant's ciphertexts, and follows the cluster into its new generation.
     await cp(at('stale'), at('continued'), { recursive: true })
     await run('backup', at('continued'), '--follow', '--once')
-    for (const name of await readdir(at('continued')))
-      if (name.startsWith('before-restore')) await rm(at(`continued/${name}`), { recursive: true })
+    await this.#dropSetAside('continued')
     await this.#expectBytes(['continued'], kept)
     // A single backup is audited.
     await run('backup', at('restored/backup'))
     await this.#expectBytes(['restored'], kept)
+  }
+
+  /** Without nodes 2 and 5, only the group of the consents lacks a majority. */
+  async restoreGroup(): Promise<void> {
+    const { at } = this
+    await this.command('down')
+    const start = (...nodes: number[]) =>
+      startNodes(
+        nodes.map((node) => nodeFiles(at('cluster'), node)),
+        { detached: true },
+      )
+    await start(1, 3, 4)
+    await using before = await connect(at('cluster'))
+    await this.command(
+      'cluster',
+      'groups',
+      'restore',
+      await groupOf(before, 'consents'),
+      '--backup',
+      at('old'),
+      '--to',
+      '3',
+      '--yes',
+    )
+    await start(2, 5)
+    await using log = await connect(at('cluster'))
+    expect(await log.kv('consents', { partition: 'leaver' }).get('early')).toBeUndefined()
+    expect(await log.kv('consents', { partition: 'stayer' }).get('early')).toMatchObject({
+      value: { note: 'stayersecret early' },
+    })
+    await this.command('backup', at('stale'), '--follow', '--once')
+    await this.#dropSetAside('stale')
+    await this.#expectBytes(['stale'], ['early'])
+    await expect.poll(() => this.#expectBytes(['cluster', 'archive'], ['early']), patient).toBeUndefined()
   }
 
   async close(): Promise<void> {
@@ -184,6 +217,12 @@ export class Scenario {
   async #expectBytes(names: readonly string[], kept: readonly string[]): Promise<void> {
     expect((await search(names.map(this.at), this.#tenants.ciphertextsOf('leaver', rounds))).files).toEqual([])
     expect((await search(names.map(this.at), this.#tenants.ciphertextsOf('stayer', kept))).missing).toBe(0)
+  }
+
+  /** A continuous backup keeps its state from before a restore, which no erasure reaches. */
+  async #dropSetAside(folder: string): Promise<void> {
+    for (const name of await readdir(this.at(folder)))
+      if (name.startsWith('before-restore')) await rm(join(this.at(folder), name), { recursive: true })
   }
 
   #follow(): Promise<unknown> {

@@ -55,7 +55,7 @@ const partitionsView = (partitions: readonly ReceiptPartition[]): TemplateResult
     <ul>
       ${partitions.map((each) => html`<li>${commandsText(each)}: <code>${each.id}</code></li>`)}
     </ul>
-    <p class="about">Drop an export now to verify it against this receipt.</p>
+    <p class="about">Drop an export now, and the page fills in this id.</p>
   </section>`
 
 function pathView(path: readonly PathNode[], signedRoot: string | undefined): TemplateResult {

@@ -1,0 +1,20 @@
+import { suites, type NamespaceDefinition } from '@cipherlog/format'
+import { expect, test } from 'vitest'
+import { withoutAbsentPartitions } from './erasure-scope.ts'
+
+test('a restore lists a partition only if the backup has a namespace that can hold it', () => {
+  const known: Record<string, object> = {
+    events: { machine: 'log' },
+    sorted: { machine: 'kv', ordered: true },
+    own: { machine: 'kv', application: {} },
+  }
+  const namespace = (name: string) =>
+    known[name] && ({ ...known[name], suite: suites.hpkeXwing } as NamespaceDefinition)
+  const erasures = [
+    { subject: Uint8Array.of(1) },
+    ...['events', 'sorted', 'own', 'newer'].map((name) => ({
+      partition: { namespace: name, partition: new Uint8Array(16) },
+    })),
+  ]
+  expect(withoutAbsentPartitions(erasures, { namespace })).toEqual(erasures.slice(0, 2))
+})
