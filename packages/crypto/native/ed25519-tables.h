@@ -152,6 +152,30 @@ static Scalar reduce(const uint8_t in[64]) {
   return r;
 }
 
+/* Public keys */
+
+static Point multiple_by_doubling(const Scalar *s, const Point *p, Element twice_d) {
+  Point sum = identity;
+  for (int bit = 252; bit >= 0; bit--) {
+    sum = add_points(&sum, &sum, twice_d);
+    if (s->word[bit / 64] >> (bit % 64) & 1) sum = add_points(&sum, p, twice_d);
+  }
+  return sum;
+}
+
+static int is_identity(const Point *p) {
+  return are_equal(p->x, element_of(0)) && are_equal(p->y, p->z);
+}
+
+/* Whether the bytes are the canonical encoding of a point A that is not the identity, and for which L·A is the identity. */
+static int has_prime_order(const uint8_t key[32]) {
+  const Element d = curve_d();
+  Point point;
+  if (!decode_point(&point, key, d) || is_identity(&point)) return 0;
+  const Point multiple = multiple_by_doubling(&order, &point, add(d, d));
+  return is_identity(&multiple);
+}
+
 /* Tables */
 
 /*

@@ -148,15 +148,6 @@ static void fuzz_comparison(void) {
   CHECK(is_below_order(&s) == (BN_cmp(number_of_bytes(&s, sizeof s), group_order) < 0));
 }
 
-static Point multiple_by_doubling(const Scalar *s, const Point *p, Element twice_d) {
-  Point sum = identity;
-  for (int bit = 252; bit >= 0; bit--) {
-    sum = add_points(&sum, &sum, twice_d);
-    if (s->word[bit / 64] >> (bit % 64) & 1) sum = add_points(&sum, p, twice_d);
-  }
-  return sum;
-}
-
 static void fuzz_digits(const KeyTable *table) {
   const Element d = curve_d();
   const Element twice_d = add(d, d);
@@ -281,12 +272,15 @@ static void fuzz_key(KeyTable *table) {
   EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, bytes, 32);
   size_t key_bytes = sizeof bytes;
   CHECK(EVP_PKEY_get_raw_public_key(key, bytes, &key_bytes) == 1 && fill_key_table(table, bytes));
+  CHECK(has_prime_order(bytes));
   for (int i = 0; i < 32; i++) fuzz_signature(table, key);
   EVP_PKEY_free(key);
   fuzz_digits(table);
   /* Arbitrary bytes are refused, or they are a point of any order. */
   draw_runs(bytes, 32);
-  if (fill_key_table(table, bytes)) fuzz_digits(table);
+  const int is_point = fill_key_table(table, bytes);
+  CHECK(has_prime_order(bytes) <= is_point);
+  if (is_point) fuzz_digits(table);
 }
 
 int main(int count, char **arguments) {

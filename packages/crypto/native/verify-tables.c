@@ -77,6 +77,14 @@ static napi_value verify(napi_env env, napi_callback_info info) {
   return napi_get_boolean(env, is_valid, &result) == napi_ok ? result : NULL;
 }
 
+/* hasPrimeOrder(publicKey) returns a boolean. */
+static napi_value check_key(napi_env env, napi_callback_info info) {
+  Bytes key;
+  if (!read_arguments(env, info, 1, &key) || key.length != 32) return refuse(env, "hasPrimeOrder takes a key of 32 bytes");
+  napi_value result;
+  return napi_get_boolean(env, has_prime_order(key.data), &result) == napi_ok ? result : NULL;
+}
+
 static int offer_function(napi_env env, napi_value exports, const char *name, napi_callback function) {
   napi_value value;
   return napi_create_function(env, name, NAPI_AUTO_LENGTH, function, NULL, &value) == napi_ok &&
@@ -95,6 +103,7 @@ NAPI_MODULE_INIT() {
   const int ok = offer_function(env, exports, "fillBaseTable", fill_base) &&
                  offer_function(env, exports, "fillKeyTable", fill_key) &&
                  offer_function(env, exports, "verify", verify) &&
+                 offer_function(env, exports, "hasPrimeOrder", check_key) &&
                  offer_number(env, exports, "baseTableBytes", sizeof(BaseTable)) &&
                  offer_number(env, exports, "keyTableBytes", sizeof(KeyTable)) &&
                  napi_create_string_latin1(env, SOURCE_SHA256, NAPI_AUTO_LENGTH, &source) == napi_ok &&

@@ -34,3 +34,6 @@ export function verifierFor(publicKey: Uint8Array): (message: Uint8Array, signat
     return equalBytes(Point.BASE.multiplyUnsafe(s).add(minusA.multiplyUnsafe(k)).toBytes(), r)
   }
 }
+
+/** Browsers have only the reference check of public keys. */
+export const passesFastCheck = (_publicKey: Uint8Array): boolean => false

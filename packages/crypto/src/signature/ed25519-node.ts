@@ -14,6 +14,7 @@ import {
 } from 'node:crypto'
 import { BoundedCache, concatBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '../hash/digest.ts'
+import { loadNativeTables, type NativeTables } from './tables/native.ts'
 
 /** DER in front of the 32 raw bytes (RFC 8410 §7 and §4). */
 const pkcs8Prefix = Uint8Array.from([
@@ -66,6 +67,19 @@ export function signWithSeed(secretKey: Uint8Array, message: Uint8Array): Uint8A
 
 /** A verifier of 64-byte signatures by `publicKey`, which must have passed `checkPublicKey`. */
 export function verifierFor(publicKey: Uint8Array): (message: Uint8Array, signature: Uint8Array) => boolean {
-  const key = createPublicKey({ key: concatBytes(spkiPrefix, publicKey) as Buffer, format: 'der', type: 'spki' })
-  return (message, signature) => nodeVerify(null, message, key, signature)
+  const der = concatBytes(spkiPrefix, publicKey) as Buffer
+  // Most keys of a registry are only checked, and parsing one costs more than that check.
+  let key: KeyObject | undefined
+  return (message, signature) => {
+    key ??= createPublicKey({ key: der, format: 'der', type: 'spki' })
+    return nodeVerify(null, message, key, signature)
+  }
+}
+
+let loaded: { readonly native: NativeTables | undefined } | undefined
+
+/** True if native code finds that 32 bytes are a valid public key. In all other cases the reference decides. */
+export function passesFastCheck(publicKey: Uint8Array): boolean {
+  loaded ??= { native: loadNativeTables() }
+  return loaded.native?.hasPrimeOrder(publicKey) ?? false
 }

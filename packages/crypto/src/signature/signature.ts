@@ -10,7 +10,7 @@
  * Invariant: every implementation gives the same result for the same bytes, so replicas and auditors agree. That is why
  * `verify` returns false for a bad key, even where a library would accept it.
  */
-import { publicKeyOfSeed, signWithSeed, verifierFor } from '#ed25519'
+import { passesFastCheck, publicKeyOfSeed, signWithSeed, verifierFor } from '#ed25519'
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { BoundedCache, plainBytes, toHex, VerificationError, type Random } from '@cipherlog/core'
 import { sha256, sha256Of } from '../hash/digest.ts'
@@ -40,7 +40,7 @@ export interface Tables {
 let nodeTables: Tables | undefined
 
 /**
- * Verifiers of keys that passed the check, which takes about a millisecond. The number is bounded, because keys come
+ * Verifiers of keys that passed the check, which takes up to a few milliseconds. The number is bounded, because keys come
  * from outside.
  */
 const verifiers = new BoundedCache<string, Verifier>(4096)
@@ -178,6 +178,7 @@ function checkedSeed(secretKey: Uint8Array): Uint8Array {
 /** Says what is wrong with a public key; undefined if it is valid. */
 function problemOfPublicKey(publicKey: Uint8Array): string | undefined {
   if (publicKey.length !== 32) return `has ${publicKey.length} bytes instead of 32`
+  if (passesFastCheck(plainBytes(publicKey))) return undefined
   let point
   try {
     point = ed25519.Point.fromBytes(plainBytes(publicKey), false)

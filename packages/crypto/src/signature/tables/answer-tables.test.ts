@@ -22,6 +22,7 @@ function tablesWith({ hasBinary = true } = {}) {
     source: '',
     baseTableBytes: 1,
     keyTableBytes: 1,
+    hasPrimeOrder: () => false,
     fillBaseTable: (table) => table.fill(1),
     fillKeyTable: (table) => table.fill(1),
     verify() {

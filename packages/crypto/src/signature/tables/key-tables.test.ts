@@ -28,6 +28,7 @@ function tablesFor(keys: number) {
       source: '',
       baseTableBytes: 500,
       keyTableBytes: 100,
+      hasPrimeOrder: () => false,
       fillBaseTable: (table) => seen.memory.add(table),
       fillKeyTable(table) {
         seen.builds++

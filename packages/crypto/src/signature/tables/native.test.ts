@@ -142,3 +142,26 @@ describeUnless(needs('the native addon', nativeTables !== undefined))(`a table (
     }
   })
 })
+
+describeUnless(needs('the native addon', nativeTables !== undefined))(
+  `the check of keys (CIPHERLOG_SEED=${seed})`,
+  () => {
+    const byNoble = (key: Uint8Array): boolean =>
+      ed25519.utils.isValidPublicKey(key, false) && !Point.fromBytes(key).is0() && Point.fromBytes(key).isTorsionFree()
+
+    test('accepts one of the eight cosets of a point, and no point of small order', () => {
+      for (const secret of [0n, 1n, L - 1n, ...Array.from({ length: byForm(20, 2000) }, drawScalar)]) {
+        const keys = torsion.map((small) => Point.BASE.multiplyUnsafe(secret).add(small).toBytes())
+        expect(keys.map((key) => nativeTables!.hasPrimeOrder(key))).toEqual(keys.map((_, i) => i === 0 && secret > 0n))
+      }
+    })
+
+    test('gives the verdict of noble on all encodings that are not canonical, and on random bytes', () => {
+      const ys = [...Array(19).keys()].map(BigInt).flatMap((y) => [y, p + y, p - y])
+      const edges = ys.flatMap((y) => [bytesOf(y), bytesOf(y + 2n ** 255n)])
+      for (const key of [...edges, ...Array.from({ length: byForm(200, 10_000) }, () => draw(32))])
+        expect(nativeTables!.hasPrimeOrder(key), toHex(key)).toBe(byNoble(key))
+      expect(() => nativeTables!.hasPrimeOrder(draw(31))).toThrow(RangeError)
+    })
+  },
+)

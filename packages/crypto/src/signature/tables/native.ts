@@ -10,6 +10,8 @@ export interface NativeTables {
   fillBaseTable(table: Uint8Array): void
   /** @throws RangeError unless the key is the canonical encoding of a point. */
   fillKeyTable(table: Uint8Array, publicKey: Uint8Array): void
+  /** Whether the key is the canonical encoding of a point of order L. */
+  hasPrimeOrder(publicKey: Uint8Array): boolean
   /** Whether S < L and encode(S·B − k·A) equals the R bytes. */
   verify(baseTable: Uint8Array, keyTable: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean
 }
