@@ -3,7 +3,7 @@
  * on finding and linking hundreds of small modules.
  *
  * Invariants: all entries come from one build, so they share each class and each module's state. The program of a node
- * and all threads load the separate modules beside the bundle, so a node still loads no module that can decrypt.
+ * has its own bundle, and all threads load the separate modules, so a node still loads no module that can decrypt.
  */
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import http from 'node:http'
@@ -33,9 +33,15 @@ const bundledLibraries = [
 /**
  * @param out - the folder with the separate modules, which receives the bundle
  * @param inputs - for each file of the bundle, without its ending, the module that it stands for, from `out`
+ * @param into - the folder of the bundle, from `out`
  */
-export async function writeBundle(out: string, inputs: Readonly<Record<string, string>>): Promise<void> {
-  const folder = join(out, bundleFolder)
+export async function writeBundle(
+  out: string,
+  inputs: Readonly<Record<string, string>>,
+  into: string = bundleFolder,
+  libraries: readonly string[] = bundledLibraries,
+): Promise<void> {
+  const folder = join(out, into)
   const isOwn = (file: string): boolean => file.startsWith(join(out, 'packages'))
   const build = await rolldown({
     input: Object.fromEntries(Object.entries(inputs).map(([name, file]) => [name, join(out, file)])),
@@ -47,13 +53,21 @@ export async function writeBundle(out: string, inputs: Readonly<Record<string, s
       importer !== undefined &&
       isOwn(importer) &&
       !/^(?:[.#]|node:)/.test(specifier) &&
-      !bundledLibraries.some((name) => specifier === name || specifier.startsWith(`${name}/`)),
+      !libraries.some((name) => specifier === name || specifier.startsWith(`${name}/`)),
     plugins: [keepLocations(folder, isOwn), httpWithoutWebSocket],
   })
   const { output } = await build.write({ dir: folder, format: 'esm', keepNames: true, comments: { jsdoc: false } })
   await build.close()
+  // Node parses the `exports` of the nearest manifest again for each import.
+  await writeFile(join(folder, 'package.json'), '{ "type": "module" }\n')
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
   await writeFile(join(folder, 'NOTICES.txt'), await noticesOf(modules.filter((file) => !isOwn(file))))
+}
+
+/** The program of a node is a build of its own, so it contains no module that can decrypt. */
+export function writeNodeBundle(out: string): Promise<void> {
+  const libraries = [...bundledLibraries, 'commander', 'merkletreejs', 'prom-client']
+  return writeBundle(out, { main: 'packages/server/src/main.js' }, 'node-bundle', libraries)
 }
 
 /** A bundled module finds binaries, threads and other files from the place of its separate twin. */

@@ -4,6 +4,7 @@
  *
  * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
  */
+import { canDecrypt } from '../../support/decrypting-modules.ts'
 import { existsSync } from 'node:fs'
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -161,6 +162,15 @@ test('the SDK starts from the bundle, which shares its classes among the entries
   expect(notices).toMatch(/^zod \S+, MIT\n\nMIT License$/m)
   expect(notices).toMatch(/^mlkem \S+, MIT$/m)
   expect(notices).toContain('Copyright 2008 Google Inc.')
+})
+
+test('the bundle of a node has no module that can decrypt, and imports none', async () => {
+  const modulesOf = async (folder: string) =>
+    (await shell(`grep -hE '^//#region |^import |import\\(' node_modules/cipherlog/dist/${folder}/*.js`)).split('\n')
+  const ofNode = await modulesOf('node-bundle')
+  expect(ofNode.filter((line) => line.includes('server/src/pipeline/replica.js'))).toHaveLength(1)
+  expect(ofNode.filter((line) => canDecrypt(line) || line.includes('../bundle/'))).toEqual([])
+  expect((await modulesOf('bundle')).some(canDecrypt)).toBe(true)
 })
 
 test('a bundler for browsers finds the build that needs no Node', async () => {

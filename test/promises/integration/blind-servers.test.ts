@@ -20,6 +20,7 @@ import {
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { allPublished } from '../../support/observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { canDecrypt } from '../../support/decrypting-modules.ts'
 
 const planted = {
   name: 'canary-name-zanzibar',
@@ -247,16 +248,7 @@ describe('the modules that running nodes and their workers have loaded', () => {
   })
 
   test('include none that can decrypt', () => {
-    const forbidden = [
-      'crypto/src/seal',
-      '@hpke',
-      '@cipherlog/client',
-      'packages/client',
-      'packages/prover',
-      'node_modules/snarkjs',
-      'seal_throws',
-    ]
-    expect(modules.filter((url) => forbidden.some((part) => url.includes(part)))).toEqual([])
+    expect(modules.filter(canDecrypt)).toEqual([])
   })
 
   test("use none of node-seal's secret classes", async () => {
