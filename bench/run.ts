@@ -48,6 +48,7 @@ import { growth } from './size/growth.ts'
 import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
 import { million } from './size/million.ts'
+import { starts } from './size/starts.ts'
 import { tenants } from './size/tenants.ts'
 import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
@@ -65,6 +66,7 @@ const benches: readonly Bench[] = [
   client,
   fastPaths,
   cold,
+  starts,
   firstPut,
   agent,
   files,

@@ -66,6 +66,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['fast-paths', 1],
     ['versions', 1, '--only', '1/16,list'],
     ['cold', 1],
+    ['starts', 1],
     ['first-put', 1],
     ['agent', 1],
     ['files', 1, '--release', 'a354453f'],
@@ -143,7 +144,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { rows } = (JSON.parse(stdout) as JsonReport).tables[0]!
-    expect(rows).toHaveLength(12)
+    expect(rows).toHaveLength(13)
     for (const row of rows) {
       const [, own, etcd, toEtcd, release, toRelease] = row.map((cell) => (cell as { median: number }).median)
       expect([toEtcd, toRelease]).toEqual([own! / etcd!, own! / release!])

@@ -127,17 +127,22 @@ async function measureReads({ deployment, measure }: Scene, size: number, fill: 
   )
 }
 
-async function measureClients({ deployment, measure, note }: Scene, size: number): Promise<void> {
-  const { owner } = deployment
-  const grants = [{ namespaces: 'polls/*', operations: ['vote'] }]
+const grants = [{ namespaces: 'polls/*', operations: ['vote'] }]
+
+/** The cluster must have the namespace `flags`. */
+export async function registerClients({ owner }: Deployment, count: number): Promise<void> {
   const addClient = (): KeyOperation => {
     const { secretKey, publicKey } = generateSigningKey(owner.random)
     const possession = possessionOf(secretKey, roles.client, owner.cluster)
     return { type: 'addClient', client: owner.random.bytes(16), publicKey, possession, grants }
   }
+  await submitKeyEvents(owner, 'flags', Array.from({ length: count }, addClient))
+}
+
+async function measureClients({ deployment, measure, note }: Scene, size: number): Promise<void> {
   const commandMs = async () => (await runCommand(deployment, 'namespaces', 'list')).cpuMs
   const withoutClientsMs = await commandMs()
-  await submitKeyEvents(owner, 'flags', Array.from({ length: size }, addClient))
+  await registerClients(deployment, size)
   // A process remembers the signatures that it has verified, so this needs a new one.
   note('added to a command: client CPU, ms', (await commandMs()) - withoutClientsMs)
   let log!: Cipherlog

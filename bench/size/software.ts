@@ -27,7 +27,7 @@ export const checkout: Software = { name: 'checkout', client, operator, cluster,
 
 /** The checkout, and then the release that `--release` names. */
 export async function loadSoftware({ choices, folder, quick }: BenchContext): Promise<Software[]> {
-  if (choices.release === undefined) return [checkout]
+  if (choices.release === undefined) return [quick ? checkout : await packCheckout(folder)]
   // The first release has no lists.
   const usable = releases.slice(1)
   const release = usable.find(({ name }) => name === choices.release)
@@ -36,7 +36,7 @@ export async function loadSoftware({ choices, folder, quick }: BenchContext): Pr
   return [quick ? checkout : await packCheckout(folder), released]
 }
 
-/** A package is bundled, and its speed can differ from that of its sources. So a release is compared with a package. */
+/** A package is bundled, and its speed can differ from that of its sources. So the benches measure a package. */
 export async function packCheckout(folder: string): Promise<Software> {
   await promisify(execFile)('npm', ['pack', '--pack-destination', folder], { cwd: join(import.meta.dirname, '../..') })
   const tarball = join(folder, `cipherlog-${nodeVersion}.tgz`)

@@ -6,6 +6,7 @@
 import { randomUUID } from 'node:crypto'
 import type { Kv } from '@cipherlog/client'
 import { closedLoop, type CallFigures } from '../closed-loop.ts'
+import { inNewProcess } from './new-process.ts'
 import { below, checkRecord, largeNote, nameOf, recordOf, repeat, valueOf, type MixedRecord } from './records.ts'
 import type { Deployment } from './software.ts'
 
@@ -20,6 +21,8 @@ export interface Workload {
   readonly callers: number
   /** Puts write 1,000 bytes instead of an object. */
   readonly raw: boolean
+  /** Each window starts a new process. Only uniform gets can do that. */
+  readonly isCold?: boolean
 }
 
 export interface Window extends Workload {
@@ -42,7 +45,11 @@ export async function fill(deployment: Deployment, scans: boolean, records: numb
   await (await put(nameOf(0))).receipt()
 }
 
-/** Connects a new client to the leader, which gets the load on etcd too. @returns the window to measure. */
+/**
+ * Connects a client to the leader, which gets the load on etcd too. A client that will read first meets every bundle, because its
+ * rate would otherwise depend on how far it gets within a window.
+ * @returns a function that runs one window.
+ */
 export async function prepareWindow(
   deployment: Deployment,
   window: Window,
@@ -53,9 +60,15 @@ export async function prepareWindow(
   const leaderFirst = replicas.toSorted(
     (a, b) => Number(b.status?.role === 'leader') - Number(a.status?.role === 'leader'),
   )
-  const log = await deployment.connect(leaderFirst.map(({ endpoint }) => endpoint))
+  const endpoints = leaderFirst.map(({ endpoint }) => endpoint)
+  if (window.isCold === true) {
+    return async () =>
+      (await inNewProcess(deployment, { namespace: namespaceOf(scans), endpoints, records, callers, ms })).gets!
+  }
+  const log = await deployment.connect(endpoints)
   const [kv, ofBytes] = [log.kv<MixedRecord>(namespaceOf(scans)), log.kv(namespaceOf(scans))]
   if (keys === 'cached') await repeat(records / 10, 256, (i) => kv.get(nameOf((i * writingStride) % records)))
+  else if (writes < 1) await kv.page({ limit: records })
   const choose = chooserOf(window)
   const acknowledged = new Map<string, number>()
   const orderOf = ({ leaf, command }: { leaf: number; command: number }): number => leaf * 256 + command
@@ -73,7 +86,7 @@ export async function prepareWindow(
     if (Math.random() < writes) return put(scans ? `${nameOf(below(records))}+${randomUUID()}` : nameOf(choose()))
     return scans ? scan(kv, choose(), records) : get(nameOf(choose()))
   }
-  return () => closedLoop({ callers, ms, callsMax: Infinity }, call).finally(() => deployment.disconnect())
+  return () => closedLoop({ callers, ms, callsMax: Infinity }, call)
 }
 
 async function scan(kv: Kv<MixedRecord>, first: number, records: number): Promise<void> {

@@ -14,6 +14,7 @@ const puts = { ...gets, writes: 1, keys: 'uniform' } as const
 const workloads: Readonly<Record<string, Workload>> = {
   cached: { ...gets, title: 'cached gets', keys: 'cached' },
   uniform: { ...gets, title: 'uniform gets', keys: 'uniform' },
+  new: { ...gets, title: 'uniform gets, new process', keys: 'uniform', isCold: true },
   C: { ...gets, title: 'C, Zipfian gets' },
   E: { ...gets, title: 'E, short scans', writes: 0.05, scans: true },
   B: { ...gets, title: 'B, 5 % writes', writes: 0.05 },
@@ -24,11 +25,16 @@ const workloads: Readonly<Record<string, Workload>> = {
   'bytes-256': { ...puts, title: 'puts of bytes, 256 callers', callers: 256, raw: true },
 }
 
+/** V8 needs some seconds of a load to optimize its code, in the client and in the nodes. */
+const warmUpMs = 6000
+
+type Run = () => Promise<WindowFigures>
+
 interface Side {
   readonly name: string
   readonly pids: readonly number[]
   /** Does what is not measured, and returns the rest. */
-  readonly prepare: (window: Window) => Promise<() => Promise<WindowFigures>>
+  readonly prepare: (window: Window) => Promise<Run>
 }
 
 type Figures = WindowFigures & { readonly serverUs: number }
@@ -45,23 +51,35 @@ export const ycsb: Bench = {
     const chosen = Object.entries(workloads).flatMap(([name, each]) =>
       choices.only?.includes(name) === false ? [] : [each],
     )
-    const { plain, early, others } = await startSides(context, records, new Set(chosen.map(({ scans }) => scans)))
+    const { plain, early, others, deployments } = await startSides(
+      context,
+      records,
+      new Set(chosen.map(({ scans }) => scans)),
+    )
     const pids = [plain, ...others].flatMap((side) => side.pids)
     const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
     for (const workload of chosen) {
-      // A host's speed drifts by more than two versions differ. Where no cache fills meanwhile, the sides can alternate more often.
-      const slices = (workload.writes === 1 || workload.keys === 'cached') && !quick ? 8 : 1
-      const [rounds, ms] = [context.rounds * slices, quick ? 300 : 8000 / slices]
+      // A host's speed drifts by more than two versions differ, so the sides alternate often.
+      const [slices, ms] = quick ? [1, 300] : workload.isCold === true ? [1, 3000] : [3, 1000]
+      const rounds = context.rounds * slices
       // Only a get of a new value waits for a checkpoint.
       const own = workload.writes % 1 > 0 && !workload.scans ? [plain, early] : [plain]
       const results = new Map([...own, ...others].map((side) => [side, [] as Figures[]]))
+      say(`${workload.title}: warming up`)
+      const runs = new Map<Side, Run>()
+      for (const side of results.keys()) {
+        runs.set(side, await side.prepare({ ...workload, records, ms }))
+        const warmUps = quick || side.name === 'etcd' ? 1 : Math.ceil(warmUpMs / ms)
+        for (let i = 0; i < warmUps; i++) await measureWindow(side, runs.get(side)!, pids)
+      }
       for (let round = 0; round < rounds; round++) {
         say(`${workload.title}: round ${round + 1} of ${rounds}`)
         const turns = [...results].map(([side, figures]) => async () => {
-          figures.push(await measureWindow(side, { ...workload, records, ms }, pids))
+          figures.push(await measureWindow(side, runs.get(side)!, pids))
         })
         await inTurns(round, turns)
       }
+      for (const deployment of deployments) await deployment.disconnect()
       const of = (side: Side, figure: keyof Figures = 'callsPerSecond'): Measured =>
         measured(results.get(side)!.map((each) => each[figure]))
       for (const side of own) {
@@ -78,8 +96,8 @@ export const ycsb: Bench = {
         rows: rates,
         notes: [
           "A record is an object of ten mixed fields and about 1 KB, which etcd's client encodes and decodes as JSON.",
-          "Each window has a new client, with 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
-          'A round of puts or cached gets consists of eight windows of one second.',
+          "A client has met every bundle and has run its load for six seconds, except in a new process. It has 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
+          'A round is three windows of one second, or the first three seconds of a new process.',
         ],
       },
       {
@@ -111,7 +129,7 @@ async function startSides(context: BenchContext, records: number, scanned: Reado
   const etcd: Side = {
     name: 'etcd',
     pids: servers.pids,
-    prepare: ({ title: _, ...flags }) =>
+    prepare: ({ title: _, isCold: __, ...flags }) =>
       Promise.resolve(
         async () =>
           JSON.parse(
@@ -126,14 +144,14 @@ async function startSides(context: BenchContext, records: number, scanned: Reado
   })
   const [checkout, ...released] = deployments
   return {
+    deployments,
     plain: sideOf(checkout!),
     early: sideOf(checkout!, true),
     others: [etcd, ...released.map((each) => sideOf(each))],
   }
 }
 
-async function measureWindow(side: Side, window: Window, allPids: readonly number[], retries = 2): Promise<Figures> {
-  const run = await side.prepare(window)
+async function measureWindow(side: Side, run: Run, allPids: readonly number[], retries = 2): Promise<Figures> {
   await settled(allPids)
   const before = await cpuSecondsOf(side.pids)
   try {
@@ -142,6 +160,6 @@ async function measureWindow(side: Side, window: Window, allPids: readonly numbe
   } catch (error) {
     // etcd's client sometimes loses its connection during scans.
     if (side.name !== 'etcd' || retries === 0 || !String(error).includes('unexpected EOF')) throw error
-    return measureWindow(side, window, allPids, retries - 1)
+    return measureWindow(side, run, allPids, retries - 1)
   }
 }
