@@ -91,6 +91,12 @@ describe.each<[string, (log: Cipherlog) => Promise<unknown>, unknown]>([
     expect(await formsWhenWarm(replica, () => read(log), expected)).toEqual([form])
   })
 
+  test('work with a replica that sends the hashes of an excerpt unasked', async () => {
+    const { log, replica } = await connect()
+    replica.onQuery = (query) => ({ ...query, bareHeads: false })
+    expect(await formsWhenWarm(replica, () => read(log), expected)).toEqual(['excerpt'])
+  })
+
   test('work with a replica that ignores the request for excerpts, and use them after its upgrade', async () => {
     const { log, replica } = await connect()
     replica.onQuery = (query) => ({ ...query, excerpts: false })
@@ -151,7 +157,7 @@ describe('a client refuses a replica that sends', () => {
 
   test.each<[string, string, (value: ProvenCommand, older: ProvenCommand) => ProvenCommand]>([
     ['an altered head', 'ERR_VERIFY_LEAF', (value) => withExcerpt(value, flipped(60))],
-    ['an altered sibling', 'ERR_VERIFY_LEAF', (value) => withExcerpt(value, flipped(-1))],
+    ['an altered last byte', 'ERR_VERIFY_LEAF', (value) => withExcerpt(value, flipped(-1))],
     ['another count with the same root', 'ERR_VERIFY_LEAF', (value) => withExcerpt(value, flipped(0))],
     [
       'an older value under the newer leaf',

@@ -223,6 +223,12 @@ function writeDelimited(out: Uint8Array, start: number, field: number, value: Ui
 /** @returns where the varint ends. */
 function writeVarint(out: Uint8Array, start: number, value: number | bigint): number {
   let at = start
+  let small = Number(value)
+  if (small >= 0 && small < 2 ** 30) {
+    for (; small >= 0x80; small >>= 7) out[at++] = small | 0x80
+    out[at] = small
+    return at + 1
+  }
   let large = value
   for (; large > Number.MAX_SAFE_INTEGER; large = BigInt(large) >> 7n) out[at++] = Number(BigInt(large) & 0x7fn) | 0x80
   let rest = Number(large)

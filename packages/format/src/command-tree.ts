@@ -3,7 +3,7 @@
  *
  * An excerpt proves some heads under its root: docs/reference/formats/excerpt.md.
  */
-import { CborReader, DecodeError, majorType } from '@cipherlog/core'
+import { CborReader, DecodeError, majorType, Slab } from '@cipherlog/core'
 import { sha256Of } from '@cipherlog/crypto/hash'
 
 /** The CBOR key of the heads in a command bundle. */
@@ -48,17 +48,18 @@ export function commandTree(heads: readonly Uint8Array[]): Uint8Array[][] {
 /**
  * @param count - the commands of the bundle.
  * @param commands - at least one, ascending, and each once.
- * @param nodeAt - a hash of {@link commandTree}.
+ * @param nodeAt - a hash of {@link commandTree}. Without it the excerpt is bare: it has no hashes.
  */
 export function writeExcerpt(
   count: number,
   commands: readonly number[],
   headOf: (command: number) => Uint8Array,
-  nodeAt: (level: number, index: number) => Uint8Array,
+  nodeAt?: (level: number, index: number) => Uint8Array,
+  slab: Slab = new Slab(0),
 ): Uint8Array {
   const siblings: Uint8Array[] = []
   const indexes = [...commands]
-  for (let [level, width] = [0, count]; width > 1; level++, width = (width + 1) >> 1) {
+  for (let [level, width] = [0, count]; nodeAt !== undefined && width > 1; level++, width = (width + 1) >> 1) {
     let kept = 0
     for (let i = 0; i < indexes.length; i++) {
       const index = indexes[i]!
@@ -69,7 +70,7 @@ export function writeExcerpt(
     indexes.length = kept
   }
   const heads = commands.map(headOf)
-  const out = new Uint8Array(heads.reduce((sum, { length }) => sum + 3 + length, 2 + siblings.length * hashBytes))
+  const out = slab.take(heads.reduce((sum, { length }) => sum + 3 + length, 2 + siblings.length * hashBytes))
   out[0] = count - 1
   out[1] = commands.length - 1
   let at = 2
@@ -96,13 +97,9 @@ export interface Excerpt {
   readonly root: Uint8Array
 }
 
-/** @throws DecodeError */
-export function readExcerpt(bytes: Uint8Array): Excerpt {
+/** The unproven heads of an excerpt, and where its hashes begin. @throws DecodeError */
+export function readExcerptHeads(bytes: Uint8Array): Omit<Excerpt, 'root'> & { readonly end: number } {
   let at = 2
-  const take = (length: number): Uint8Array => {
-    if (at + length > bytes.length) throw malformed()
-    return bytes.subarray(at, (at += length))
-  }
   if (bytes.length < 2) throw malformed()
   const count = bytes[0]! + 1
   const [commands, heads]: [number[], Uint8Array[]] = [[], []]
@@ -111,7 +108,19 @@ export function readExcerpt(bytes: Uint8Array): Excerpt {
     const command = bytes[at - 3]!
     if (command >= count || command <= (commands.at(-1) ?? -1)) throw malformed()
     commands.push(command)
-    heads.push(take((bytes[at - 2]! << 8) | bytes[at - 1]!))
+    heads.push(bytes.subarray(at, (at += (bytes[at - 2]! << 8) | bytes[at - 1]!)))
+    if (at > bytes.length) throw malformed()
+  }
+  return { count, commands, heads, end: at }
+}
+
+/** @throws DecodeError */
+export function readExcerpt(bytes: Uint8Array): Excerpt {
+  const { count, commands, heads, end } = readExcerptHeads(bytes)
+  let at = end
+  const take = (length: number): Uint8Array => {
+    if (at + length > bytes.length) throw malformed()
+    return bytes.subarray(at, (at += length))
   }
   const [indexes, hashes] = [[...commands], heads.map(headHash)]
   for (let width = count; width > 1; width = (width + 1) >> 1) {

@@ -1,6 +1,12 @@
 /** Reads of the replicated state. A log answers only while it serves data, and only for the keys in its range. */
 import { batchesOf, compareBytes, emptyBytes, equalBytes, utf8ToString } from '@cipherlog/core'
-import { storedValue, type CellProof, type StoredEnvelope, type StoredKeyUse } from '@cipherlog/format'
+import {
+  storedValue,
+  type CellProof,
+  type StoredEnvelope,
+  type StoredKeyUse,
+  type StoredValue,
+} from '@cipherlog/format'
 import { lockModes } from '@cipherlog/format/transaction-state'
 import { routingKeyOf } from '@cipherlog/registry'
 import { givenNames } from './cells/cell-names.ts'
@@ -42,6 +48,13 @@ export class LedgerReads {
    * @param now - as for {@link LedgerReads.value}.
    */
   async *values(
+    ...query: Parameters<LedgerReads['valueRuns']>
+  ): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
+    for await (const run of this.valueRuns(...query)) for (const { key, value } of run) yield [key, value]
+  }
+
+  /** As {@link LedgerReads.values}, decoded, and in runs that may be empty. */
+  async *valueRuns(
     namespace: string,
     {
       prefix,
@@ -49,7 +62,7 @@ export class LedgerReads {
       expected,
     }: { readonly prefix: Uint8Array; readonly after: Uint8Array; readonly expected?: number },
     now = 0,
-  ): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
+  ): AsyncGenerator<{ key: Uint8Array; value: Uint8Array; position: StoredValue }[]> {
     const { state, log } = this.#context
     const range = checkServes(log)
     const start = stateKeys.value(namespace, after)
@@ -57,17 +70,16 @@ export class LedgerReads {
     for await (const batch of batchesOf(
       pairsInRange(state, stateKeys.value(namespace, prefix), start, range, expected),
     )) {
-      const valueOf = valuesAfterErasures(state)
+      const [valueOf, time] = [valuesAfterErasures(state), Math.max(now, this.#logTime())]
+      const run = []
       for (const pair of batch) {
         const value = valueOf(pair)
         if (value === undefined) continue
-        const isHere = !isGone(
-          decodeStored(storedValue, value),
-          Math.max(now, this.#logTime()),
-          this.#context.envelopes,
-        )
-        if (isHere) yield [pair[0].subarray(keyAt), value]
+        const position = decodeStored(storedValue, value)
+        if (!isGone(position, time, this.#context.envelopes))
+          run.push({ key: pair[0].subarray(keyAt), value, position })
       }
+      yield run
     }
   }
 

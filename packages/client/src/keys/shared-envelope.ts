@@ -26,7 +26,7 @@ export function findOwnEnvelope(
     if (leaf === undefined) return undefined
     const { record, signed } = await connection.leaf(leaf, undefined, { commands: [] })
     const claimed = { generation: view.generation, leaf, record, signed, proof: undefined }
-    const proven = await new LeafVerifier({ view }).verify(connection, namespace, claimed)
+    const proven = await new LeafVerifier({ view, random: replicas.random }).verify(connection, namespace, claimed)
     if (proven?.checkpoint.origin !== view.trusted.origin) return undefined
     const [bundle, signature] = decode(signedCommandBundle, signed, signedBundleBytesMax)
     const { publicKey } = view.current.registry.client(query.client)!

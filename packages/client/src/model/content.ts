@@ -16,6 +16,7 @@ import {
   fromHex,
   majorType,
   plainBytes,
+  Slab,
   toHex,
   utf8,
   type CipherlogError,
@@ -87,14 +88,14 @@ export function encodeContent(
   // A writer that has grown for a large value is not kept.
   if (encoded.length > pieceBytesMax) return encoded
   idleWriter = writer
-  if (pieces.length - piecesUsed < encoded.length) [pieces, piecesUsed] = [new Uint8Array(16 * pieceBytesMax), 0]
-  pieces.set(encoded, piecesUsed)
-  return pieces.subarray(piecesUsed, (piecesUsed += encoded.length))
+  const piece = pieces.take(encoded.length)
+  piece.set(encoded)
+  return piece
 }
 
 /** Contents up to this size share one array, because allocating an array for each costs more than encoding it. */
 const pieceBytesMax = 4096
-let [pieces, piecesUsed] = [new Uint8Array(0), 0]
+const pieces = new Slab(16 * pieceBytesMax)
 let idleWriter: CborWriter | undefined
 
 /** An opened value with the name under which it was sealed. */

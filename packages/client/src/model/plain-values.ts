@@ -6,6 +6,7 @@
  */
 import { Tag } from 'cbor2'
 import { majorType, plainBytes, utf8, type CborReader, type CborWriter } from '@cipherlog/core'
+import { lentBytesMax } from '@cipherlog/crypto/seal/value'
 import { isBytes, isPlain } from './realm.ts'
 
 /** The maximum nesting depth of arrays and objects. */
@@ -121,7 +122,8 @@ export function readPlain(reader: CborReader, depth: number, untag: Encoding['co
     case majorType.text:
       return reader.text(input.length)
     case majorType.bytes:
-      return reader.bytes(0, input.length)
+      // A short content lies in a buffer that the next value overwrites.
+      return input.length <= lentBytesMax ? reader.bytes(0, input.length).slice() : reader.bytes(0, input.length)
     case majorType.map:
       return readObject(reader, depth, untag)
     case majorType.array: {

@@ -118,3 +118,20 @@ export function readEachWithDeadline<T>(
     }
   })
 }
+
+/** As {@link readEachWithDeadline}, for entries that come in runs, none of which is empty. */
+export async function* readRunsWithDeadline<T>(
+  replicas: Replicas,
+  options: CallOptions & { readonly limit?: number | undefined },
+  start: (progress: Progress<T>) => AsyncGenerator<Iterable<T>>,
+): AsyncGenerator<T> {
+  let progress: Progress<T> = { last: undefined, limit: options.limit }
+  for await (const run of readEachWithDeadline(replicas, options, () => start(progress))) {
+    for (const entry of run) {
+      progress = { last: entry, limit: progress.limit && progress.limit - 1 }
+      yield entry
+      // The request for the next run throws the error of the abort.
+      if (options.signal?.aborted === true) break
+    }
+  }
+}

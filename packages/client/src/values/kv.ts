@@ -14,7 +14,7 @@ import { valueAt, versionsOf, historyOptionKinds, type HistoryOptions, type Vers
 import { ListedNames } from '../read/list-cursor.ts'
 import {
   checkConfirmed,
-  listNames,
+  listRuns,
   pageOf,
   listOptionKinds,
   type Listed,
@@ -23,7 +23,12 @@ import {
 } from '../read/listing.ts'
 import type { Read, Reader } from '../read/reader.ts'
 import type { ReplicasAsked } from '../transport/quorum-read.ts'
-import { readEachWithDeadline, readWithDeadline, retryTransient } from '../transport/read-retries.ts'
+import {
+  readEachWithDeadline,
+  readRunsWithDeadline,
+  readWithDeadline,
+  retryTransient,
+} from '../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
@@ -225,8 +230,8 @@ export class Kv<T = Value> {
     checkOptions('list', options, listOptionKinds)
     const { context } = this.#reader
     const listed = new ListedNames()
-    return readEachWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
-      listNames(context, this, options, { after: last?.cursor ?? options.after, limit }, listed),
+    return readRunsWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
+      listRuns(context, this, options, { after: last?.cursor ?? options.after, limit }, listed),
     ) as AsyncGenerator<Listed<T>>
   }
 
@@ -234,7 +239,9 @@ export class Kv<T = Value> {
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
     checkOptions('page', options, listOptionKinds)
     return readWithDeadline(this.#reader.context.replicas, options, () =>
-      pageOf(options.limit, (limit) => listNames(this.#reader.context, this, options, { after: options.after, limit })),
+      pageOf<Listed>(options.limit, (limit) =>
+        listRuns(this.#reader.context, this, options, { after: options.after, limit }),
+      ),
     ) as Promise<ListPage<T>>
   }
 

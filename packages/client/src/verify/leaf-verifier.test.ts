@@ -1,3 +1,4 @@
+import { systemRandom } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
@@ -24,7 +25,7 @@ async function withBundles(sizes: readonly number[]) {
 
 test('concurrent reads of a new leaf share one request for its receipt', async () => {
   const { testLog, view, connection, fetchLeaves } = await withBundles([1])
-  const verifier = new LeafVerifier({ view })
+  const verifier = new LeafVerifier({ view, random: systemRandom })
   const leaves = [...(await fetchLeaves()), ...(await fetchLeaves())]
   testLog.calls.length = 0
   await Promise.all(leaves.map((leaf) => verifier.verify(connection, 'orders', leaf)))
@@ -33,7 +34,7 @@ test('concurrent reads of a new leaf share one request for its receipt', async (
 
 test('small bundles do not evict a large one from the known leaves that a get sends', async () => {
   const { view, connection, fetchLeaves } = await withBundles([20, 8, 8, 8])
-  const verifier = new LeafVerifier({ view }, undefined, 2)
+  const verifier = new LeafVerifier({ view, random: systemRandom }, undefined, 2)
   const leaves = await fetchLeaves()
   for (const leaf of leaves) await verifier.verify(connection, 'orders', leaf)
   const { listed } = await verifier.ask('orders', (listed) => Promise.resolve({ values: [], listed }), [undefined])

@@ -20,6 +20,7 @@ export {
   sealedBytes,
   sealValue,
   sealValues,
+  withOpenedValue,
   type ValueFormat,
   type ValuesInPlace,
 } from './value.ts'

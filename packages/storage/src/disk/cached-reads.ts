@@ -44,3 +44,8 @@ export function readCached(fd: number, into: Uint8Array, position: number): numb
   readsInRow = 0
   return 0
 }
+
+/** Whether the kernel has filled all of `into`. The caller bounds the number of such reads in a row. */
+export function fillFromCache(fd: number, into: Uint8Array, position: number): boolean {
+  return nativeReads?.readCached(fd, into, position) === into.length
+}

@@ -12,6 +12,8 @@ export interface DiskFile {
   size(): Promise<number>
   /** Reads `length` bytes from `position`, or fewer at the end of the file. The memory is new. */
   read(position: number, length: number): Promise<Uint8Array>
+  /** Fills a short array from `position`, if that needs no wait. Otherwise it returns false. */
+  fillAtOnce?(into: Uint8Array, position: number): boolean
   /** Writes all of `bytes`, which must not change before the call returns. Extends the file as needed. */
   write(bytes: Uint8Array, position: number): Promise<void>
   /** Truncates or extends (with zeros) to `size` bytes. */

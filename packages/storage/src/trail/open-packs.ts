@@ -5,6 +5,7 @@
  */
 import type { Disk, DiskFile } from '../disk/disk.ts'
 import { packTableBytes, readSlot } from './pack.ts'
+import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 
 interface OpenPack {
   readonly owner: OpenPacks
@@ -13,12 +14,24 @@ interface OpenPack {
   /** The table as it was last read. That of a growing pack lacks the newest slots. */
   table: Uint8Array | undefined
   readers: number
+  opened?: DiskFile
 }
 
 /** File descriptors belong to the process, so all trails share this limit. */
 export const openPacksMax = 256
 /** The packs that stay open without a reader, the oldest first. */
 const kept = new Set<OpenPack>()
+
+const paths = new Map<number, string>()
+
+/** The path of a pack. Formatting it each time would cost as much as reading a value. */
+export function recentPath(kind: 'bundle' | 'body', pack: number): string {
+  const key = 2 * pack + Number(kind === 'body')
+  if (paths.size > 2 * openPacksMax) paths.clear()
+  let path = paths.get(key)
+  if (path === undefined) paths.set(key, (path = (kind === 'body' ? bodyPath : bundlePath)(pack)))
+  return path
+}
 
 export class OpenPacks {
   readonly #disk: Disk
@@ -34,7 +47,7 @@ export class OpenPacks {
     const pack = this.#packs.get(path) ?? this.#open(path)
     pack.readers++
     try {
-      const file = await pack.file
+      const file = (pack.opened = await pack.file)
       let { table } = pack
       if (table === undefined || readSlot(table, slot).length === 0) {
         table = await file.read(0, packTableBytes)
@@ -49,6 +62,14 @@ export class OpenPacks {
     } finally {
       if (--pack.readers === 0 && !kept.has(pack)) await close(pack)
     }
+  }
+
+  /** As {@link read}, if the pack is open and the kernel has all the bytes. */
+  fillAtOnce(path: string, slot: number, start: number, into: Uint8Array): boolean {
+    const pack = this.#packs.get(path)
+    const stored = pack?.table && readSlot(pack.table, slot)
+    if (stored === undefined || start + into.length > stored.length) return false
+    return pack!.opened!.fillAtOnce?.(into, stored.offset + start) ?? false
   }
 
   /** Closes each file after its last reader, and keeps none open until {@link resume}. */

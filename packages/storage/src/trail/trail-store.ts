@@ -149,6 +149,8 @@ export interface TrailReader {
    * but does not report a damaged pack, so the caller must check a digest.
    */
   readRange(kind: 'bundle' | 'body', index: number, start: number, length: number): Promise<Uint8Array>
+  /** As `readRange` into a short array, if that needs no wait. Otherwise it returns false. */
+  fillAtOnce?(kind: 'bundle' | 'body', index: number, start: number, into: Uint8Array): boolean
   /**
    * Leaves whose signed bytes hold `wanted`, in order, among the 256 leaves from `256 * pack` on that are there.
    * @param wanted - at least one byte.

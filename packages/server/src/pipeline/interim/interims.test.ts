@@ -124,6 +124,12 @@ test('one round serves all who wait, a write alone causes none, and the files fo
   for (const { replica } of benches) expect(await replica.published(leaves[2]! + 1, 30_000)).toBe(true)
 })
 
+test('the files also follow the proof of a read, if no idle mark comes', async () => {
+  const leaf = await put()
+  await leader.replica.newestReceipt({ leaf, waitMs: 30_000, knownSize: 2, bare: true })
+  for (const { replica } of benches) expect(await replica.published(leaf + 1, 30_000)).toBe(true)
+})
+
 test('a follower gets a round for a leaf whose signatures it has dropped since', async () => {
   withoutMarks()
   const [first, second] = benches.filter((bench) => bench !== leader)

@@ -44,6 +44,7 @@ export function fetchedTrail(trail: () => FillableTrail, holders: TrailHolders):
     readEntry: (index) => readOrFetch(index, () => trail().readEntry(index)),
     readSigned: (index) => readOrFetch(index, () => trail().readSigned(index)),
     readBody: (index) => readOrFetch(index, () => trail().readBody(index)),
+    fillAtOnce: (kind, index, start, into) => trail().fillAtOnce?.(kind, index, start, into) ?? false,
     readRange: (kind, index, start, length) => readOrFetch(index, () => trail().readRange(kind, index, start, length)),
     searchSigned: (pack, wanted) => readOrFetch(pack * tileWidthMax, () => trail().searchSigned(pack, wanted)),
     async file(path) {

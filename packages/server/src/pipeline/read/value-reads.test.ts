@@ -231,9 +231,9 @@ describe('confirm()', () => {
   test('signs the tree size from before a scan, so that a write which the scan misses lies beyond it', async () => {
     await write(writer.put('a'))
     const { reads } = bench.ledger
-    const scan = reads.values.bind(reads)
+    const scan = reads.valueRuns.bind(reads)
     let leaf = 0
-    vi.spyOn(reads, 'values').mockImplementation(async function* (...asked) {
+    vi.spyOn(reads, 'valueRuns').mockImplementation(async function* (...asked) {
       yield* scan(...asked)
       leaf = await write(writer.put('during the scan'))
     })

@@ -2,7 +2,7 @@
  * Answers for clients whose trust policy asks for outside witnesses. They are the usual ones, but proven under the
  * newest checkpoint that witnesses have signed, and only these clients wait for it.
  */
-import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import type { GroupNode } from '@cipherlog/api'
 import type { TrailWriter } from '@cipherlog/storage'
 import type { ProvenAnswers } from '../../node-api.ts'
@@ -22,7 +22,7 @@ export class WitnessedReads {
   /** In a group only receipts differ: the root log attests the rest. */
   readonly answers: ProvenAnswers
 
-  constructor(log: ReadsOptions & { readonly clock: TimedClock }, options: WitnessedReadsOptions) {
+  constructor(log: ReadsOptions, options: WitnessedReadsOptions) {
     const { root, trailWriter, guarded, nodes } = options
     const { trail, clock, ledger } = log
     const ask = <T>(read: () => Promise<T>): Promise<T> => guarded(read).catch(notWitnessed)
