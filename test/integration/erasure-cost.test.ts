@@ -67,13 +67,13 @@ test.each([
 )
 
 // The ratio above does not hold here. A leaf is verified with the records and hashes of its whole pack.
-test('if others spread a partition over more packs, each of those adds at most 64 KiB', async () => {
+test('if others spread a partition over more packs, each of those adds at most 40 KiB', async () => {
   const [dense, spread] = [
     { own: 86, between: 2, events: 1 },
     { own: 86, between: 20, events: 1 },
   ]
   const addedPacks = (dense.own * (spread.between - dense.between)) / 256
-  expect((await bytesToErase(spread)) - (await bytesToErase(dense))).toBeLessThanOrEqual(addedPacks * 64 * 1024)
+  expect((await bytesToErase(spread)) - (await bytesToErase(dense))).toBeLessThanOrEqual(addedPacks * 40 * 1024)
 })
 
 test('the erasure of a partition finds all its bodies before the index is rebuilt', async () => {

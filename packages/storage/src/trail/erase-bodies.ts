@@ -15,7 +15,7 @@ const pieceBytes = 1024 * 1024
 /** The copy of a pack takes at most this share of the free space. */
 const copyShareMax = 0.9
 /** A pack above `packBytesMin` is sampled in `count` locations before it is read whole. */
-const samples = { count: 32, bytes: 16, packBytesMin: 32 * 1024 }
+const samples = { count: 32, bytes: 16, packBytesMin: 4096 }
 /** No pack is rewritten for less than this share of its size. */
 const gainMin = 1 / 8
 const zeros = Buffer.alloc(pieceBytes)
