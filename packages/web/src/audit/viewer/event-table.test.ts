@@ -34,6 +34,20 @@ test('a search finds text beyond the end of a cell, in either Unicode form and a
   expect(table.page({ ...all, search: ' ZO\u00cb  xx' }, 0, true).rows.map(({ id }) => id)).toEqual([0])
 })
 
+test.each<[string, Value]>([
+  ['WEISS', 'Frau Weiß'],
+  ['groß', 'GROẞ'],
+  ['izmir', 'İzmir'],
+  ['YILMAZ', 'Yılmaz'],
+  ['ΚΩΣ', 'ΚΩΣΤΑΣ'],
+  [String.raw`CORP\ada`, { actor: { login: String.raw`corp\ada` } }],
+  [String.raw`corp\\ada`, { actor: { login: String.raw`corp\ada` } }],
+  ['role="admin"', { changes: ['role="admin"'] }],
+])('a search for %s finds %j', (search, value) => {
+  const table = tableOf([{ value: { other: ['corp ada', 'role=admin'] } }, { value }])
+  expect(table.page({ ...all, search }, 0, true).rows.map(({ id }) => id)).toEqual([1])
+})
+
 test('thousands of field names make a bounded page, and a CSV file that loses none of them', async () => {
   const wide = Object.fromEntries(Array.from({ length: 5000 }, (_, i) => [`wide ${i}`, i]))
   const table = tableOf([

@@ -9,7 +9,7 @@ import { toHex } from '@cipherlog/core'
 import { chartOf, type EventChart } from './event-chart.ts'
 import { csvOf } from './event-csv.ts'
 import { EventTags, type ShownTag } from './event-tags.ts'
-import { exactText, fieldsOf, plainText, searchForm, shortened } from './event-text.ts'
+import { exactText, fieldsOf, formsOfWord, plainText, searchForm, shortened } from './event-text.ts'
 import { rowsPerPage, viewerLimits, type ViewerLimits } from './limits.ts'
 
 export interface EventFilter {
@@ -133,7 +133,7 @@ export class EventTable {
 
   /** Oldest first. An export of several groups is not in that order. */
   #select({ search, tags, since = -Infinity, until = Infinity }: EventFilter): KeptEvent[] {
-    const words = search.split(/\s+/).map((word) => searchForm(plainText(word)))
+    const words = search.split(/\s+/).map(formsOfWord)
     const isInPartition = ({ partition = '' }: OpenedRecord, word: string): boolean =>
       this.#hasSeveralPartitions && searchForm(plainText(partition)).includes(word)
     return this.#events
@@ -142,7 +142,7 @@ export class EventTable {
           record.logTime >= since &&
           record.logTime < until &&
           tags.every((id) => own.includes(id)) &&
-          words.every((word) => searched.includes(word) || isInPartition(record, word)),
+          words.every((forms) => forms.some((word) => searched.includes(word) || isInPartition(record, word))),
       )
       .sort((a, b) => a.record.logTime - b.record.logTime)
   }

@@ -23,5 +23,14 @@ export const plainText = (value: Value): string => (typeof value === 'string' ? 
 export const shortened = (text: string, lengthMax: number): string =>
   text.length <= lengthMax ? text : `${text.slice(0, lengthMax).replace(/[\ud800-\udbff]$/, '')}…`
 
-/** The form in which a search compares texts. */
-export const searchForm = (text: string): string => text.toLowerCase().normalize()
+/**
+ * The form in which a search compares texts. Lower case alone would tell ß from SS, ı from I, and the two forms of Σ apart.
+ * Of İ it leaves a dot behind.
+ */
+export const searchForm = (text: string): string =>
+  text.toLowerCase().toUpperCase().replaceAll('I\u0307', 'I').normalize()
+
+/** A word has a second form if it needs escapes inside an object or an array, as a Windows path does. */
+export const formsOfWord = (word: string): string[] => [
+  ...new Set([plainText(word), exactText(word).slice(1, -1)].map(searchForm)),
+]
