@@ -1,8 +1,8 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
 import { join, resolve } from 'node:path'
-import { Command, type Option } from 'commander'
+import { Command, type Option, type ParseOptionsResult } from 'commander'
 import { clusterFiles } from './admin/cluster/layout.ts'
-import { checkIgnored, type GivenOption } from './arguments/ignored-arguments.ts'
+import { checkIgnored, checkMissingValues, type GivenOption } from './arguments/ignored-arguments.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { createOutput, type Output, type Streams } from './terminal/output.ts'
 import { readPassphrase } from './terminal/passphrase.ts'
@@ -37,6 +37,8 @@ export class CommandEnded extends Error {
 export class CliCommand extends Command {
   readonly io: Io
   readonly #given = new Map<Option, string[]>()
+  /** The whole command line, as it was typed. */
+  #line: readonly string[] = []
 
   constructor(name: string | undefined, io: Io) {
     super(name)
@@ -54,6 +56,11 @@ export class CliCommand extends Command {
     return super.addOption(option)
   }
 
+  override parseOptions(words: string[]): ParseOptionsResult {
+    this.#line = this.parent instanceof CliCommand ? this.parent.#line : [...words]
+    return super.parseOptions(words)
+  }
+
   /** The options on the command line, including those of the parent commands. */
   get givenOptions(): GivenOption[] {
     const own = [...this.#given].map(([option, texts]) => ({ option, texts }))
@@ -66,6 +73,7 @@ export class CliCommand extends Command {
    */
   handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
     return this.action(async (...args) => {
+      checkMissingValues(this, this.#line)
       const { finish, ...context } = contextOf(this, this.io)
       for (const warning of checkIgnored(this, this.givenOptions)) context.output.warn(warning)
       try {

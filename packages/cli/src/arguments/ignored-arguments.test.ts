@@ -190,6 +190,12 @@ test.each([
   ['erase --whole-partition north --yes', '--namespaces'],
   ['erase --whole-partition= --namespaces staff --yes', 'empty'],
   ['erase --subject eve --namespaces staff --yes', '--whole-partition'],
+  ['erase --namespaces staff --yes --whole-partition --dry-run', '--whole-partition lacks its value'],
+  ['erase --yes --subject --timeout=5s', '--subject lacks its value'],
+  ['erase --yes --subject --help', '--subject lacks its value'],
+  ['erase --subject --json --yes', '--subject lacks its value'],
+  ['put staff eve 1 --subject --if-absent', '--subject lacks its value'],
+  ['restore ~backup --passphrase-file --dry-run', '--passphrase-file lacks its value'],
   ['erase --subject eve --subject bob --yes', '--subject is given 2 times'],
   ['keys rotate staff --without eve --without=bob', '--without is given 2 times'],
   ['down --node 1 --node 2', '--node is given 2 times'],
@@ -236,6 +242,9 @@ test.each([
 
 test.each([
   'erase --subject eve --subject eve --yes --yes',
+  'erase --subject=--dry-run --yes',
+  'erase --subject --eve --yes',
+  'put staff --subject eve -- --subject --if-absent',
   'erase --status 3.0 --status 4.0',
   'append events 1 --tag a=1 --tag b=2',
   'clients grant eve --grant staff --grant events',

@@ -27,6 +27,27 @@ export function checkIgnored(command: Command, options: readonly GivenOption[]):
   ]
 }
 
+/**
+ * Commander takes any word for the value of an option. So after an empty shell variable, `--subject $ID --dry-run` would lose its
+ * second option.
+ * @throws UsageError
+ */
+export function checkMissingValues(command: Command, line: readonly string[]): void {
+  const options = optionsOf(command)
+  const flags = new Set(['--help', ...options.map(({ long }) => long)])
+  for (const [i, word] of line.entries()) {
+    const next = line[i + 1]
+    if (word === '--' || next === undefined) return
+    if (flags.has(next.split('=')[0]) && options.some(({ long, required }) => required && long === word))
+      throw new UsageError(
+        `${word} lacks its value, because ${next} is an option. If that is the value, write ${word}=${next}.`,
+      )
+  }
+}
+
+const optionsOf = (command: Command | null): Option[] =>
+  command === null ? [] : [...command.options, ...optionsOf(command.parent)]
+
 const wordsOf = (command: Command): string[] =>
   command.parent === null ? [] : [...wordsOf(command.parent), command.name()]
 
