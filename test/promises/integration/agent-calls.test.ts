@@ -85,12 +85,27 @@ describe('the calls', () => {
     expect(await erase({ namespaces: ['shop/items', 'sales'] })).toMatchObject(
       failure(404, 'ERR_POLICY_NAMESPACE', 'counter'),
     )
+    expect(await erase({ namespaces: ['shop/items', 'order'] })).toMatchObject(
+      failure(404, 'ERR_POLICY_NAMESPACE', 'did you mean orders? Nothing was erased'),
+    )
     expect((await agent.call('POST', '/v1/partitions/count', { body })).json).toEqual({ counts })
     const { json } = await erase()
     expect((await agent.call('GET', `${items}/a?partition=leaver`)).status).toBe(404)
     await cluster.log.untilErased(json['positions']!)
     const status = await agent.call('POST', '/v1/erasures/status', { body: json })
     expect(status.json).toMatchObject({ isDone: true, replicas: [{ statement: expect.any(String) as string }] })
+  })
+
+  test('the command claims no erasure in a forgotten namespace, or of a misspelt partition', async () => {
+    await agent.call('PUT', `${items}/a?partition=mover`, { body: 1 })
+    const erase = async (partition: string) => {
+      const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+      const line = `erase --whole-partition ${partition} --namespaces shop/items --yes --timeout 0s`
+      expect(await run(['--dir', cluster.directory, ...line.split(' ')], io)).toBe(0)
+      return io.err()
+    }
+    expect(await erase('movre')).not.toContain('can no longer be read')
+    expect(await erase('mover')).toMatch(/not named: events, orders\.\n.*can no longer be read in shop\/items\./s)
   })
 
   test('list values in pages, and delete them', async () => {

@@ -67,7 +67,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog export audit --after 488.0',
     'cipherlog export audit --partition acme --since 2026-11-01 --until 2026-12-01 --proof --out november.jsonl',
   ],
-  'cipherlog erase': ['cipherlog erase customers ada', 'cipherlog erase --subject ada --yes'],
+  'cipherlog erase': [
+    'cipherlog erase customers ada',
+    'cipherlog erase --subject ada --yes',
+    'cipherlog erase --whole-partition acme --namespaces events scans --dry-run',
+  ],
   'cipherlog resume': ['cipherlog resume .cipherlog/unanswered-3fa85f6457174562.command'],
 
   'cipherlog agent': ['cipherlog agent', 'cipherlog agent --port 7200 --token-file agent.token'],

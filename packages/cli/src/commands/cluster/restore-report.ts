@@ -1,5 +1,6 @@
 /** The final output of `cipherlog restore`. */
 import { join } from 'node:path'
+import { applicationMemory } from '@cipherlog/client/cluster-folder'
 import { counted } from '@cipherlog/core'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import type { PlanSummary } from '../../admin/rescue/plan-text.ts'
@@ -67,7 +68,7 @@ export function showRestored(
     )
   }
   output.note(
-    `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its ${clusterFiles.memory} away.`,
+    `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its memory away: ${applicationMemory} for a program, and ${clusterFiles.memory} for the command.`,
   )
 }
 

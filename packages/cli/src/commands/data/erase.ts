@@ -32,6 +32,9 @@ interface EraseOptions extends PartitionOptions {
 const outOfReach =
   'This cannot be undone. Copies elsewhere stay: older backups, exported files, and what readers have kept.'
 
+/** A few lines, so that the counts stay on the screen. */
+const namespacesShownMax = 20
+
 export function addErase(program: CliCommand): void {
   const erase = withPartition(program.command('erase'))
     .summary('permanently erase a name, a subject or a partition')
@@ -126,13 +129,17 @@ async function erasePartition(
       if (dryRun || errorCode(error) !== 'ERR_UNAVAILABLE') throw error
       output.note(`The records cannot be counted. ${(error as Error).message}`)
     }
+    await showOtherNamespaces(output, log, namespaces)
     if (dryRun) return output.note('Nothing was erased.')
     await confirmErasure(context, `the whole partition ${partition} in ${namespaces.join(', ')}`, yes)
     const done = await log.erasePartition(partition, { namespaces }).catch((error: unknown) => {
       output.note('The partition may be partly erased. Run the same command again to finish it.')
       throw error
     })
-    output.note(`The partition ${partition} can no longer be read. The replicas are now removing it from their disks.`)
+    if (counts === undefined || !areEmpty(counts))
+      output.note(
+        `The partition ${partition} can no longer be read in ${namespaces.join(', ')}. The replicas are now removing it from their disks.`,
+      )
     await waitForErasure(
       context,
       log,
@@ -148,8 +155,27 @@ function showCounts(output: Output, partition: string, counts: readonly Partitio
   const text = table(['namespace', 'records', 'uploads'], rows)
   if (isResult) output.result({ partition, counts }, text)
   else output.note(text)
-  if (counts.every(({ records, uploads }) => records + uploads === 0))
+  if (areEmpty(counts))
     output.note(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
+}
+
+const areEmpty = (counts: readonly PartitionCount[]): boolean =>
+  counts.every(({ records, uploads }) => records + uploads === 0)
+
+/** The replicas sign just the same if the user has forgotten a namespace. */
+async function showOtherNamespaces(output: Output, { view }: Cipherlog, named: readonly string[]): Promise<void> {
+  const { hasErasablePartitions } = await import('@cipherlog/registry')
+  const { registry } = view.current
+  const others = registry
+    .namespaces()
+    .filter(hasErasablePartitions)
+    .map(({ name }) => name)
+    .filter((name) => !named.includes(name) && registry.indexesOf(name)?.companion !== name)
+    .sort()
+  if (others.length === 0) return
+  const shown = others.slice(0, namespacesShownMax).join(', ')
+  const rest = others.length > namespacesShownMax ? ` and ${others.length - namespacesShownMax} more` : ''
+  output.note(`The partition keeps any records in the namespaces that you have not named: ${shown}${rest}.`)
 }
 
 export function withErasureOptions(command: CliCommand): CliCommand {
