@@ -56,10 +56,15 @@ export class Appends {
     this.#scope = scope
     this.#operators = stages[0]!.operators
     this.#head = stages[0]!.head
-    for (const start of starts) this.#readRestore({ ...start, from: Buffer.alloc(0) }, [start.erasures])
     const rootTime = this.#read(trails.readRootLog())
     check(this.#periods.length > 0, 'The trail has no such namespace.')
     const [root, ...groups] = this.#verifyDirectory(directory)
+    for (const start of starts) {
+      // Groups count their generations apart from the root log.
+      const ended = groups.filter((entry) => start.groups?.some(({ group }) => group.equals(entry.group)))
+      const generation = start.groups ? Math.max(...ended.map((entry) => entry.generation)) + 1 : start.generation
+      this.#readRestore({ ...start, generation, from: Buffer.alloc(0) }, [start.erasures])
+    }
     const times = root?.successors ? [] : [rootTime]
     const first = routingKey(scope.namespace, Buffer.from(scope.partitionId ?? '', 'hex'))
     for (const entry of groups) {

@@ -83,7 +83,7 @@ export function verifyExport(file: Buffer, trails: Trails, options: ExportOption
   }
   check(line === toJson(last) && lines.next().done, 'The last line does not match the others.')
   const restores = appends.restores.map(({ startedAt }) => startedAt).filter((time) => time >= scope.since)
-  return { ...scope, ...counts, binding, restores }
+  return { ...scope, ...counts, binding, restores: restores.toSorted((a, b) => a - b) }
 }
 
 function parseHeader(line: string, { namespace, partitionId }: ExportOptions) {

@@ -3,12 +3,13 @@ import { globSync, readFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Keyring, type Cipherlog } from '@cipherlog/client'
+import { Cipherlog, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { utf8 } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Layout, partBytes } from '../../packages/client/src/files/layout.ts'
+import { encodeContent } from '../../packages/client/src/model/content.ts'
 import type { Write } from '../../packages/client/src/write/write.ts'
 import { Writer } from '../../packages/client/src/write/writer.ts'
 import { createWorld, type World } from '../support/world.ts'
@@ -181,6 +182,26 @@ describe('files', () => {
     await log.erasePartition(partition, { namespaces })
     expect([await partsOf(partition), await files.get('a')]).toEqual([[], undefined])
   })
+
+  test.each([0, 1025])(
+    'are erased although a faulty writer has stored a name of %i bytes among them',
+    async (bytes) => {
+      const partition = `faulty ${bytes}`
+      await log.files('scans', { partition }).put('a', utf8(partition))
+      const { manifests } = new Layout(log, { namespace: 'scans', partition })
+      const name = 'x'.repeat(bytes)
+      const key = Cipherlog.contextOf(log).reader.names.keyOf('scans', name, manifests.partition)
+      const place = { namespace: 'scans', machine: 'kv', op: 'put', key } as const
+      const write = Reflect.get(Writer.prototype, 'write')
+      const spy = vi.spyOn(Writer.prototype, 'write').mockImplementation(function (this: Writer) {
+        return write.call(this, [{ place, content: encodeContent(name, null, 7, manifests.partition) }], {})
+      })
+      await manifests.put('any', null).finally(() => spy.mockRestore())
+      expect((await all(manifests.list())).map((each) => each.name)).toContain(name)
+      await log.erasePartition(partition, { namespaces })
+      expect([await partsOf(partition), await all(manifests.list())]).toEqual([[], []])
+    },
+  )
 
   test('leave no part behind if they are stored during the call', async () => {
     const files = log.files('scans', { partition: 'busy' })

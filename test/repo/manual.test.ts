@@ -59,7 +59,9 @@ describe('the manual', () => {
   test('tells users of older releases and rules only on the page about upgrades', () => {
     const upgrade = 'docs/operating/upgrade.md'
     const others = pagesForUsers.filter((page) => page !== upgrade)
-    expect(read('docs/reference/older-versions.md').match(history)).toEqual(expect.arrayContaining(['`ac55792`', '0.1.0', 'Before rules']))
+    expect(read('docs/reference/older-versions.md').match(history)).toEqual(
+      expect.arrayContaining(['`ac55792`', '0.1.0', 'Before rules']),
+    )
     expect(mentionsOf(history, others)).toEqual([])
   })
 

@@ -268,7 +268,7 @@ async function audit(
   const transactions = new TransactionCheck(store.scratch)
   if (trusted !== undefined) {
     for (const { start } of trusted.policy.groupStarts) {
-      if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures)
+      if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures, start.startedAt)
     }
     // Log time can advance without a leaf, which only the time of the signatures shows.
     erased.retention.seeTime(trusted.checkpoint.cosignedAtSeconds * 1000)

@@ -319,3 +319,17 @@ test.each(['a command', 'a restore'])(
     expect(remarks.problems.map(({ where }) => where)).toEqual(['generation 2, leaf 1', 'generation 4, leaf 1'])
   },
 )
+
+test.each([
+  [10, 0],
+  [11, 1],
+])(
+  'a root log that begins at time 10 explains only earlier bodies of groups (written at %i)',
+  (writtenAt, unexplained) => {
+    const bodies = new ErasedBodies()
+    bodies.seeGroup(3, [2])
+    see(bodies, 3, { ...bundleOf(inPartition), generation: 3 }, [applied], [0], writtenAt)
+    bodies.seeListed(900, { names: [], subjects: [], partitions: [['orders', id]] }, 10)
+    expect([...bodies.unexplained(true)]).toHaveLength(unexplained)
+  },
+)

@@ -75,7 +75,12 @@ export class ErasedBodies {
   /** Subjects that the open batch erases. Trails are read one after the other, and each ends with a batch record. */
   readonly #erasedInBatch = new Set<string>()
   /** The erasures that restores have listed, whose values were not restored. */
-  readonly #listed: { generation: number; names: ReadonlySet<string>; subjects: ReadonlySet<string> }[] = []
+  readonly #listed: {
+    generation: number
+    startedAt: number
+    names: ReadonlySet<string>
+    subjects: ReadonlySet<string>
+  }[] = []
 
   /** Generation of the last bundle. */
   #generation = 0
@@ -94,10 +99,14 @@ export class ErasedBodies {
     this.#ancestors.set(generation, new Set(ancestors))
   }
 
-  /** @param generation - the generation of a log that began with these erasures. They apply to the logs that precede it. */
-  seeListed(generation: number, { names, subjects, partitions = [] }: ListedErasures): void {
+  /**
+   * @param generation - the generation of a log that began with these erasures. They apply to the logs that precede it.
+   * @param startedAt - needed for the root log, whose generation can be above those of later groups.
+   */
+  seeListed(generation: number, { names, subjects, partitions = [] }: ListedErasures, startedAt = Infinity): void {
     this.#listed.push({
       generation,
+      startedAt,
       names: new Set([
         ...names.map(([namespace, key]) => keyName(namespace, key)),
         ...partitions.map(([namespace, id]) => partitionName(namespace, id)),
@@ -277,10 +286,15 @@ export class ErasedBodies {
     return ancestors?.has(generation) ?? generation < other
   }
 
-  #isListed({ generation }: Position, key: string | undefined, subject: string | undefined): boolean {
+  #isListed(
+    { generation, writtenAt = 0 }: Position & { readonly writtenAt?: number },
+    key: string | undefined,
+    subject: string | undefined,
+  ): boolean {
     return this.#listed.some(
       (listed) =>
         this.#precedes(generation, listed.generation) &&
+        writtenAt <= listed.startedAt &&
         ((key !== undefined && listed.names.has(key)) ||
           (subject !== undefined && listed.subjects.has(subject.slice(subject.indexOf('/') + 1)))),
     )

@@ -9,7 +9,7 @@ import { encode, equalBytes } from '@cipherlog/core'
 import { commandArguments, type CommandArguments } from './command-arguments.ts'
 import type { CommandHead } from './command-bundle.ts'
 
-/** The stored key of an append is the id of its partition. It is one routing key, so no split can divide a partition. */
+/** The stored key of an append is the id of its partition. A split key has at most this many bytes of a blinded key, so no split divides a partition. */
 export const partitionIdBytes = 16
 
 /** A blinded name in a partition: the partition id, the version of the name key, and a hash. */

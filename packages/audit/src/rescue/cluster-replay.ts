@@ -117,7 +117,8 @@ export class ClusterReplay {
     for (const [i, begun] of [undefined, ...policy.groupStarts].entries()) {
       const generation = begun?.start.generation ?? 0
       const next = policy.groupStarts[i]?.start
-      if (begun?.start.erasures !== undefined) this.values.bodies.seeListed(generation, begun.start.erasures)
+      if (begun?.start.erasures !== undefined)
+        this.values.bodies.seeListed(generation, begun.start.erasures, begun.start.startedAt)
       if (base !== undefined && next !== undefined) continue
       const origin = policy.originOf(generation)
       this.root = await this.#create({ origin, group: toHex(group0), generation, isOlder: next !== undefined }, base)

@@ -209,8 +209,14 @@ export class OwedAppends implements AuditObserver {
   seeEnd(end: AuditEnd): void {
     this.#end = end
     const { registry, directory } = end.ledger
-    for (const { start } of end.policy.groupStarts)
-      this.#seeListed({ ...start, from: new Uint8Array(0) }, start.erasures)
+    for (const { start } of end.policy.groupStarts) {
+      // Groups count their generations apart from the root log, and each new group is above all that the restore has ended.
+      const ended = directory?.entries.filter((entry) =>
+        start.groups?.some(({ group }) => equalBytes(group, entry.group)),
+      )
+      const generation = ended?.length ? Math.max(...ended.map((entry) => entry.generation)) + 1 : start.generation
+      this.#seeListed({ ...start, generation, from: new Uint8Array(0) }, start.erasures)
+    }
     for (const { group } of directory?.entries ?? []) {
       const restored = restoredSuccessor(registry, group)
       if (restored !== undefined) this.#seeListed(decode(successorStart, restored.start), restored.erasures)

@@ -59,7 +59,7 @@ export function erasePartition(
       done.push(last.note(await erasePartitionId(writer, id, deadline)))
       await files?.erase(last)
     }
-    // An entry holds nothing readable, so no erasure waits for an index.
+    // Index entries hold no text, so they go last, where their failure delays no erasure.
     for (const { deleteEntries } of plans) await deleteEntries?.()
     return [...new Set([...done, ...last.all])]
   })
@@ -111,7 +111,7 @@ async function plan(
   const logOf = (scope: NameScope) => view.logs.find(() => routingKeyOf(scope.namespace, idOf(scope)))
   const exists = ({ namespace }: NameScope) => view.current.registry.namespace(namespace) !== undefined
   await contexts.beforeSending(deadline, async () => {
-    // The log would notice a lost grant only halfway, and a new index not at all.
+    // With an old registry, the call would fail halfway for a lost grant, and would miss a new index.
     await refreshByQuorum(view, () => Promise.all(scopes.filter(exists).map(logOf)))
     await requireRules(view, partitionErasuresSince, 'erasures of partitions')
     await checkMayWrite(writer.identity, view)

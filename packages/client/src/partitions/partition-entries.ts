@@ -12,7 +12,7 @@ import { isStale } from '../indexes/scan.ts'
 import type { NameScope } from '../keys/names.ts'
 import type { Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
-import { findPartitionErasure } from '../watch/partition-history.ts'
+import { timeOfErasure } from '../watch/partition-history.ts'
 import { inBatches } from './batches.ts'
 import type { PartitionContext } from './erase-partition.ts'
 
@@ -28,7 +28,7 @@ export async function planEntries(
   const { indexes } = await writer.contexts.beforeSending(deadline, () => context.definitions.of(scope.namespace))
   const found: { readonly index: FieldIndex; readonly place: NameScope & { readonly name: string } }[] = []
   /** The records do not lead to all entries, because an earlier call has erased some, or this client cannot open them. */
-  let needsScan = (await findPartitionErasure(log, scope, signal)) !== undefined
+  let needsScan = (await timeOfErasure(log, scope, signal)) !== undefined
   const ofList = { signal, confirmed: true, onProblem: () => void (needsScan = true) }
   for await (const { name, value } of kvAt<Value>(context, scope).list(ofList)) {
     for (const index of indexes) {

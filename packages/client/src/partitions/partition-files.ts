@@ -3,16 +3,18 @@
  *
  * Invariant: a record that leads to an upload is erased after its parts, so a repetition finds what is left.
  */
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, compareBytes, utf8 } from '@cipherlog/core'
+import { partitionIdBytes } from '@cipherlog/format'
+import { routingKeyOf } from '@cipherlog/registry'
 import { isManifest, isUpload, Layout, leaseName, type Upload } from '../files/layout.ts'
 import type { NameScope } from '../keys/names.ts'
 import type { Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
+import { nameBytesMax } from '../model/unicode-forms.ts'
 import type { Listed } from '../read/listing.ts'
 import { eraseKey, erasePartitionId, type LastErasures } from '../values/erasures.ts'
 import type { Kv } from '../values/kv.ts'
-import { contextsFor } from '../watch/log-entry.ts'
-import { partitionHistory } from '../watch/partition-history.ts'
+import { readAllHistories, timeOfErasure } from '../watch/partition-history.ts'
 import { hasEveryKey } from '../watch/unreadable.ts'
 import { inBatches } from './batches.ts'
 import type { PartitionContext } from './erase-partition.ts'
@@ -27,6 +29,7 @@ export class PartitionFiles {
   readonly #uploads = new Map<string, UploadId>()
   /** The results of `fileOf` for all names that the partition has had. */
   readonly #files = new Set<string>()
+  #isRepetition = false
 
   private constructor(context: PartitionContext, layout: Layout, deadline: Deadline | undefined) {
     this.#context = context
@@ -36,7 +39,7 @@ export class PartitionFiles {
 
   /**
    * Only reads. Undefined if the partition is too long to have files.
-   * @throws CipherlogError `ERR_KEY_MISSING` if another client could find more.
+   * @throws CipherlogError `ERR_KEY_MISSING` if this client lacks a key for the records that lead to the files.
    */
   static async find(
     context: PartitionContext,
@@ -47,6 +50,8 @@ export class PartitionFiles {
     const files = new PartitionFiles(context, new Layout(context.host, scope), deadline)
     for (const upload of await files.#listRegistered()) files.#add(upload)
     await files.#findByNames()
+    const { log } = context
+    files.#isRepetition = log.view.logs.areMany && (await timeOfErasure(log, scope, deadline?.signal)) !== undefined
     return files
   }
 
@@ -56,9 +61,10 @@ export class PartitionFiles {
 
   async erase(last: LastErasures): Promise<void> {
     const [layout, signal] = [this.#layout, this.#deadline?.signal]
+    if (this.#isRepetition) await this.#eraseInEachGroup(last)
     await this.#eraseUploads([...this.#uploads.values()], last)
     last.note(await this.#eraseWhole(layout.manifests))
-    // An upload that has begun since the search may have lost its manifest just now. Without a lease it cannot commit any more.
+    // An upload may have begun and committed since the search, and its manifest is gone now. One that still has a lease is a later write.
     const ended: UploadId[] = []
     await inBatches(await this.#listRegistered(), signal, async (upload) => {
       const lease = await layout.partsOf(upload).get(leaseName, { signal, confirmed: true })
@@ -71,6 +77,25 @@ export class PartitionFiles {
       ended.filter(({ id }) => !later.has(id)),
       last,
     )
+  }
+
+  /**
+   * An earlier call may have erased parts in any group, and no record leads to them now. So each group erases a key that no name
+   * can have. Its replicas sign for that only once the earlier erasures have left their disks too.
+   */
+  async #eraseInEachGroup(last: LastErasures): Promise<void> {
+    const [{ writer }, { namespace }, deadline] = [this.#context, this.#layout, this.#deadline]
+    const { logs } = writer.view
+    const groups = await writer.contexts.beforeSending(deadline, () =>
+      logs.renew().then(() => logs.groupsOf(namespace)),
+    )
+    if (groups.length === 1) return
+    const prefix = routingKeyOf(namespace)
+    await inBatches(groups, deadline?.signal, async ({ from }) => {
+      const key = new Uint8Array(partitionIdBytes + 1)
+      if (compareBytes(from, prefix) > 0) key.set(from.subarray(prefix.length))
+      last.note(await eraseKey(writer, { namespace, key }, deadline))
+    })
   }
 
   #eraseUploads(uploads: readonly UploadId[], last: LastErasures): Promise<void> {
@@ -102,19 +127,14 @@ export class PartitionFiles {
   /** Releases up to 0.4.0 did not register their uploads. */
   async #findByNames(): Promise<void> {
     const [layout, { log, writer }, signal] = [this.#layout, this.#context, this.#deadline?.signal]
-    const { manifests, namespace } = layout
+    const { manifests } = layout
     for await (const { name, value } of this.#list(manifests)) this.#addName(name, value)
-    // Only the history has the deleted names. No signature covers it, so each replica is asked.
-    const selecting = { ...log, selection: writer.names.selectionOf(manifests, undefined) }
-    const [serving] = await writer.contexts.beforeSending(this.#deadline, () => contextsFor(selecting, namespace))
-    const read = async (_address: string, replicaOffset: number): Promise<void> => {
-      for await (const entry of partitionHistory(log, manifests, { signal, replicaOffset })) {
-        const { name, value, problem } = (await entry.open?.()) ?? entry
-        if (problem === 'ERR_KEY_MISSING') await this.#requireKeys(entry.position, entry.stored.head.keyEpoch)
-        if (name && writer.names.isKeyOf(manifests, name, entry.key!)) this.#addName(name, value)
-      }
-    }
-    await Promise.all(serving!.replicas.addresses.map(read))
+    // Only the history has the deleted names.
+    await readAllHistories(log, manifests, { signal }, async (entry) => {
+      const { name, value, problem } = (await entry.open?.()) ?? entry
+      if (problem === 'ERR_KEY_MISSING') await this.#requireKeys(entry.position, entry.stored.head.keyEpoch)
+      if (name && writer.names.isKeyOf(manifests, name, entry.key!)) this.#addName(name, value)
+    })
     await inBatches([...this.#files], signal, async (file) => {
       for await (const { name, value } of this.#list(layout.uploadsOf(file))) {
         if (isUpload(value, name)) this.#add({ file, id: name })
@@ -123,6 +143,8 @@ export class PartitionFiles {
   }
 
   #addName(name: string, value: Value | undefined): void {
+    // Only a faulty writer stores such a name, and no upload can have it.
+    if (name === '' || utf8(name).length > nameBytesMax) return
     const file = this.#layout.fileOf(name)
     this.#files.add(file)
     if (isManifest(value)) this.#add({ file, id: value.id })

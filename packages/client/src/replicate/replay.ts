@@ -72,7 +72,8 @@ export class Replay {
     let isRequested = false
     for (const entry of entries) {
       // An erasure before the first command takes nothing from the state, and not every instance reads it.
-      if (this.held.count > 0 && erasesPartition(entry.stored.head)) throw partitionErased(entry)
+      if (this.held.count > 0 && erasesPartition(entry.stored.head))
+        throw partitionErased(entry.position, partitionOfSnapshots(entry.namespace, entry.key!))
       if (entry.op !== appendOperation) continue
       const { head } = entry.stored
       const isCommand = head.args === undefined || !comparisons.some((each) => isSelected(head, each))
@@ -151,8 +152,7 @@ function foreignRecord({ position }: StoredEntry): CipherlogError {
 export const partitionOfSnapshots = (namespace: string, partitionId: Uint8Array): string =>
   `replicate/${namespace}/${toHex(partitionId)}`
 
-export function partitionErased({ position, namespace, key }: StoredEntry): CipherlogError {
-  const snapshotPartition = partitionOfSnapshots(namespace, key!)
+export function partitionErased(position: string, snapshotPartition: string): CipherlogError {
   const advice = `If it has snapshots, erase the partition ${snapshotPartition} in their namespace too. A new machine needs another partition.`
   return machineStopped(position, 'its partition was erased', advice, { snapshotPartition })
 }

@@ -10,8 +10,9 @@ import { withDeadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { AppendLog, AppendLogContext } from '../values/append-log.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { generationOfOrigin, parsePosition } from '../verify/positions.ts'
 import { positionsOf } from '../watch/cursor.ts'
-import { findPartitionErasure } from '../watch/partition-history.ts'
+import { logOfPartition, timeOfErasure, timeOfListedErasure } from '../watch/partition-history.ts'
 import { firstCursorOf } from '../watch/proven/first-cursor.ts'
 import { LostCursorError } from '../watch/restored-cursor.ts'
 import { checkArguments, type AnyMachine, type ReplicateOptions } from './definition.ts'
@@ -56,12 +57,14 @@ export function startMachine(
     const context = { log, writer, records, machine, scope, snapshots, every: options.every }
     for (;;) {
       const found = await findBeginning(context, mayReplay, signal)
+      if (await isErasedByRestore(context, found.held, signal))
+        throw partitionErased(found.held.start!.position, partition)
       try {
         return await run(context, found, signal)
       } catch (error) {
         if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') {
-          const erasure = await findPartitionErasure(log, records, signal)
-          if (erasure !== undefined) throw partitionErased(erasure)
+          if ((await timeOfErasure(log, records, signal)) !== undefined)
+            throw partitionErased(error.details['position'] as string, partition)
           // The snapshot that cannot be opened may include the command that is gone, so `skip` would be the wrong advice.
           throw found.problem ?? error
         }
@@ -71,6 +74,22 @@ export function startMachine(
       }
     }
   })
+}
+
+/** Whether a restore has erased the commands of a snapshot. The replay would not notice, because the log has no command for that. */
+async function isErasedByRestore(
+  { log, records }: InstanceContext,
+  { start, count }: MachineState,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (start === undefined || count === 0) return false
+  const erasedAt = timeOfListedErasure(log, records)
+  if (erasedAt === undefined) return false
+  const { lineage } = (await logOfPartition(log, records, signal)).view
+  const generation = generationOfOrigin(lineage, parsePosition(start.position).origin)
+  if (generation === undefined) return false
+  const end = await retryTransient(log.replicas, { signal }, () => lineage.endOf(generation))
+  return end !== undefined && end.successor.startedAt <= erasedAt
 }
 
 /** A replica can send the code of this error, but not its class. */

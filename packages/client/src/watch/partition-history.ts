@@ -1,11 +1,13 @@
 /**
  * Reads the applied commands of one partition of a `kv` or `log` namespace. A replica finds them through the index of its trail,
- * so the work follows the size of the partition. That none is missing is its claim.
+ * so the work follows the size of the partition. Nothing proves that the replica has sent all of them.
  */
 import { erasesPartition } from '@cipherlog/format'
 import { partitionErasuresSince } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
-import type { LogContext, SealedEntry, StoredEntry } from './log-entry.ts'
+import { retryTransient } from '../transport/read-retries.ts'
+import { contextsFor, type LogContext, type SealedEntry, type StoredEntry } from './log-entry.ts'
+import { partitionName, RemovalRules } from './proven/removal-rules.ts'
 import { plainReading } from './reading.ts'
 import { followWith } from './watch.ts'
 
@@ -36,20 +38,52 @@ export async function* partitionHistory(
     if (entry.caughtUp === true) return
     yield entry as StoredEntry
   }
-  // An iteration that was stopped ends as if there were no more.
+  // A close or an abort ends the stream quietly. These calls then throw, so that a part does not pass for the whole.
   whole.replicas.connection()
   signal.throwIfAborted()
 }
 
-/** The newest command that has erased a partition. An erasure that a restore has repeated in its list has none. */
-export async function findPartitionErasure(
+/** The log that serves a partition now. */
+export async function logOfPartition(
+  whole: LogContext,
+  scope: NameScope,
+  signal: AbortSignal | undefined,
+): Promise<LogContext> {
+  const selecting = { ...whole, selection: whole.reader.names.selectionOf(scope, undefined) }
+  return (await retryTransient(whole.replicas, { signal }, () => contextsFor(selecting, scope.namespace)))[0]!
+}
+
+/** Reads the history from each replica, so that one of them cannot hide a command. `see` gets most commands several times. */
+export async function readAllHistories(
+  context: LogContext,
+  scope: NameScope,
+  { signal, headsOnly = false }: Omit<HistoryOptions, 'replicaOffset'>,
+  see: (entry: SealedEntry & StoredEntry) => unknown,
+): Promise<void> {
+  const { replicas } = await logOfPartition(context, scope, signal)
+  await Promise.all(
+    replicas.addresses.map(async (_, replicaOffset) => {
+      for await (const entry of partitionHistory(context, scope, { signal, headsOnly, replicaOffset })) await see(entry)
+    }),
+  )
+}
+
+/** The log time of the newest restore that has repeated the erasure of a partition. No command stands for such an erasure. */
+export function timeOfListedErasure({ view, reader }: LogContext, scope: NameScope): number | undefined {
+  const { partition } = reader.names.selectionOf(scope, undefined)
+  return new RemovalRules(view.logs.root.view).listedAt(partitionName(scope.namespace, partition))
+}
+
+/** The log time of the newest erasure of a partition, by a command or by a restore. Undefined if there is none. */
+export async function timeOfErasure(
   context: LogContext,
   scope: NameScope,
   signal: AbortSignal | undefined,
-): Promise<StoredEntry | undefined> {
+): Promise<number | undefined> {
   if (context.view.current.registry.rulesVersion < partitionErasuresSince) return undefined
-  let newest: StoredEntry | undefined
-  for await (const entry of partitionHistory(context, scope, { signal, headsOnly: true }))
-    if (erasesPartition(entry.stored.head)) newest = entry
+  let newest = timeOfListedErasure(context, scope)
+  await readAllHistories(context, scope, { signal, headsOnly: true }, ({ stored, logTime }) => {
+    if (erasesPartition(stored.head)) newest = Math.max(newest ?? 0, logTime)
+  })
   return newest
 }

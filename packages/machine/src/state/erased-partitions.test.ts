@@ -9,6 +9,7 @@ import { erasureOf, keyIn, ledgerWithTenants } from '../fixtures/partitions.fixt
 import { endOf, newReplicas } from '../fixtures/restored.fixture.ts'
 import { ledgerWithRule } from '../fixtures/rules.fixture.ts'
 import { transacting } from '../fixtures/transactions.fixture.ts'
+import { eraseListed } from './erasures.ts'
 
 const { applied, changed, command, locked } = verdicts
 const [a, b, other] = [keyIn('acme', 'a'), keyIn('acme', 'b'), keyIn('zenith', 'a')]
@@ -146,6 +147,16 @@ test('a restore that lists a partition erases it and raises the rules, and a lis
   await next.reopen()
   expect(next.ledger.registry.rulesVersion).toBe(7)
   await expectValues(next, [other])
+})
+
+test('a log that begins with a listed partition keeps it erased while it still has older rules', async () => {
+  const { driver, put, erase, write } = await ledgerWithTenants(5)
+  await write(put(a), put(other))
+  const listed: ListedErasures = { names: [], subjects: [], partitions: [['orders', idOf('acme')]] }
+  await eraseListed(driver.state, listed, { generation: 1, range: { from: emptyBytes } }, driver.ledger.registry)
+  const decided = await write(erase('orders', 'acme', {}), erase('orders', 'zenith', {}))
+  await expectValues(driver, [other])
+  expect(decided).toEqual([command, applied])
 })
 
 async function rescued(rulesVersion: number) {

@@ -22,7 +22,10 @@ export function partitionErasureOf(
   return partition && ofWholePartition(state.get(stateKeys.erasure(namespace, partition)))
 }
 
-/** The record of a value. If its partition was erased since, it is absent, or `removed` where a record has to stay. */
+/**
+ * The record of a value, or undefined if its partition was erased since. A record that has a commitment, or hides a value
+ * under an earlier name key, is marked as `removed` instead.
+ */
 export function valueRecord(state: Records, namespace: string, key: Uint8Array): Uint8Array | undefined {
   const bytes = state.get(stateKeys.value(namespace, key))
   return bytes && afterErasure(bytes, partitionErasureOf(state, namespace, key))

@@ -119,6 +119,8 @@ export function applyErasure(
   } else if (erasesPartition(head)) {
     state.put(stateKeys.erasure(namespace, key), recordOfPartition(of.position, of.nameKeyVersion))
   } else {
+    // A restored group has its listed partitions from the start, but the rules of its copy until it has synced.
+    if (isErasedPartition(state, namespace, key)) return verdicts.command
     const value = stateKeys.value(namespace, key)
     // Without its commitment the name would begin anew, which takes the right to delete.
     const commitment = readStored(state, value, storedValue)?.commitment
@@ -129,6 +131,10 @@ export function applyErasure(
   state.put(stateKeys.newestErasure, record)
   return verdicts.applied
 }
+
+/** Older rules take such a key for a name. Its erasure must not replace the record of the partition, whose values would return. */
+const isErasedPartition = (state: Pick<State, 'get'>, namespace: string, key: Uint8Array): boolean =>
+  key.length === partitionIdBytes && partitionErasureOf(state, namespace, key) !== undefined
 
 const recordOfPartition = (position: StoredErasure, nameKeyVersion = 1): Uint8Array =>
   encode(storedErasure, { ...position, wholePartition: { nameKeyVersion } })
@@ -395,9 +401,7 @@ function eraseName(state: State, namespace: string, key: Uint8Array, record: Uin
   // No command stands for this erasure, so a record that stays still names the command that wrote it.
   if (stored?.commitment === undefined) state.delete(value)
   else state.put(value, encode(storedValue, { ...stored, removed: true }))
-  // A name from older rules must not replace the record of a partition, whose values would return.
-  if (key.length === partitionIdBytes && partitionErasureOf(state, namespace, key) !== undefined) return
-  state.put(stateKeys.erasure(namespace, key), record)
+  if (!isErasedPartition(state, namespace, key)) state.put(stateKeys.erasure(namespace, key), record)
 }
 
 async function envelopesOf(

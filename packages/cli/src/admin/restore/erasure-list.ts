@@ -205,7 +205,7 @@ export function fitting(
   const rest: Erasure[] = []
   let bytes = encode(listedErasures, listed).length + 8
   const takes = (length: number): boolean => (bytes += length + 8) <= bytesMax
-  // Partitions come first, because only a listed one raises the rules that the rest of them need.
+  // Partitions come first, because a listed one raises the rules to 7, which `erase --list` needs for those that do not fit.
   const ids: NonNullable<ListedErasures['partitions']> = []
   for (const partition of partitions) {
     if (takes(partition.namespace.length + partition.partition.length))

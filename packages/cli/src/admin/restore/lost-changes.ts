@@ -92,7 +92,8 @@ export async function lostChanges(
   const settled = rescued === undefined ? undefined : await changesInSource(rescued, endOf)
   const lines = new Set(settled?.erasures.map((each) => formatErasures([each])))
   const { listed, partlyErased } = withinScope(
-    due.filter((each) => !lines.has(formatErasures([each]))),
+    // A partition is listed although a `settle` leaf has erased it, because machines and bridges read only the list.
+    due.filter((each) => each.partition !== undefined || !lines.has(formatErasures([each]))),
     registry,
     logTime,
   )

@@ -62,6 +62,8 @@ export interface Planned extends Pick<
   readonly leaves: number
   /** Number of names, subjects and partitions that were erased after the restored leaves, and stay erased. */
   readonly erased: number
+  /** The number of further ones for which the restore has no room. Their data returns until the operator erases it. */
+  readonly erasuresLeft: number
   /** Set if repeating the erasure of a partition needs newer rules than the backup has. */
   readonly raisedRules: { readonly from: number; readonly to: number } | undefined
   /** The namespaces with indexes in which such an erasure is repeated. The deletions of their entries are lost. */
@@ -134,7 +136,7 @@ function plannedOf({
   old,
   leaves,
   lost,
-  erasures: { first },
+  erasures: { first, rest },
   filesLacking,
   seed,
   rules,
@@ -145,6 +147,7 @@ function plannedOf({
   const isRaised = registry.rulesVersion < partitionErasuresSince && rules >= partitionErasuresSince
   const namespaces = new Set([
     ...(first.partitions ?? []).map(([name]) => name),
+    ...rest.flatMap(({ partition }) => partition?.namespace ?? []),
     ...(rescued?.plan.partitionsErasedIn ?? []),
   ])
   return {
@@ -152,6 +155,7 @@ function plannedOf({
     treeSize: old.treeSize,
     leaves,
     erased: countListed(first),
+    erasuresLeft: rest.length,
     raisedRules: isRaised ? { from: registry.rulesVersion, to: rules } : undefined,
     staleIndexes: [...namespaces].filter((name) => registry.indexesOf(name)?.definitions !== undefined),
     filesLacking,

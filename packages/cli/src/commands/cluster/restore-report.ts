@@ -20,13 +20,20 @@ interface Circumstances {
 
 export function showDryRun({ output }: Context, found: DryRun, circumstances: Circumstances): void {
   const { plan } = circumstances
-  const { generation, logs, newestLeafAt, laterEvents } = found
+  const { generation, logs, newestLeafAt, laterEvents, erasuresLeft } = found
   const warnings = warningsOf(found, circumstances)
+  let erasures = hasErasures(found, plan) ? 'later erasures, which it repeats,' : 'no later erasure'
+  if (erasuresLeft > 0) {
+    erasures = 'more erasures than it can repeat,'
+    warnings.push(
+      `Some erased data would return, because the restore has no room for ${counted(erasuresLeft, 'erasure')}. It writes them to a file for \`cipherlog erase --list\`, which you must run before anyone writes.`,
+    )
+  }
   const rows = logs.map(({ origin, size, state }) => [origin, String(size), state.slice(0, 16)])
   const lines = [
     table(['log', 'leaves', 'digest of its state'], rows),
     `A restore would begin generation ${generation}, with the writes up to ${new Date(newestLeafAt).toISOString()}.`,
-    `It has found ${hasErasures(found, plan) ? 'later erasures, which it repeats,' : 'no later erasure'} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
+    `It has found ${erasures} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
   ]
   output.result({ dryRun: true, ...found, plan, warnings }, lines.join('\n'))
   for (const warning of warnings) output.note(warning)
@@ -54,19 +61,19 @@ export function showRestored(
     ...accessWarnings,
     ...(seed === undefined ? [] : afterFast(seed, areLocal)),
   ]
+  if (restored.erasures !== undefined) {
+    warnings.push(
+      `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${shown(restored.erasures)}\``,
+    )
+  }
   output.result(
     { ...restored, plan, accessWarnings: undefined, nodeWarnings: undefined, warnings },
     `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
   )
   for (const { message } of [...revocations.repeated, ...settings.repeated]) output.note(`Repeated: ${message}`)
   for (const warning of warnings) output.note(warning)
-  if (hasErasures(restored, plan))
+  if (restored.erasuresLeft === 0 && hasErasures(restored, plan))
     output.note('The names, subjects and partitions that were erased after the backup stay erased.')
-  if (restored.erasures !== undefined) {
-    output.note(
-      `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${shown(restored.erasures)}\``,
-    )
-  }
   output.note(
     `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its memory away: ${applicationMemory} for a program, and ${clusterFiles.memory} for the command.`,
   )

@@ -191,6 +191,13 @@ test('the messages of an erased partition are not sealed again', async () => {
     partitions: [{ namespace: 'orders', partition: key!.slice(0, 16) }],
   })
   for (const since of [undefined, new Date(0)]) await expect(seal({ since })).rejects.toThrow(/was erased.*--since/)
+  const { preferred } = log.replicas
+  world.testLog.intercept = async ({ endpoint, method, args }, answer) => {
+    // This replica leaves out all commands of the partition.
+    if (endpoint === preferred && method === 'readLeaves') Object.assign(args[0]!, { namespace: 'audit' })
+    return answer()
+  }
+  await expect(seal()).rejects.toThrow(/was erased.*--since/)
   const since = new Date(Date.now() + 60_000)
   stream.add(1, { time: since })
   await seal({ since })

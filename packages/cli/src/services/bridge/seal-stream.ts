@@ -5,7 +5,7 @@
  * the offset always names the last sealed message, whichever process dies, and however many bridges run.
  */
 import { Cipherlog, RejectedError, type Kv } from '@cipherlog/client'
-import { findPartitionErasure } from '@cipherlog/client/watch/partition-history'
+import { timeOfErasure } from '@cipherlog/client/watch/partition-history'
 import { CipherlogError } from '@cipherlog/core'
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { z } from 'zod'
@@ -106,9 +106,9 @@ class Sealer {
   /** An erasure takes the offset too, and the stream may still have the erased messages. */
   async #checkNotErased(): Promise<void> {
     const { namespace, partition, since, signal } = this.#options
-    const erasure = await findPartitionErasure(Cipherlog.contextOf(this.#log), this.#kv, signal)
-    if (erasure === undefined || (since?.getTime() ?? 0) >= erasure.logTime) return
-    const time = new Date(erasure.logTime).toISOString()
+    const erasedAt = await timeOfErasure(Cipherlog.contextOf(this.#log), this.#kv, signal)
+    if (erasedAt === undefined || (since?.getTime() ?? 0) >= erasedAt) return
+    const time = new Date(erasedAt).toISOString()
     throw new CipherlogError(
       'ERR_BRIDGE_OFFSET',
       `Partition ${partition} of ${namespace} was erased, and the bridge would seal its old messages again. To seal only the newer ones, add --since ${time}.`,

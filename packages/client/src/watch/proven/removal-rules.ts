@@ -79,8 +79,13 @@ export class RemovalRules {
     return this.#periodsOf(namespace).length > 0
   }
 
+  /** The log time of the newest restore that lists the erasure of a key or partition. */
+  listedAt(name: string): number | undefined {
+    return this.#listedKeys.get(name)
+  }
+
   listsKey(name: string, writtenAt: number): boolean {
-    return writtenAt <= (this.#listedKeys.get(name) ?? 0)
+    return writtenAt <= (this.listedAt(name) ?? 0)
   }
 
   listsSubjects(writtenAt: number): boolean {
