@@ -126,6 +126,12 @@ describe('beginTrail()', () => {
     for (const path of [here, there]) expect(await disk.readFile(path)).toEqual(intact.get(path))
   })
 
+  it('blames the source for a checkpoint that is not UTF-8', async () => {
+    const source = await publishedTrail(10)
+    source.damage('checkpoint', (bytes) => bytes.with(3, 0xc3))
+    expect(await codeOf(beginTrail(createMemoryDisk(), treeOf(10), diskSource(source)))).toBe('ERR_TRAIL_BACKFILL')
+  })
+
   it('takes a last leaf that the source has lost from its own files, although those cannot be opened', async () => {
     const [source, disk] = [await publishedTrail(700), await publishedTrail(700)]
     source.damage(bundlePath(2), (bytes) => bytes.with(readSlot(bytes, 3).offset, 0xff))

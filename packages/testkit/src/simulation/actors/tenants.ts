@@ -1,6 +1,6 @@
 /** Tenants with a partition in a `kv` and in a `log` namespace, who leave and return. The calls alone say what each must have. */
 import { inMemory, type Cipherlog } from '@cipherlog/client'
-import { invariant } from '@cipherlog/core'
+import { CipherlogError, errorCode, invariant } from '@cipherlog/core'
 import { wearLogNamespace, wearNamespace } from '../world/blueprint.ts'
 import { simulatedDial } from '../world/client-link.ts'
 import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'
@@ -54,7 +54,11 @@ export class Tenants {
     await client.persist(async () => {
       const dial = simulatedDial(this.#world, client.process, { readsMany: true })
       await using log = await client.connect({ dial, memory: inMemory() })
-      await log.erasePartition(partition, { namespaces })
+      await log.erasePartition(partition, { namespaces }).catch((cause: unknown) => {
+        // The call reads old leaves, and all reachable replicas may still be fetching them. It must succeed once the faults end.
+        if (errorCode(cause) !== 'ERR_TRAIL_NOT_HERE') throw cause
+        throw new CipherlogError('ERR_UNAVAILABLE', 'No reachable replica has the history.', { cause })
+      })
     })
     for (const write of this.#writes) {
       const namespace = write.name === undefined ? wearLogNamespace : wearNamespace
