@@ -106,6 +106,8 @@ test('a second call waits for the groups in which only the first has erased part
   const [first, second] = [await erase(), await erase()]
   const originsOf = (positions: string[]) => positions.map((position) => position.split('#')[0])
   expect(originsOf(second)).toEqual(expect.arrayContaining(originsOf(first)))
+  const ofFile = (await files.erase('a')).map(({ position }) => position)
+  expect(originsOf(ofFile)).toEqual(expect.arrayContaining(originsOf(first)))
 })
 
 test('a dry run warns of the partitions for which the restore has no room', async () => {

@@ -16,7 +16,10 @@ import type { Kv } from '../values/kv.ts'
 export const isPartitionOfFiles = (partition: string): boolean =>
   /^cipherlog\/(?:loose$|files\/|uploads\/|parts\/)/.test(partition)
 
-export type FileHost = Pick<Cipherlog, 'kv' | 'transaction' | 'clock' | 'random' | 'view' | 'replicas' | 'identity'>
+export type FileHost = Pick<
+  Cipherlog,
+  'kv' | 'transaction' | 'clock' | 'random' | 'view' | 'replicas' | 'identity' | 'lowLevel'
+>
 
 /** Small parts bound the wait of other writes. With its name, a part is padded to exactly 512 KiB. */
 export const partBytes = 512 * 1024 - 512

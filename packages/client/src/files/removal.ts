@@ -3,12 +3,16 @@
  *
  * Invariant: no part is removed on the claim of one replica, and the record that leads to parts goes after them.
  */
+import { compareBytes } from '@cipherlog/core'
+import { partitionIdBytes } from '@cipherlog/format'
+import { routingKeyOf } from '@cipherlog/registry'
 import { commandsPerBundleMax } from '@cipherlog/format'
 import type { CallOptions } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Transaction } from '../transactions/attempt.ts'
+import { readWithDeadline } from '../transport/read-retries.ts'
 import { LastErasures } from '../values/erasures.ts'
 import type { Kv } from '../values/kv.ts'
 import type { Done } from '../write/done.ts'
@@ -102,7 +106,7 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
     const noted = (await uploads.get(upload.id, confirmed).catch(noResult))?.value
     if (!isUpload(noted, upload.id) || noted.parts < upload.parts)
       await forEachPart(upload, async (part) => last.note(await layout.partsOf(upload).erase(part, options)))
-  }
+  } else await eraseInEachGroup(layout, last, options)
   last.note(await layout.manifests.erase(name, options))
   for await (const listed of uploads.list({ ...confirmed, onProblem: (problem) => (unreadable ??= problem) })) {
     const id = listed.name
@@ -123,6 +127,28 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
   }
   if (unreadable !== undefined) throw unreadable.error
   return last.all
+}
+
+/**
+ * An earlier call may have erased parts in any group, and no record leads to them now. So each group erases a key that no name
+ * can have. Its replicas sign for that only once the earlier erasures have left their disks too.
+ */
+export async function eraseInEachGroup(
+  { host, namespace }: Layout,
+  last: LastErasures,
+  { timeoutMs, signal }: CallOptions,
+): Promise<void> {
+  const [{ logs }, options] = [host.view, { timeoutMs, signal }]
+  if (!logs.areMany) return
+  const groups = await readWithDeadline(host.replicas, options, () => logs.renew().then(() => logs.groupsOf(namespace)))
+  if (groups.length === 1) return
+  const prefix = routingKeyOf(namespace)
+  const names = groups.map(({ from }) => {
+    const key = new Uint8Array(partitionIdBytes + 1)
+    if (compareBytes(from, prefix) > 0) key.set(from.subarray(prefix.length))
+    return { namespace, key }
+  })
+  for (const done of await host.lowLevel.eraseBlinded({ names, subjects: [] }, options)) last.note(done)
 }
 
 type Work = (name: string) => Promise<unknown>

@@ -3,10 +3,9 @@
  *
  * Invariant: a record that leads to an upload is erased after its parts, so a repetition finds what is left.
  */
-import { CipherlogError, compareBytes, utf8 } from '@cipherlog/core'
-import { partitionIdBytes } from '@cipherlog/format'
-import { routingKeyOf } from '@cipherlog/registry'
+import { CipherlogError, utf8 } from '@cipherlog/core'
 import { isManifest, isUpload, Layout, leaseName, type Upload } from '../files/layout.ts'
+import { eraseInEachGroup } from '../files/removal.ts'
 import type { NameScope } from '../keys/names.ts'
 import type { Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
@@ -61,7 +60,7 @@ export class PartitionFiles {
 
   async erase(last: LastErasures): Promise<void> {
     const [layout, signal] = [this.#layout, this.#deadline?.signal]
-    if (this.#isRepetition) await this.#eraseInEachGroup(last)
+    if (this.#isRepetition) await eraseInEachGroup(layout, last, { signal })
     await this.#eraseUploads([...this.#uploads.values()], last)
     last.note(await this.#eraseWhole(layout.manifests))
     // An upload may have begun and committed since the search, and its manifest is gone now. One that still has a lease is a later write.
@@ -77,25 +76,6 @@ export class PartitionFiles {
       ended.filter(({ id }) => !later.has(id)),
       last,
     )
-  }
-
-  /**
-   * An earlier call may have erased parts in any group, and no record leads to them now. So each group erases a key that no name
-   * can have. Its replicas sign for that only once the earlier erasures have left their disks too.
-   */
-  async #eraseInEachGroup(last: LastErasures): Promise<void> {
-    const [{ writer }, { namespace }, deadline] = [this.#context, this.#layout, this.#deadline]
-    const { logs } = writer.view
-    const groups = await writer.contexts.beforeSending(deadline, () =>
-      logs.renew().then(() => logs.groupsOf(namespace)),
-    )
-    if (groups.length === 1) return
-    const prefix = routingKeyOf(namespace)
-    await inBatches(groups, deadline?.signal, async ({ from }) => {
-      const key = new Uint8Array(partitionIdBytes + 1)
-      if (compareBytes(from, prefix) > 0) key.set(from.subarray(prefix.length))
-      last.note(await eraseKey(writer, { namespace, key }, deadline))
-    })
   }
 
   #eraseUploads(uploads: readonly UploadId[], last: LastErasures): Promise<void> {
