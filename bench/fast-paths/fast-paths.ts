@@ -19,6 +19,7 @@ const loadList: readonly Load[] = [
   { name: '64/64', identities: 64, proposers: 64 },
   { name: '1/1', identities: 1, proposers: 1 },
   { name: 'get-16', identities: 1, proposers: 16, reads: 'get' },
+  { name: 'list', identities: 1, proposers: 1, reads: 'list' },
 ]
 
 /** Microseconds of CPU for one call. */

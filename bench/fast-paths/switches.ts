@@ -21,14 +21,6 @@ export const fastPathList: readonly FastPath[] = [
   { name: 'native-sealing', inClient: ['crypto/src/seal/native.ts', './twins/native-sealing.ts'] },
   { name: 'native-sha256', ...inBoth('crypto/src/hash/sha256-node.ts', './twins/native-sha256.ts') },
   { name: 'node-tables', setting: 'CIPHERLOG_TUNING_SIGNATURE_TABLE_BYTES_MAX=0' },
-  {
-    name: 'sdk-tables',
-    isForPutsOnly: true,
-    inClient: [
-      'crypto/src/signature/tables/answer-tables.ts',
-      '../../packages/crypto/src/signature/tables/answer-tables-unsupported.ts',
-    ],
-  },
   { name: 'cached-reads', inNodes: ['storage/src/disk/cached-reads.ts', './twins/cached-reads.ts'] },
   { name: 'compiled-records', ...inBoth('core/src/compiled-record.ts', './twins/compiled-records.ts') },
   {

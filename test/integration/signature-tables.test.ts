@@ -22,15 +22,5 @@ test('only the node program can turn on tables for all signatures, not an audito
   expect(naming(/\buseTables\b/)).toEqual(['packages/crypto/src/signature/signature.ts', tables])
   expect(naming(/\bverifyWithTables\b/)).toEqual([tables, wiring])
   expect(naming(/\buseSignatureTables\b/)).toEqual([wiring, 'packages/server/src/main.ts'])
-})
-
-test('the SDK has tables only for the answers to its proposals', () => {
-  const naming = sourceFinder()
-  const inCrypto = (...names: string[]) => names.map((name) => `packages/crypto/src/signature/${name}.ts`)
-  expect(naming(/\bnew KeyTables\b/)).toEqual(inCrypto('tables/answer-tables', 'tables/index'))
-  expect(naming(/\bverifyUsing\b/)).toEqual(inCrypto('answer', 'signature'))
-  expect(naming(/\banswerTables\b/)).toEqual(
-    inCrypto('answer', 'tables/answer-tables-unsupported', 'tables/answer-tables'),
-  )
-  expect(naming(/signature\/answer'/)).toEqual(['packages/client/src/write/delivery.ts'])
+  expect(naming(/\bnew KeyTables\b/)).toEqual([tables])
 })

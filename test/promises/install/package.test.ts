@@ -101,7 +101,7 @@ test('the installed SDK and node use their binaries on Linux for x64, and work w
       // The node still has these few values in memory, so it only loads this binary.
       if (module.exports.readCached && basename(process.argv[1]) === 'cipherlog-node.js')
         appendFileSync('native-calls', 'cipherlog-node.js readCached\\n')
-      for (const name of ['sealValues', 'fillKeyTable', 'digestInPlace']) {
+      for (const name of ['sealValues', 'fillKeyTable', 'hasPrimeOrder', 'digestInPlace']) {
         const native = module.exports[name]
         if (native === undefined) continue
         module.exports[name] = (...given) => {
@@ -138,8 +138,10 @@ test('the installed SDK and node use their binaries on Linux for x64, and work w
     return [...new Set(calls.split('\n').slice(0, -1))].toSorted()
   }
   const there = process.platform === 'linux' && process.arch === 'x64'
-  const ofNode = ['digestInPlace', 'fillKeyTable', 'readCached'].map((name) => `cipherlog-node.js ${name}`)
-  const ofSdk = ['digestInPlace', 'fillKeyTable', 'sealValues'].map((name) => `native.mjs ${name}`)
+  const ofNode = ['digestInPlace', 'fillKeyTable', 'hasPrimeOrder', 'readCached'].map(
+    (name) => `cipherlog-node.js ${name}`,
+  )
+  const ofSdk = ['digestInPlace', 'hasPrimeOrder', 'sealValues'].map((name) => `native.mjs ${name}`)
   expect(await callsWith('on')).toEqual(there ? [...ofNode, ...ofSdk] : [])
   expect(await callsWith('off')).toEqual([])
 })

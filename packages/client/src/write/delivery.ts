@@ -15,7 +15,7 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { labels, sha256, type Label } from '@cipherlog/crypto/hash'
-import { verifyAnswer } from '@cipherlog/crypto/signature/answer'
+import { verifyLabelled } from '@cipherlog/crypto/signature'
 import {
   applied as appliedCodec,
   entryKinds,
@@ -222,7 +222,7 @@ export function openApplied(bytes: Uint8Array, { signers, trusted }: Pick<LogVie
   }
   const last = lastToAnswer.get(signers)
   const hasSigned = ({ answerKey }: CosignerMember) =>
-    verifyAnswer(answerKey, parts.signed, parts.signature, parts.label)
+    verifyLabelled(answerKey, parts.label, parts.signed, parts.signature)
   const signer = last !== undefined && hasSigned(last) ? last : signers.members.find(hasSigned)
   if (signer === undefined) throw wrongAnswer(bytes, 'is not signed by a replica of the cosigner set')
   lastToAnswer.set(signers, signer)

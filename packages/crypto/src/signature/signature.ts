@@ -70,19 +70,9 @@ export function sign(secretKey: Uint8Array, message: Uint8Array): Uint8Array {
 
 /** Whether `signature` is valid for `message` under `publicKey`. Malformed bytes give false and never an exception. */
 export function verify(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean {
-  return verifyUsing(nodeTables, publicKey, message, signature)
-}
-
-/** {@link verify} with the given tables. The package does not export it. */
-export function verifyUsing(
-  tables: Tables | undefined,
-  publicKey: Uint8Array,
-  message: Uint8Array,
-  signature: Uint8Array,
-): boolean {
   if (publicKey.length !== 32 || signature.length !== 64 || startsWithIdentity(signature)) return false
-  // A table is cheap enough that its verdicts are not remembered, so they never reach a caller without tables.
-  const verdict = tables?.verify(publicKey, message, signature)
+  // A table is cheap enough that its verdicts are not remembered.
+  const verdict = nodeTables?.verify(publicKey, message, signature)
   if (verdict !== undefined) return verdict
   // Key and signature have fixed lengths, so the digest covers exactly one triple.
   const id = toHex(sha256Of(publicKey, signature, message))
@@ -90,7 +80,7 @@ export function verifyUsing(
   const verifier = verifierOf(publicKey)
   if (typeof verifier === 'string' || !verifier(plainBytes(message), plainBytes(signature))) return false
   verified.set(id, true)
-  tables?.countGood(publicKey, message, signature, verifier)
+  nodeTables?.countGood(publicKey, message, signature, verifier)
   return true
 }
 

@@ -1,7 +1,6 @@
 /**
  * Faster verification for the process of a node, with a table of multiples for each key that signs often. Nothing else
- * imports this module: auditors and the SDK check the verdicts of nodes with another implementation. The SDK has tables
- * of its own for the answers of replicas, and for nothing else (answer-tables.ts).
+ * imports this module: auditors and the SDK check the verdicts of nodes with another implementation.
  */
 import { useTables } from '../signature.ts'
 import { KeyTables, type KeyTablesOptions } from './key-tables.ts'
