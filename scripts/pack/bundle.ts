@@ -7,7 +7,7 @@
  */
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import http from 'node:http'
-import { join, resolve } from 'node:path'
+import { isAbsolute, join, relative, resolve } from 'node:path'
 import { rolldown, type Plugin } from 'rolldown'
 import { bundleFolder, pathTo } from './entries.ts'
 
@@ -61,6 +61,13 @@ export async function writeBundle(
   // Node parses the `exports` of the nearest manifest again for each import.
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }\n')
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
+  // This list shows which code a node loads.
+  const names = modules.filter(isAbsolute).map((file) =>
+    relative(out, file)
+      .replaceAll('\\', '/')
+      .replace(/^.*(?=node_modules\/)/, ''),
+  )
+  await writeFile(join(folder, 'MODULES.txt'), `${names.toSorted().join('\n')}\n`)
   await writeFile(join(folder, 'NOTICES.txt'), await noticesOf(modules.filter((file) => !isOwn(file))))
 }
 

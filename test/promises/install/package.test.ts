@@ -168,7 +168,9 @@ test('the SDK starts from the bundle, which shares its classes among the entries
 
 test('the bundle of a node has no module that can decrypt, and imports none', async () => {
   const modulesOf = async (folder: string) =>
-    (await shell(`grep -hE '^//#region |^import |import\\(' node_modules/cipherlog/dist/${folder}/*.js`)).split('\n')
+    (
+      await shell(`cd node_modules/cipherlog/dist/${folder}; cat MODULES.txt; grep -hE '^import |import\\(' *.js`)
+    ).split('\n')
   const ofNode = await modulesOf('node-bundle')
   expect(ofNode.filter((line) => line.includes('server/src/pipeline/replica.js'))).toHaveLength(1)
   expect(ofNode.filter((line) => canDecrypt(line) || line.includes('../bundle/'))).toEqual([])
@@ -216,9 +218,9 @@ test('the example keeps its sum in a bundle and after an upgrade of the package,
   const run = (file: string) => shell(`cd upgraded; node ${file} 2>&1`)
   const newer = join(folder, 'node_modules/cipherlog')
   await cp(join(app, 'node_modules/cipherlog'), newer, { recursive: true })
-  for (const name of ['cli/package.json', 'server/src/host/node.js']) {
-    const file = join(newer, 'dist/packages', name)
-    await writeFile(file, (await readFile(file, 'utf8')).replace(version, '10.0.0'))
+  for (const name of ['packages/cli/package.json', 'node-bundle/main.js']) {
+    const file = join(newer, 'dist', name)
+    await writeFile(file, (await readFile(file, 'utf8')).replaceAll(`"${version}"`, '"10.0.0"'))
   }
   await cp(join(app, 'first-steps.mjs'), join(folder, 'newer.mjs'))
   await using build = await rolldown({
