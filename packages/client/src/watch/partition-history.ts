@@ -6,7 +6,7 @@ import { erasesPartition } from '@cipherlog/format'
 import { partitionErasuresSince } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { contextsFor, type LogContext, type SealedEntry, type StoredEntry } from './log-entry.ts'
+import { contextsFor, entriesOf, type LogContext, type SealedEntry, type StoredEntry } from './log-entry.ts'
 import { partitionName, RemovalRules } from './proven/removal-rules.ts'
 import { plainReading } from './reading.ts'
 import { followWith } from './watch.ts'
@@ -27,7 +27,11 @@ export async function* partitionHistory(
   const selection = whole.reader.names.selectionOf(scope, undefined)
   const context = { ...whole, selection, opensLater: true, withStored: true } as const
   const reading = { ...plainReading(context, namespace), replicaOffset }
-  if (headsOnly) reading.filters = { ...reading.filters, bodies: { commands: [] } }
+  if (headsOnly) {
+    reading.filters = { ...reading.filters, bodies: { commands: [] } }
+    // No body was requested, so a missing one is no reason to ask another replica.
+    reading.stepsOf = (of, leaf) => entriesOf(of, leaf, namespace, true)
+  }
   for await (const entry of followWith(
     context,
     reading,
