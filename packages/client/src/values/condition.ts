@@ -2,7 +2,7 @@
  * Conditions of writes: "only if the name still has the value that I read", or "only if it has none". Every replica
  * compares when it applies the command, so of two writers that have read the same value one is rejected.
  */
-import { PolicyError } from '@cipherlog/core'
+import { equalBytes, PolicyError } from '@cipherlog/core'
 import type { Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
 import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
@@ -77,6 +77,9 @@ export function conditionOf(
   return { position: { generation, leaf, command }, otherKey }
 }
 
+/** The position of the genesis, which no value has. The log thus rejects the write, wherever its keys are by then. */
+const neverHolds: Condition = { position: { generation: 0, leaf: 0, command: 0 } }
+
 /**
  * Rewrites a condition so that the log can check it. After a rotation of the name key, the old value may be in another
  * group (docs/reference/protocol.md "Name keys"). It is still the newest value as long as nothing was written under the
@@ -88,7 +91,8 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
   await writer.contexts.of(write.place)
   const { namespace, name, place, args } = write
   const { logs } = reader.context.view
-  const log = await logs.find(() => routingKeyOf(namespace, place.key!))
+  const logOf = (key: Uint8Array) => logs.find(() => routingKeyOf(namespace, key))
+  const log = await logOf(place.key!)
   const { position: wanted, otherKey } = args!.condition!
   // Something was written under the current name key, so earlier keys do not matter.
   if (otherKey === undefined && log.view.lastSeen(namespace, place.key!) !== undefined) return write
@@ -96,16 +100,17 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
   const { current } = reader.names.versionsOf(namespace)
   if (newest === undefined || isGone(newest.put)) return write
   const { put, version } = newest
-  if (version === current && (await logs.find(() => routingKeyOf(namespace, put.head.key!))) === log) return write
+  const stored = put.head.key!
+  // The read may have found a split or a merge, so both logs are looked up anew.
+  if (version === current && (equalBytes(stored, place.key!) || (await logOf(stored)) === (await logOf(place.key!))))
+    return write
   const position = { generation: logs.named(put.origin)!.generation, leaf: put.leaf, command: put.command }
   const isWanted =
     version < current &&
     wanted?.generation === position.generation &&
     wanted.leaf === position.leaf &&
     wanted.command === position.command
-  // Unless it is the wanted value, the condition names a position that the current key does not have, so the log
-  // rejects the write.
-  if (!isWanted) return { ...write, args: { ...args, condition: { position, otherKey } } }
+  if (!isWanted) return { ...write, args: { ...args, condition: neverHolds } }
   let subject: Uint8Array | undefined
   try {
     if (writer.view.current.registry.rulesVersion >= unerasedConditionsSince) subject = await reader.subjectOf(put)
