@@ -71,6 +71,24 @@ test(
   runMsMax,
 )
 
+test.each(['absent', 'older'])(
+  'the condition "%s" fails although its writer has yet to learn of a split',
+  async (condition) => {
+    const put = (by: string, name: string): Step => ({ op: 'put', by, namespace: 'people', name })
+    const steps: Step[] = [
+      { op: 'split', at: 'notes' },
+      { op: 'rotateNames' },
+      put('veteran', 'bob'),
+      put('admin', 'ada'),
+      put('admin', 'ada'),
+      { op: 'split', at: 'people' },
+      { ...put('veteran', 'ada'), condition },
+    ]
+    await expectEachStepHolds({ nodes: 1, steps })
+  },
+  runMsMax,
+)
+
 test('erased tenants stay erased through new keys and a restore', () => expectEachStepHolds(tenantsLeave), runMsMax)
 
 // These explore, and stand for no particular fault.

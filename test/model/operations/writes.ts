@@ -271,7 +271,7 @@ async function decide(
       'a repeated write',
     )
   }
-  assert.equal(expected.is, 'applied', `the write is applied, not ${expected.is}`)
+  assert.equal('applied', expected.is, `the write is applied, not ${expected.is}`)
   onApplied(done)
   if (keyed !== undefined) scene.model.useKey(keyed, position)
 }
