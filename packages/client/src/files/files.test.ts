@@ -345,6 +345,8 @@ test('a sweep also deletes the parts that its client cannot open', async () => {
   await Promise.all(['0', '256'].map((name) => stored.put(name, small)))
   await layout.loose.put(upload.id, upload)
   const { open } = Reader.prototype
+  const atOnce = vi.spyOn(Reader.prototype, 'openAtOnce').mockReturnValue(undefined)
+  onTestFinished(() => atOnce.mockRestore())
   const spy = vi.spyOn(Reader.prototype, 'open').mockImplementation(async function (this: Reader, ...args) {
     const opened = await open.apply(this, args)
     if (opened?.name === '256') throw new CipherlogError('ERR_OPEN_FAILED', 'The part cannot be opened.')
