@@ -89,6 +89,22 @@ test.each(['absent', 'older'])(
   runMsMax,
 )
 
+test(
+  'a restore repeats an erasure that came right before the nodes were stopped',
+  async () => {
+    const ada = { by: 'admin', namespace: 'people', name: 'ada' }
+    const steps: Step[] = [
+      { op: 'put', ...ada },
+      { op: 'backup' },
+      { op: 'erase', ...ada },
+      { op: 'restore', survives: 'list' },
+      { op: 'get', ...ada },
+    ]
+    await expectEachStepHolds({ nodes: 1, steps })
+  },
+  runMsMax,
+)
+
 test('erased tenants stay erased through new keys and a restore', () => expectEachStepHolds(tenantsLeave), runMsMax)
 
 // These explore, and stand for no particular fault.
