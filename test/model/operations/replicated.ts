@@ -137,6 +137,8 @@ export const replicated = {
     else assert.equal(await propose(first), 'wrong')
     if (fault === 'throws') await assert.rejects(second.machine.read(String), { code: 'ERR_MACHINE_STOPPED' })
     else if (old === 'closed') {
+      // An instance that has not applied the command yet has nothing to compare when it closes.
+      await second.machine.read(String)
       // Either instance may report first, and only the other one then diverges.
       const closed = await Promise.allSettled([first, second].map(({ machine }) => machine.close()))
       const codes = closed.flatMap((each) => (each.status === 'rejected' ? [errorCode(each.reason)] : []))
