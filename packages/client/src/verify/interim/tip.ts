@@ -27,8 +27,8 @@ const leavesMax = 512
 
 export class Tip {
   #tree: KnownTree | undefined
-  /** Each has led to a checkpoint that was accepted. */
-  #verified: Extension[] = []
+  /** Each has led to a checkpoint that was accepted, and that is larger than those before it. */
+  readonly #verified: Extension[] = []
 
   constructor(saved?: KnownTree) {
     this.#tree = saved
@@ -56,9 +56,9 @@ export class Tip {
       const kept = this.#verified.findLast((each) => covers(each, offered))
       if (kept !== undefined && leadsTo(kept, [offered])) return
     } else if (extension !== undefined && joins(extension, known, offered)) {
-      this.#verified = [...this.#verified.slice(1 - extensionsMax), extension].filter(
-        (each) => endOf(each) > head.treeSize - leavesMax,
-      )
+      const verified = this.#verified
+      verified.push(extension)
+      while (verified.length > extensionsMax || endOf(verified[0]!) <= head.treeSize - leavesMax) verified.shift()
       this.#tree = offered
       return
     }
