@@ -180,13 +180,14 @@ it('a log that has handed its data over replaces a damaged newest snapshot, beca
   expect(listed).toEqual([next, older])
 })
 
-it('a log that has handed its data over answers a peer that asks while it works for its own node', async () => {
+it('a log that has handed its data over answers all peers that ask while it works for its own node', async () => {
   const listed = [{ digest: Uint8Array.of(4), manifest: { treeSize: 400 } }]
+  let tries = 0
   const eraser = new Eraser({
     applied: () => ({ state: { iterate: () => [], purge: async () => true } }),
     publishedSize: () => 400,
     snapshots: { list: () => listed, pairs: () => [] },
-    dropLog: async () => true,
+    dropLog: async () => ++tries > 1,
   } as unknown as EraserOptions)
-  expect(await Promise.all([eraser.forget(10), eraser.forget(10)])).toEqual([true, true])
+  expect(await Promise.all([10, 10, 10, 10].map((leaf) => eraser.forget(leaf)))).toEqual([false, true, true, true])
 })

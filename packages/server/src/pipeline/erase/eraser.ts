@@ -225,7 +225,7 @@ export class Eraser {
    */
   async forget(leaf: number): Promise<boolean> {
     // This node and its peers all ask once a second, so the same caller could find the eraser busy every time.
-    if (this.#working !== undefined) await this.#working
+    while (this.#working !== undefined) await this.#working
     return leaf < this.#forgotten || this.#runAlone(() => this.#clearHandedOver(leaf))
   }
 
