@@ -130,11 +130,24 @@ async function measureReads({ deployment, measure }: Scene, size: number, fill: 
 const grants = [{ namespaces: 'polls/*', operations: ['vote'] }]
 
 /** The cluster must have the namespace `flags`. */
-export async function registerClients({ owner }: Deployment, count: number): Promise<void> {
+export async function registerClients({ owner }: Deployment, count: number, areReaders = false): Promise<void> {
+  const newReader = () => {
+    const { secretKey, publicKey: signingKey } = generateSigningKey(owner.random)
+    // Nothing is sealed to these readers, so any bytes serve as their X-Wing keys.
+    const kemKey = owner.random.bytes(1216)
+    return { signingKey, possession: possessionOf(secretKey, roles.reader, owner.cluster), kemKey }
+  }
   const addClient = (): KeyOperation => {
     const { secretKey, publicKey } = generateSigningKey(owner.random)
     const possession = possessionOf(secretKey, roles.client, owner.cluster)
-    return { type: 'addClient', client: owner.random.bytes(16), publicKey, possession, grants }
+    return {
+      type: 'addClient',
+      client: owner.random.bytes(16),
+      publicKey,
+      possession,
+      grants,
+      ...(areReaders && { reader: newReader() }),
+    }
   }
   await submitKeyEvents(owner, 'flags', Array.from({ length: count }, addClient))
 }

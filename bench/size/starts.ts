@@ -21,27 +21,43 @@ export const starts: Bench = {
   takes: ['release'],
   async run(context) {
     const { folder, scope, rounds, quick, say } = context
-    const deployments: Deployment[] = []
-    for (const software of await loadSoftware(context)) {
-      deployments.push(await Deployment.create(software, join(folder, software.name), 1, scope))
-      await deployments.at(-1)!.createKv('flags')
-    }
+    const versions = await loadSoftware(context)
     const rows: Cell[][] = []
-    let registered = 1
-    for (const clients of [10, quick ? 20 : 1000]) {
-      say(`${clients} clients`)
-      for (const deployment of deployments) await registerClients(deployment, clients - registered)
-      registered = clients
+    const many = quick ? 20 : 1000
+    for (const [count, kind] of [
+      [10, 'readers'],
+      [many, 'readers'],
+      [many, 'writers'],
+    ] as const) {
+      const clients = `${count} ${kind}`
+      say(clients)
+      const running = scope.use(new AsyncDisposableStack())
+      const deployments: Deployment[] = []
+      for (const software of versions) {
+        const deployment = await Deployment.create(
+          software,
+          join(folder, `${software.name}-${count}-${kind}`),
+          1,
+          running,
+        )
+        await deployment.createKv('flags')
+        await registerClients(deployment, count - 1, kind === 'readers')
+        deployments.push(deployment)
+      }
       for (const [title, step] of Object.entries(steps)) {
         const times = deployments.map((): number[] => [])
         const turns = deployments.map((deployment, i) => async () => void times[i]!.push(await step(deployment)))
         for (let round = 0; round < rounds; round++) await inTurns(round, turns)
         const [own, ...others] = times.map((each) => measured(each))
-        rows.push([title, `${clients}`, own!, ...others.flatMap((other) => [other, ratio(own!, other)])])
+        rows.push([title, clients, own!, ...others.flatMap((other) => [other, ratio(own!, other)])])
       }
+      await running.disposeAsync()
     }
-    const released = deployments.slice(1).flatMap(({ software: { name } }) => [name, `to ${name}`])
-    const notes = ['Connecting excludes the import of the SDK. It opens a keyring at an eighth of the default cost.']
+    const released = versions.slice(1).flatMap(({ name }) => [name, `to ${name}`])
+    const notes = [
+      'Connecting excludes the import of the SDK. It opens a keyring at an eighth of the default cost.',
+      'The keys of a reader are checked at once, and that of a mere writer when it is first used.',
+    ]
     return [{ title: 'Milliseconds of CPU', columns: ['', 'clients', 'checkout', ...released], rows, notes }]
   },
 }

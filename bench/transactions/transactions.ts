@@ -12,6 +12,8 @@ import { loadSoftware, type Software } from '../size/software.ts'
 import { Accounts, creditNamespace } from './accounts.ts'
 
 const levels = [1, 64]
+/** One caller makes few transfers, so V8 takes about ten seconds to optimize their code. */
+const warmUpRounds = 4
 
 /** One way to keep callers busy for a window. */
 type Side = (callers: number) => Promise<Window>
@@ -106,7 +108,7 @@ async function openBank(context: BenchContext, software: Software) {
 
 type Sides = Record<'transfers' | 'plain' | 'receipts' | 'puts' | 'etcd', Side>
 
-/** Measures sides in turns, after a round that warms them up. */
+/** Measures sides in turns, after rounds that warm them up. */
 async function compare(
   context: BenchContext,
   what: string,
@@ -115,10 +117,10 @@ async function compare(
 ): Promise<Figures[]> {
   const { quick, rounds, say } = context
   const windows = sides.map((): Window[] => [])
-  for (let round = quick ? 1 : 0; round <= rounds; round++) {
-    say(`${round === 0 ? 'warming up' : `round ${round} of ${rounds}`}: ${what}, ${callers} at a time`)
+  for (let round = quick ? 1 : callers === 1 ? 1 - warmUpRounds : 0; round <= rounds; round++) {
+    say(`${round <= 0 ? 'warming up' : `round ${round} of ${rounds}`}: ${what}, ${callers} at a time`)
     await inTurns(
-      round,
+      Math.abs(round),
       sides.map((side, i) => async () => {
         const figures = await side(callers)
         if (round > 0) windows[i]!.push(figures)
