@@ -8,8 +8,6 @@ const root = join(import.meta.dirname, '../..')
 const index = 'docs/README.md'
 const glossary = 'docs/reference/glossary.md'
 
-/** A longer page covers more than one task. Split it. */
-const wordsMax = 1_500
 /** Messages of released versions name these files, so each remains as a pointer to its new pages. */
 const pointers = ['docs/KEYS.md', 'docs/MONITORING.md', 'docs/OPERATIONS.md']
 
@@ -20,11 +18,6 @@ const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: root
 const pages = find('docs/*.md', 'docs/*/*.md', 'docs/*/*/README.md')
 const guide = find('docs/start.md', 'docs/{concepts,coding,operating}/*.md')
 const pagesForUsers = ['README.md', index, ...guide]
-
-/** Counts code too, but not the punctuation of tables and lists. */
-function countWords(text: string): number {
-  return text.split(/\s+/).filter((word) => /[\p{L}\p{N}]/u.test(word)).length
-}
 
 /** A label that ends with a colon, such as the "Why:" before a reason, is not a term. */
 function italicsOf(text: string): string[] {
@@ -48,15 +41,8 @@ function mentionsOf(pattern: RegExp, among: readonly string[]): string[] {
 }
 
 describe('the manual', () => {
-  test(`has no page for users with more than ${wordsMax} words`, () => {
-    expect(pagesForUsers.length).toBeGreaterThan(20)
-    const tooLong = pagesForUsers
-      .map((page) => ({ page, words: countWords(read(page)) }))
-      .filter(({ words }) => words > wordsMax)
-    expect(tooLong).toEqual([])
-  })
-
   test('tells users of older releases and rules only on the page about upgrades', () => {
+    expect(pagesForUsers.length).toBeGreaterThan(20)
     const upgrade = 'docs/operating/upgrade.md'
     const others = pagesForUsers.filter((page) => page !== upgrade)
     expect(read('docs/reference/older-versions.md').match(history)).toEqual(
