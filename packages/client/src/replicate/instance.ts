@@ -4,12 +4,13 @@ import type { Tags } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import type { AppendLog } from '../values/append-log.ts'
 import type { LogContext } from '../watch/log-entry.ts'
+import { timeOfListedErasure } from '../watch/partition-history.ts'
 import { Follower, type FollowedScope } from '../watch/proven/follower.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AnyMachine } from './definition.ts'
 import type { MachineState } from './machine-state.ts'
 import { packProposal, tagsOfKind, type Proposal, type Report, type Request, withKeyLife } from './records.ts'
-import { Replay } from './replay.ts'
+import { partitionErased, partitionOfSnapshots, Replay } from './replay.ts'
 import type { Bookmark, Snapshots } from './snapshots.ts'
 
 export interface InstanceContext {
@@ -47,6 +48,8 @@ export class Instance {
   readonly #senders = new Map<string, Sender>()
   readonly #idPrefix: string
   #ids = 0
+  /** The erasure by a restore that came before all commands of the state, and the number of key events that were searched for it. */
+  #listed: { readonly at: number | undefined; readonly events: number }
 
   /** @param comparesFrom - as {@link Replay.comparesFrom}. */
   constructor(context: InstanceContext, { held, after }: Beginning, comparesFrom: number) {
@@ -71,16 +74,30 @@ export class Instance {
     })
     this.replay.comparesFrom = comparesFrom
     this.cursor = after
+    this.#listed = { at: timeOfListedErasure(log, records), events: log.view.logs.root.view.events.length }
     this.follower = new Follower(log, scope, after, (leaves, cursor) => {
       for (const leaf of leaves) {
+        this.#checkRestores(leaf.position)
         this.replay.apply(leaf)
         this.onLeaf()
       }
+      this.#checkRestores(cursor)
       this.cursor = cursor
     })
     void this.follower.ended.then(() => {
       for (const { reject } of this.#senders.values()) reject(outcomeUnknown(this.follower.error))
     })
+  }
+
+  /** The restore of a group can repeat an erasure that this instance had not read yet. The log then has no command for it. */
+  #checkRestores(position: string): void {
+    const { log, records, scope } = this.#context
+    const events = log.view.logs.root.view.events.length
+    if (events === this.#listed.events) return
+    const at = timeOfListedErasure(log, records)
+    if (at !== this.#listed.at && this.replay.held.count > 0)
+      throw partitionErased(position, partitionOfSnapshots(records.namespace, scope.selection!.partition))
+    this.#listed = { at, events }
   }
 
   newId(): string {

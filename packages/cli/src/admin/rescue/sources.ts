@@ -13,7 +13,6 @@ import { envelopesIn, envelopesName, trailsIn, type Manifest } from '@cipherlog/
 import {
   archiveMarkerPath,
   copyFolderWithHoles,
-  createFileWal,
   createLevelStateStore,
   lockDataDirectory,
   openFileSnapshots,
@@ -22,6 +21,7 @@ import {
 import { unlessMissing } from '../../files.ts'
 import { withArchive } from '../../replay/archived-source.ts'
 import { manifestUnlessDamaged } from '../backup/kept-backups.ts'
+import { openCopiedWal } from './copied-wal.ts'
 
 export interface SourceFolder {
   readonly name: string
@@ -139,10 +139,7 @@ async function openNode(
   const work = await mkdtemp(join(scratch, 'node-'))
   const found = await trailsIn(folder)
   const openEntries = async () => {
-    const identity = { ...(await readIdentity(folder)), cluster }
-    await copyFolderWithHoles(join(folder, 'wal'), join(work, 'wal'), { durable: false })
-    const wal = await createFileWal(join(work, 'wal'), { identity })
-    const contents = await wal.open()
+    const { wal, contents } = await openCopiedWal(folder, work, { ...(await readIdentity(folder)), cluster })
     defer(() => wal.close())
     if (contents.groups.some((group) => contents.group(group).recovery?.reason === 'headersLost')) {
       onGap(`The write-ahead log of ${name} has lost records, so its newest writes may be missing.`)

@@ -116,7 +116,7 @@ export async function changesInSource(source: string, endOf: EndOf): Promise<Cha
   return root && joinChanges([root, ...(await changesBeside(folder, endOf))])
 }
 
-const dataIn = (source: string): string => (existsSync(join(source, 'trail')) ? source : join(source, 'data'))
+export const dataIn = (source: string): string => (existsSync(join(source, 'trail')) ? source : join(source, 'data'))
 
 /** The names of the published trails that a search skips in all of these folders, because their checkpoints are damaged. */
 export async function findUnreadTrails(sources: readonly string[]): Promise<string[]> {

@@ -19,7 +19,7 @@ export interface SearchOptions {
   readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
 }
 
-export interface LostChanges extends Pick<Changes, 'erasures' | 'events'>, Pick<ScopedErasures, 'partlyErased'> {
+export interface LostChanges extends Changes, Pick<ScopedErasures, 'partlyErased'> {
   /** The newest generation of the root log that any source has. */
   readonly generation: number
   /** The kinds of changes that may be undone if they came after `searchedUntil`. */
@@ -93,7 +93,10 @@ export async function lostChanges(
   const lines = new Set(settled?.erasures.map((each) => formatErasures([each])))
   const { listed, partlyErased } = withinScope(
     // A partition is listed although a `settle` leaf has erased it, because machines and bridges read only the list.
-    due.filter((each) => each.partition !== undefined || !lines.has(formatErasures([each]))),
+    [
+      ...due.filter((each) => !lines.has(formatErasures([each]))),
+      ...(settled?.erasures.filter(({ partition }) => partition !== undefined) ?? []),
+    ],
     registry,
     logTime,
   )
@@ -105,6 +108,7 @@ export async function lostChanges(
     erasures: listed,
     partlyErased,
     events,
+    ends: joinChanges([...found, local]).ends,
     generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
     mayHaveReturned: [
       ...(hasAllEvents ? [] : (['revocations'] as const)),

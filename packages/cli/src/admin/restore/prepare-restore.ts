@@ -27,6 +27,7 @@ import { chooseGeneration } from './generation.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { lostChanges, type LostChanges } from './lost-changes.ts'
 import { rebuildSources, type Rebuilt } from './rebuild-sources.ts'
+import { findUnpublishedErasure } from './unpublished-erasures.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 
 export interface PreparedRestore extends Rebuilt {
@@ -78,11 +79,21 @@ export async function prepareRestore(
     options.warn(
       `No copy has the later leaf ${position} intact, so what it has erased or revoked may return. Name another node, a newer backup or a list with --erasures.`,
     )
+  // A rescue has applied the entries of its nodes, unless it ends earlier.
+  const replayed = rebuilt.rescued?.plan.logs.map(({ origin, time }) => ({ origin, logTime: time + 1 })) ?? []
+  const folders = [...others, ...options.sources.map(({ folder }) => folder)]
+  const crashed = await findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch)
+  if (crashed !== undefined)
+    options.warn(
+      `The write-ahead log in ${crashed} has an erasure that no trail has yet, so its data may return. Restore with that folder as a further source, or repeat the last erasures before clients connect.`,
+    )
   // A group that no surviving node has can end long before the root log.
   const cutAt =
     rebuilt.rescued?.plan.logs.filter(({ serves, lost }) => serves && lost > 0).map(({ time }) => time) ?? []
   const searchedUntil = Math.min(found.searchedUntil, ...cutAt)
-  const lost = { ...found, searchedUntil, mayHaveReturned: await unknownTo(options, rebuilt, old, found) }
+  const unknown = new Set(await unknownTo(options, rebuilt, old, found))
+  if (crashed !== undefined) unknown.add('erasures')
+  const lost = { ...found, searchedUntil, mayHaveReturned: [...unknown] }
   const room = roomBeside(rebuilt.policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0)
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })
   const own = options.sources.flatMap(({ folder, machinesDir }): FileSource[] => [

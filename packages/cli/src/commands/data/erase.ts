@@ -1,4 +1,5 @@
 /** `cipherlog erase`: erases a name, a subject or a partition, and waits until every replica has signed that its disk is clear. */
+import { tmpdir } from 'node:os'
 import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
@@ -248,6 +249,12 @@ async function exportErasures({ directory, output }: Context, file: string, from
   }
   if (missed.length > 0) {
     const message = `${file} has ${count} erasures, and may lack others, because the source has no trail of group ${missed.join(', ')}. Export to the same file again, with --from and a new or continuous backup, which has all groups.`
+    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
+  }
+  const { findUnpublishedErasure } = await import('../../admin/restore/unpublished-erasures.ts')
+  const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir())
+  if (crashed !== undefined) {
+    const message = `${file} has ${count} erasures, and lacks one that is only in the write-ahead log in ${crashed}. Start the nodes and export again, or restore with that folder as a further source.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)

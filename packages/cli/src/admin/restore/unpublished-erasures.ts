@@ -1,0 +1,68 @@
+/**
+ * Finds the erasures that a crash has left only in write-ahead logs. A restore names them and does not repeat them, because only a replay
+ * of the log shows whether their writers had the right.
+ */
+import { existsSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { bundleIn, heldEntries, proposalOf, unlessInvalid } from '@cipherlog/audit/rescue'
+import { errorCode } from '@cipherlog/core'
+import { entryKinds } from '@cipherlog/format'
+import { lockDataDirectory, readIdentity } from '@cipherlog/storage'
+import { openCopiedWal } from '../rescue/copied-wal.ts'
+import { dataIn } from './changes-since.ts'
+
+type Ends = readonly { readonly origin: string; readonly logTime: number }[]
+
+/**
+ * @param sources - folders of nodes. Other paths are skipped.
+ * @param ends - the logs that were searched for erasures.
+ * @returns the data directory of a stopped node that has an erasure beyond those ends.
+ */
+export async function findUnpublishedErasure(
+  sources: readonly string[],
+  ends: Ends,
+  scratch: string,
+): Promise<string | undefined> {
+  for (const node of new Set(sources.map(dataIn))) {
+    if (!existsSync(join(node, 'wal'))) continue
+    const work = await mkdtemp(join(scratch, 'cipherlog-wal-'))
+    try {
+      if (!(await isRunning(node)) && (await hasErasureBeyond(node, ends, work))) return node
+    } catch (error) {
+      // The disk may be damaged, which is why there is a restore. An acknowledged entry is on other nodes too.
+      if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error
+    } finally {
+      await rm(work, { recursive: true, force: true })
+    }
+  }
+  return undefined
+}
+
+const isRunning = (node: string): Promise<boolean> =>
+  lockDataDirectory(node).then(
+    (lock) => lock.close().then(() => false),
+    (error: unknown) => errorCode(error) === 'ERR_DATA_DIR_LOCKED',
+  )
+
+async function hasErasureBeyond(node: string, ends: Ends, work: string): Promise<boolean> {
+  const { wal, contents } = await openCopiedWal(node, work, await readIdentity(node))
+  try {
+    for (const [group, { refs, payload }] of heldEntries(wal, contents)) {
+      const searched = ends.filter(({ origin, logTime }) => origin.split('/').at(-2) === group && logTime > 0)
+      if (searched.length === 0) continue
+      const until = Math.max(...searched.map(({ logTime }) => logTime))
+      // Several entries can have one time, so the mark that ends the searched leaves decides among them.
+      const lastMark = refs.findLastIndex(({ kind, time }) => kind === entryKinds.mark && time <= until)
+      for (const { kind, index, time } of refs.slice(lastMark + 1)) {
+        if (kind !== entryKinds.commandBundle || time < until) continue
+        const proposal = proposalOf(kind, await payload(index))
+        const bundle = proposal && unlessInvalid(() => bundleIn(proposal.signed))
+        if (bundle?.heads.some(({ op }) => op === 'erase') === true) return true
+      }
+    }
+    return false
+  } finally {
+    await wal.close()
+  }
+}

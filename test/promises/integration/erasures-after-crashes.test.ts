@@ -1,0 +1,71 @@
+/** Erasures of which a crash or the loss of a group has left no published command. */
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { toHex } from '@cipherlog/core'
+import { expect, onTestFinished, test } from 'vitest'
+import { eventually } from '../../../packages/testkit/src/eventually.ts'
+import { command, open } from '../../conformance/verifier/live-cluster.ts'
+import { startProcesses, type ProcessOptions } from '../../integration/processes.ts'
+
+async function start(options: ProcessOptions) {
+  const cluster = await startProcesses(options)
+  const cipherlog = (line: string) => command(cluster, line)
+  onTestFinished(async () => {
+    await cluster.stopNodes()
+    await cipherlog('down')
+    await cluster.close()
+  })
+  return { cluster, cipherlog, beside: (name: string) => join(cluster.directory, '..', name) }
+}
+
+test('a restore and an export name an erasure that only a write-ahead log has, and a rescue applies it', async () => {
+  let idleMarkMs = 1000
+  const startWith = () => ['env', `CIPHERLOG_TUNING_IDLE_MARK_MS=${idleMarkMs}`]
+  const { cluster, cipherlog, beside } = await start({ nodes: 1, startWith })
+  await cipherlog('namespaces create people --machine kv')
+  {
+    await using log = await open(cluster)
+    for (const name of ['ada', 'bob']) await log.kv('people').put(name, 'secret')
+    await cipherlog(`backup ${beside('saved')}`)
+    await cluster.stop(1)
+    idleMarkMs = 60_000
+    await cluster.start(1)
+    await log.kv('people').erase('ada')
+    await cluster.kill(1)
+  }
+  await expect(cipherlog(`erase --export ${beside('list')}`)).rejects.toThrow('only in the write-ahead log')
+  const restore = (more: string) => cipherlog(`--json restore ${beside('saved')} ${more}`)
+  expect(await restore('--dry-run')).toMatch(/an erasure that no trail has yet/)
+  expect(await restore(cluster.nodes[0]!.dataDirectory)).not.toMatch(/no trail has|may have returned/)
+  await cipherlog('up --detach')
+  await using log = await open(cluster)
+  expect(await log.kv('people').get('ada')).toBeUndefined()
+  expect((await log.kv('people').get('bob'))?.value).toBe('secret')
+})
+
+test('a running machine stops when the restore of its group erases its partition', async () => {
+  const { cluster, cipherlog, beside } = await start({ nodes: 3 })
+  await cipherlog('namespaces create seats --machine log')
+  await cipherlog('cluster groups on --members-min 1 --yes')
+  await using log = await open(cluster)
+  const group = toHex((await log.view.logs.servingGroups())[0]!.group)
+  for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
+  const machine = { version: 1, initial: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count }
+  const [erased, kept] = await Promise.all(
+    ['a', 'b'].map((partition) => log.log<string>('seats', { partition }).replicate(machine)),
+  )
+  for (const instance of [kept!, erased!]) await instance.propose('first')
+  await cipherlog(`backup ${beside('saved')}`)
+  const { entries } = await log.log('seats', { partition: 'a' }).read()
+  const { key } = (await log.read({ namespace: 'seats' })).entries.find(
+    ({ position }) => position === entries[0]!.position,
+  )!
+  await writeFile(beside('list'), `partition seats ${toHex(key!)}\n`)
+  await cluster.kill(3)
+  await eventually(() =>
+    cipherlog(`cluster groups restore ${group} --backup ${beside('saved')} --to 1 --erasures ${beside('list')} --yes`),
+  )
+  await log.view.logs.renew()
+  expect(await kept!.propose('second')).toBe(2)
+  await expect(erased!.propose('second')).rejects.toThrow('its partition was erased')
+})
