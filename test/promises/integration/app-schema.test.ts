@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Keyring, type Cipherlog, type Warning } from '@cipherlog/client'
-import { encodeSecret, Operator, requestToOperate, signRequest } from '@cipherlog/client/operator'
+import { encodeSecret, Operator, requestToOperate, signRequest, type NewIndex } from '@cipherlog/client/operator'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { z } from 'zod'
 import { onDemandMarker } from '../../../packages/cli/src/admin/cluster/local/on-demand.ts'
@@ -172,6 +172,20 @@ test('with a secret, open changes nothing and names all that is lacking', async 
   expect([await head(), existsSync(unused), warnings]).toEqual([before, false, ['schema-step-left']])
 })
 
+test('an older deployment is warned against applying its schema', async () => {
+  const secret = (await apply(schema, '--secret', 'api')).out
+  const pay = { machine: 'kv', keep: '2d' } as const
+  const caution = 'a newer deployment'
+  const messages: string[] = []
+  for (const keep of ['2d', '900d'] as const)
+    await opened(changed({ pay: { ...pay, keep } }), {
+      secret,
+      onWarning: ({ message }) => void messages.push(message),
+    })
+  expect(messages.map((each) => each.includes(caution))).toEqual([true, false])
+  await expect(opened(changed({ pay, memos: { machine: 'log' } }), { secret })).rejects.toThrow(caution)
+})
+
 test('production opens no local cluster unless it is allowed', async () => {
   vi.stubEnv('NODE_ENV', 'production')
   await expect(opened(schema)).rejects.toMatchObject({ code: 'ERR_SECRET' })
@@ -257,9 +271,35 @@ test('a unique index that meets duplicates leaves nothing behind, and an error n
   const indexes = { seat: { fields: ['seat'], unique: true } }
   await expect(opened({ namespaces: { votes: { ...votes, indexes } } })).rejects.toMatchObject({
     code: 'ERR_NOT_UNIQUE',
+    message: expect.stringMatching(/"[ab]" and "[ab]".*nothing refuses further duplicates/),
+    details: { namespace: 'votes', index: 'seat', duplicates: [expect.anything()] },
   })
   for (const name of ['c', 'd']) await app.kv('votes').put(name, { seat: 2 })
   await expect(app.kv('votes').put('e', { 'ada@example.org': 'x' as never })).rejects.toThrow('Correct value.* (')
+})
+
+test('a working index is not dropped for a unique one, which duplicates could stop', async () => {
+  const desks = (indexes: Record<string, NewIndex>): Schema => ({ namespaces: { desks: { machine: 'kv', indexes } } })
+  const [code, room] = [{ fields: ['code'], unique: true }, { fields: ['room'] }]
+  const kv = (await opened(desks({ code, room }))).kv('desks')
+  await kv.put('a', { code: 'n1', room: 7 })
+  await kv.put('b', { code: 'N1', room: 7 })
+  const before = await head()
+  for (const next of [
+    desks({ code: { ...code, ignoreCase: true } }),
+    desks({ code: { ...code, fields: ['room'] } }),
+    desks({ room: { ...room, unique: true } }),
+  ]) {
+    expect(await apply(next, '--yes')).toMatchObject({ code: 1, err: expect.stringContaining('under another name') })
+  }
+  expect(await head()).toBe(before)
+  await expect(kv.put('c', { code: 'n1' })).rejects.toMatchObject({ code: 'ERR_NOT_UNIQUE' })
+
+  expect(await apply(desks({ code: { fields: ['code'], ignoreCase: true } }), '--yes')).toMatchObject({
+    code: 0,
+    err: expect.stringMatching(/no longer refuses duplicates[^]*ignoring letter case/),
+  })
+  expect((await kv.findPage('code', 'n1')).entries).toHaveLength(2)
 })
 
 test("open refuses an administrator's folder whose nodes run elsewhere", async () => {

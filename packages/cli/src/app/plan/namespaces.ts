@@ -1,7 +1,8 @@
 /** Plans namespaces, their retention and their indexes. A cluster that has them all loads no code of the operator. */
 import type { Cipherlog } from '@cipherlog/client'
+import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
-import { errorCode, formatDuration, toHex } from '@cipherlog/core'
+import { CipherlogError, formatDuration, toHex } from '@cipherlog/core'
 import { indexesSince } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
@@ -77,18 +78,26 @@ export async function planIndexes(
     const what = `index ${name} of ${namespace}`
     const named = present.filter((each) => each.name === name)
     const isDefined = named.some((each) => shapeOf(each) === shapeOf(index))
-    if (isDefined && named.some(({ ready }) => ready)) continue
+    const isReady = named.some(({ ready }) => ready)
+    if (isDefined && isReady) continue
     if (registry.rulesVersion < indexesSince) {
       const message = `The ${what} needs newer rules; run \`cipherlog cluster rules ${indexesSince}\`.`
       plan.steps.push({ ...step, action: 'create-index', risk: 'impossible', message })
       continue
     }
+    // Duplicates can arrive after the drop, so even a scan before it could not promise that either index can be built again.
+    if (isReady && index.unique) {
+      const message = `The ${what} has other fields or options. A unique index cannot replace it, because one duplicate would leave you with neither. Declare the new index under another name. If no program uses the old one, you can instead run \`cipherlog indexes drop ${namespace} ${name}\`.`
+      plan.steps.push({ ...step, action: 'create-index', risk: 'impossible', message })
+      continue
+    }
     if (named.length > 0 && !isDefined) {
+      const duplicates = named.some(({ unique }) => unique) ? ' Once dropped, it no longer refuses duplicates.' : ''
       plan.steps.push({
         ...step,
         action: 'drop-index',
         risk: 'destructive',
-        message: `Drop the ${what}, which has other fields or options. Its lookups fail until it is built again.`,
+        message: `Drop the ${what}, which has other fields or options. Its lookups fail until it is built again, and programs that declare the old index can no longer start.${duplicates}`,
         run: (operator, options) => operator.dropIndex(namespace, name, options),
       })
     }
@@ -108,15 +117,23 @@ export async function planIndexes(
       ...step,
       action: 'create-index',
       risk: lockOutWriters || wait !== '' ? 'destructive' : 'safe',
-      message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}.${loss}${wait}`,
+      message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}${index.ignoreCase ? ', ignoring letter case' : ''}.${loss}${wait}`,
       eventsMax: isDefined ? 0 : 1,
       run: (operator, { signal }) =>
         operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }).catch(async (error: unknown) => {
-          if (isDefined || errorCode(error) !== 'ERR_NOT_UNIQUE') throw error
+          if (isDefined || !(error instanceof CipherlogError) || error.code !== 'ERR_NOT_UNIQUE') throw error
           // The unfinished index would refuse writes, even after it has left the schema again.
           await operator.dropIndex(namespace, name, { signal })
-          throw error
+          throw droppedAgain(what, error)
         }),
     })
   }
+}
+
+/** The error of `createIndex` says that the index stays and refuses duplicates, which the drop has made untrue. */
+function droppedAgain(what: string, { code, details }: CipherlogError): CipherlogError {
+  const [duplicate] = details['duplicates'] as IndexReport['duplicates']
+  const names = duplicate!.names.map((each) => JSON.stringify(each)).join(' and ')
+  const message = `Records such as ${names} break the unique ${what}. It was dropped again, so nothing refuses further duplicates. Change or delete these records, and apply the schema again to take the remaining steps.`
+  return new CipherlogError(code, message, { details })
 }

@@ -20,12 +20,23 @@ export async function requireNeeds(log: Cipherlog, { schema, grants, warn }: Bin
     const undeclared = schema.clients.has(label)
       ? ''
       : ' The schema does not declare it, so without the option as it needs to read and write all namespaces.'
-    const message = `The cluster or this client lacks what the schema needs:${listOf(all)}\nHave an operator run \`cipherlog apply FILE\` with a file that exports the schema. The secret belongs to the client ${JSON.stringify(label)}.${undeclared}`
+    const message = `The cluster or this client lacks what the schema needs:${listOf(all)}\nHave an operator run \`cipherlog apply FILE\` with a file that exports the schema.${cautionFor(all)} The secret belongs to the client ${JSON.stringify(label)}.${undeclared}`
     throw new CipherlogError('ERR_SCHEMA_MISSING', message, { details: { steps: all } })
   }
   // The instances of the previous deployment must still start after the retention has changed.
-  for (const { message } of all)
-    warn({ code: 'schema-step-left', severity: 'warning', message: `\`cipherlog apply\` has a step left: ${message}` })
+  for (const step of all)
+    warn({
+      code: 'schema-step-left',
+      severity: 'warning',
+      message: `\`cipherlog apply\` has a step left: ${step.message}${cautionFor([step])}`,
+    })
+}
+
+/** A program cannot tell whether its schema is newer or older than the one that was applied. */
+function cautionFor(steps: readonly Step[]): string {
+  return steps.some(({ risk }) => risk === 'destructive' || risk === 'impossible')
+    ? ' If the cluster has the schema of a newer deployment, do not apply this older one.'
+    : ''
 }
 
 async function findNeeds(log: Cipherlog, schema: CheckedSchema, grants: readonly Grant[]): Promise<Step[]> {
