@@ -104,7 +104,7 @@ test('a revocation, a removed grant, new keys and new operators survive restores
   expect(restored).toMatchObject({
     generation: 2,
     mayHaveReturned: [],
-    warnings: [expect.stringContaining('have later leaves')],
+    warnings: [expect.stringContaining('have later leaves'), expect.stringMatching(/keys rewrap.* of plans\.$/)],
   })
   expect(await rights()).toEqual([false, false, true, false])
 
@@ -117,6 +117,7 @@ test('a revocation, a removed grant, new keys and new operators survive restores
     expect.stringContaining('only copy'),
     expect.stringContaining('may have returned'),
     expect.stringContaining('default settings'),
+    expect.stringContaining('keys rewrap'),
   ])
   expect(await rights()).toEqual([false, false, true, false])
   await cipherlog('up', '--detach')

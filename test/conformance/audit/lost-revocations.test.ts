@@ -10,6 +10,7 @@ import { narrowedGrants } from '../../../packages/cli/src/admin/restore/revocati
 import { eventFates } from '../../../packages/cli/src/admin/restore/revocations/event-fates.ts'
 import { planSettings } from '../../../packages/cli/src/admin/restore/revocations/lost-settings.ts'
 import { lostEvents } from '../../../packages/cli/src/admin/restore/revocations/lost-events.ts'
+import { rewrapWarnings } from '../../../packages/cli/src/admin/restore/revocations/lost-rewraps.ts'
 import { planRevocations } from '../../../packages/cli/src/admin/restore/revocations/plan.ts'
 import * as example from '../../../packages/registry/src/example-cluster.fixture.ts'
 
@@ -123,6 +124,23 @@ test('two changes of operators are combined into one that the operators of the b
   expect(operators?.operation).toMatchObject({ operators: { keys: ['olga', 'otto', 'new', 'newer'].map(keyOf) } })
   expect(operators?.revocation?.message).toContain(toHex(keyOf('ole')))
   expect(planOf(eventsOf(logWith(set(['olga', 'otto', 'ole', 'new'], 3)))).operators).toBeUndefined()
+})
+
+test('revocations of an earlier generation are repeated, although the backup lacks their operators or their client', () => {
+  const eve = addClient('eve', [everything])
+  const operators = { threshold: 2, keys: ['olga', 'otto'].map(keyOf) }
+  const change: KeyOperation = { type: 'setOperators', operators, possessions: [] }
+  const found = eventsOf(logWith(eve, change, grant('di', []), revoke('cy'), revoke('eve')))
+  const planAfterRestore = (backup: example.ExampleCluster) => {
+    Object.defineProperty(backup.registry, 'generation', { value: 1 })
+    return planOf(found, backup)
+  }
+  expect(planAfterRestore(logWith())).toMatchObject({
+    operations: [{ ...eve, grants: [] }, revoke('cy'), revoke('eve')],
+    operators: undefined,
+    notRepeated: [],
+  })
+  expect(planAfterRestore(logWith(revoke('cy'), eve, revoke('eve')))).toMatchObject({ operations: [], notRepeated: [] })
 })
 
 test('an event with too few operator signatures is reported, and never signed by the restore', () => {
@@ -241,4 +259,14 @@ test.each([
     // A line that the operator has written counts for all keysets.
     expect(withinScope([...found, { subject }], registry, logTime).listed).toContainEqual({ subject })
   }
+})
+
+test('a restore warns of lost rewraps if a keyset has a former reader or a revoked version', () => {
+  const warningsAfter = (...later: KeyOperation[]) =>
+    rewrapWarnings(logWith(create('a'), create('b'), ...later).registry)
+  const stolen: KeyOperation = { type: 'compromiseKeyVersion', keyset: idOf('keys'), keyEpoch: 1, reason: 'stolen' }
+  const warning: unknown = expect.stringMatching(/keys rewrap.* of a\.$/)
+  expect(warningsAfter(...rotation('second', 2, [0, 1]))).toEqual([])
+  expect(warningsAfter(...rotation('second', 2, [0]))).toEqual([warning])
+  expect(warningsAfter(...rotation('second', 2, [0, 1]), stolen)).toEqual([warning])
 })

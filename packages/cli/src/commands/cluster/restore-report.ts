@@ -75,7 +75,7 @@ export function showRestored(
   if (restored.erasuresLeft === 0 && hasErasures(restored, plan))
     output.note('The names, subjects and partitions that were erased after the backup stay erased.')
   output.note(
-    `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its memory away: ${applicationMemory} for a program, and ${clusterFiles.memory} for the command.`,
+    `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move both ${applicationMemory} and ${clusterFiles.memory} out of its folder.`,
   )
 }
 

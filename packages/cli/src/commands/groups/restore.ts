@@ -254,7 +254,7 @@ async function rebuildOnNode(
   })
 }
 
-/** Submits or drafts the events, and names the indexes that they make unready. */
+/** Submits or drafts the events, and names the indexes that they make unready, and the rewraps that they may undo. */
 async function submitRestore(
   { output }: Context,
   operator: Operator,
@@ -275,6 +275,8 @@ async function submitRestore(
     if (indexes?.namespace !== name || indexes.definitions === undefined || indexes.restoredBy <= number) continue
     output.warn(`Lookups in ${name} fail until you run \`cipherlog indexes check ${name} --repair\`.`)
   }
+  const { rewrapWarnings } = await import('../../admin/restore/revocations/lost-rewraps.ts')
+  for (const warning of rewrapWarnings(registry)) output.warn(warning)
 }
 
 /** The group has lost its majority, so no search can be sure to have its last erasures. */

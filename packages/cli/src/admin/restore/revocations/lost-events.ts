@@ -36,12 +36,10 @@ export function lostEvents(registry: Registry, found: readonly ListedEvent[]): L
     const { cluster, number, operation } = each.event
     if (!equalBytes(cluster, registry.cluster) || eventFates[operation.type] === 'harmless') continue
     if (equalBytes(registry.eventDigest(number) ?? new Uint8Array(0), each.digest)) continue
-    // The backup is newer than such an event, and may have given the right again. Only a revocation is permanent.
-    if (each.generation < registry.generation && operation.type !== 'revokeClient') continue
     opened.set(toHex(signed), each)
   }
   const sets = operatorSetsOf(registry)
-  return [...opened.values()]
+  const verified = [...opened.values()]
     .sort((a, b) => a.generation - b.generation || a.event.number - b.event.number)
     .map((each) => {
       const { operation, operatorSetVersion, number } = each.event
@@ -55,6 +53,23 @@ export function lostEvents(registry: Registry, found: readonly ListedEvent[]): L
       }
       return { operation, generation: each.generation, signedBy }
     })
+  return withoutOutdated(registry, verified)
+}
+
+/**
+ * The backup is newer than the events of earlier generations, and may have given their rights again. Only a revocation is
+ * permanent. It needs the registration of its client, which the backup may lack.
+ */
+function withoutOutdated(registry: Registry, events: readonly LostEvent[]): LostEvent[] {
+  const revoked = new Set(
+    events.flatMap(({ operation }) => (operation.type === 'revokeClient' ? [toHex(operation.client)] : [])),
+  )
+  return events.filter(({ operation, generation }) => {
+    if (generation >= registry.generation) return true
+    if (operation.type === 'revokeClient') return registry.client(operation.client)?.revoked === undefined
+    if (operation.type !== 'addClient') return false
+    return revoked.has(toHex(operation.client)) && registry.client(operation.client) === undefined
+  })
 }
 
 /** The present operators, and all earlier ones. An abandoned generation may have branched off under any of them. */

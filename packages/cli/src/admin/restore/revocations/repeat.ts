@@ -17,6 +17,7 @@ import type { NodeFiles } from '../../cluster/layout.ts'
 import { setUnlessSet } from '../../cluster/node-files.ts'
 import { startNodes, stopNodes } from '../../cluster/processes/run-nodes.ts'
 import type { LostEvent } from './lost-events.ts'
+import { rewrapWarnings } from './lost-rewraps.ts'
 import { planSettings } from './lost-settings.ts'
 import { isAmong, keysetName, planRevocations, withReason, type Revocation, type RevocationPlan } from './plan.ts'
 
@@ -33,9 +34,14 @@ export interface Outcome {
   readonly revocations: Revocations
   /** Names of the keysets that got a version that the lost log did not have. */
   readonly rotated: readonly string[]
-  /** Where the keys of the restored cluster differ from its grants, each with the command that mends it. */
+  /** Where the keys of the restored cluster differ from its grants, or may need a rewrap, each with the command that mends it. */
   readonly accessWarnings: readonly string[]
 }
+
+const warningsOf = (registry: Registry, logTime: number): string[] => [
+  ...accessWarnings(registry, logTime),
+  ...rewrapWarnings(registry),
+]
 
 const hasWork = ({ steps, staleKeysets, isNameKeyStale, operators }: RevocationPlan): boolean =>
   steps.length + staleKeysets.length > 0 || isNameKeyStale || operators !== undefined
@@ -74,7 +80,7 @@ function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
   return {
     revocations: { repeated: [], notRepeated },
     rotated: [],
-    accessWarnings: accessWarnings(registry, Date.now()),
+    accessWarnings: warningsOf(registry, Date.now()),
   }
 }
 
@@ -169,7 +175,7 @@ async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<
     repeated.push(plan.operators.revocation!)
   }
   await requireOnReplicas(log)
-  const warnings = accessWarnings(log.view.current.registry, logTimeOf(log))
+  const warnings = warningsOf(log.view.current.registry, logTimeOf(log))
   return { revocations: { repeated, notRepeated }, rotated, accessWarnings: warnings }
 }
 
