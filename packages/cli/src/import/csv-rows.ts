@@ -22,6 +22,8 @@ interface Row {
   readonly cells: readonly (string | undefined)[]
   /** For each cell, whether it stands for null. Empty if no text does. */
   readonly nulls: readonly boolean[]
+  /** No cell has more than spaces. */
+  readonly isEmpty: boolean
 }
 
 /** The separator is detected from this many characters. */
@@ -36,6 +38,8 @@ const rowBytesMax = 32 * 1024 * 1024
  * @param separator - by default it is detected from the text.
  * @param rowLengthMax - in UTF-16 units. The parser's own limit does not count separators, and keeps a cell for each.
  * @param nullTexts - stand for null outside of quotes. PostgreSQL and R put a real text of that spelling in quotes.
+ * With the empty text among them, a row without values is a record, and not the padding of a spreadsheet.
+ * @param onNote - is told of the first row that is left out although it could be a record.
  * @returns the rows, in batches.
  * @throws UsageError, with the line, if the text is not a table with a name for each column.
  */
@@ -46,11 +50,13 @@ export async function* csvRows(
   separator?: string,
   rowLengthMax: number = Infinity,
   nullTexts: readonly string[] = [],
+  onNote?: (note: string) => void,
 ): AsyncGenerator<CsvRow[]> {
   let parser: RowParser | undefined
   let begin = ''
   let sinceRow = 0
-  const table = new Table(name, needed)
+  const keepsEmptyRows = nullTexts.includes('')
+  const table = new Table(name, needed, keepsEmptyRows, onNote)
   const start = (): RowParser => {
     const told = toldSeparator.exec(begin)?.[1]
     const isExported = exported.test(begin)
@@ -67,7 +73,7 @@ export async function* csvRows(
       continue
     }
     const rows = await parser.read(piece)
-    sinceRow = rows.length > 0 ? 0 : sinceRow + piece.length
+    sinceRow = rows.some((row) => keepsEmptyRows || !row.isEmpty) ? 0 : sinceRow + piece.length
     if (sinceRow > rowLengthMax) {
       throw new UsageError(
         `${name} has no end of a row within ${rowLengthMax} characters. Is a quotation mark missing, or is it the wrong file?`,
@@ -120,8 +126,6 @@ class RowParser {
       from_line: firstLine,
       record_delimiter: ['\r\n', '\n', '\r'],
       relax_column_count: true,
-      skip_empty_lines: true,
-      skip_records_with_empty_values: true,
       trim: true,
       max_record_size: rowBytesMax,
       ...(isExported || nullTexts.length > 0 ? { cast } : {}),
@@ -129,7 +133,12 @@ class RowParser {
         // In quotes the parser counts \r\n as two lines.
         const text = cells.join('')
         const within = text.split(/[\r\n]/).length - 1
-        this.#rows.push({ line: lines - this.#surplus - within, cells, nulls: nulls.splice(0) })
+        this.#rows.push({
+          line: lines - this.#surplus - within,
+          cells,
+          nulls: nulls.splice(0),
+          isEmpty: text.trim() === '',
+        })
         this.#surplus += text.split('\r\n').length - 1
         this.#lastLine = lines - this.#surplus
         return null
@@ -178,14 +187,19 @@ interface Header {
 class Table {
   readonly #name: string
   readonly #needed: readonly string[]
+  readonly #keepsEmptyRows: boolean
+  readonly #onNote: ((note: string) => void) | undefined
   /** Rows above the names. */
   readonly #above: Header[] = []
   #header: Header | undefined
   #takesAnyName = false
+  #hasLeftOut = false
 
-  constructor(name: string, needed: readonly string[]) {
+  constructor(name: string, needed: readonly string[], keepsEmptyRows: boolean, onNote?: (note: string) => void) {
     this.#name = name
     this.#needed = needed
+    this.#keepsEmptyRows = keepsEmptyRows
+    this.#onNote = onNote
   }
 
   /** In an export, numbers and the empty text are names too. */
@@ -195,6 +209,7 @@ class Table {
 
   rows(rows: readonly Row[]): CsvRow[] {
     return rows.flatMap((row) => {
+      if (row.isEmpty && !this.#takesEmpty(row)) return []
       if (this.#header !== undefined) return [{ line: row.line, fields: this.#fieldsOf(row, this.#header) }]
       const header = {
         line: row.line,
@@ -214,6 +229,18 @@ class Table {
     throw new UsageError(
       `${this.#name}, line ${first.line} has no column ${this.#missing(first).join(', ')}; its columns are: ${first.names.join(', ')}. If these are not column names, put a line with the names of the columns above them.`,
     )
+  }
+
+  #takesEmpty({ line, cells }: Row): boolean {
+    if (this.#header === undefined || cells.length < this.#header.names.length) return false
+    if (this.#keepsEmptyRows) return true
+    if (!this.#hasLeftOut) {
+      this.#onNote?.(
+        `${this.#name}: rows without any value are left out, the first in line ${line}. An import into a namespace keeps them with --null ''.`,
+      )
+    }
+    this.#hasLeftOut = true
+    return false
   }
 
   #missing({ names }: Header): readonly string[] {

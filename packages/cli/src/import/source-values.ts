@@ -59,7 +59,7 @@ export async function* sourceValues(
   const { opening, pieces } = await withOpening(textPieces(chunks, name), name, recordLengthMax)
   // JSON is often saved as `.json`, one record a line. jsonValues() takes both.
   if (known === 'csv' || (known === undefined && !/[[{]/.test(opening))) {
-    for await (const rows of csvRows(pieces, name, columns, separator, recordLengthMax, nullTexts)) {
+    for await (const rows of csvRows(pieces, name, columns, separator, recordLengthMax, nullTexts, onNote)) {
       yield rows.map(({ line, fields }) => ({
         value: fields,
         text: JSON.stringify(Object.entries(fields)),
