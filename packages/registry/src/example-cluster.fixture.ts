@@ -291,7 +291,7 @@ export class ExampleCluster {
       leafCount,
       batchRoot: rootOf(this.leaves.slice(this.#firstLeaf)),
       registryHead: this.registry.head,
-      rulesVersion: 1,
+      rulesVersion: this.registry.rulesVersion,
       ...(stateRoot === undefined ? {} : { stateRoot }),
     })
     this.leaves.push(record)

@@ -1,12 +1,12 @@
 /** What the page proves about a cluster, against logs in memory that tell the truth, and others. */
 import { CipherlogError, decode, encode } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
-import { batchRecord } from '@cipherlog/format'
+import { batchRecord, type KeyOperation } from '@cipherlog/format'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import type { TestLog } from '../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld } from '../../../packages/client/src/fixtures/test-world.fixture.ts'
-import { witnessVkey } from '../../../packages/registry/src/example-cluster.fixture.ts'
+import * as example from '../../../packages/registry/src/example-cluster.fixture.ts'
 import { RootProof, type ProofSource } from '../../../packages/web/src/watch/root-proof.ts'
 
 function memoryStore() {
@@ -50,7 +50,7 @@ test('proves registry and checkpoint from the genesis alone, and continues as th
 
 test('a policy that requires external witnesses is enforced, with cosignatures from the nodes', async () => {
   const { testLog } = await testWorld()
-  const policy = { ...testLog.trustPolicy, witnesses: [witnessVkey('wendy')], witnessesRequired: 1 }
+  const policy = { ...testLog.trustPolicy, witnesses: [example.witnessVkey('wendy')], witnessesRequired: 1 }
   const asked: unknown[] = []
   const node = nodeOf(testLog)
   const checkpoint: ProofSource['checkpoint'] = (_group, witnessed) => (asked.push(witnessed), node.checkpoint())
@@ -158,4 +158,30 @@ test('the largest tree is remembered between visits, so that a rollback is detec
   const later = new RootProof(decodeTrustPolicy(encodeTrustPolicy(testLog.trustPolicy)), store)
   expect(later.trees.largest(testLog.ledger.origin)!.size).toBe(testLog.size)
   expect(later.trees.largest('another')).toBeUndefined()
+})
+
+test.each<KeyOperation>([
+  { type: 'setOperators', operators: { threshold: 2, keys: ['olga', 'otto'].map(example.keyOf) }, possessions: [] },
+  example.cosignerSetEvent(['r1', 'r2', 'r4']),
+])('a page that is opened after the event $type proves the registry', async (change) => {
+  const log = new example.ExampleCluster()
+  for (const operation of [{ type: 'setRules', rulesVersion: 3 } as const, change, example.addClient('cy')]) {
+    log.apply(operation)
+    const size = log.closeBatch()
+    log.notes.set(size, log.note(size, { replicas: ['r1', 'r2'] }))
+  }
+  const size = log.leaves.length
+  const published = {
+    checkpoint: log.notes.get(size)!,
+    policyChain: log.policyChain(),
+    lastLeaf: log.leaves.at(-1)!,
+    proof: log.inclusionProof(size - 1),
+  }
+  const proof = new RootProof(example.trustPolicyOf(), memoryStore())
+  await proof.check({
+    checkpoint: () => Promise.resolve(published),
+    keyEvents: (from, max) => Promise.resolve(log.signedEvents.slice(from, from + max)),
+    trailFile: () => Promise.resolve(undefined),
+  })
+  expect(proof.proven!.registry.client(example.idOf('cy'))).toBeDefined()
 })

@@ -14,7 +14,7 @@ import {
   roles,
   signedGenesis,
 } from '@cipherlog/format'
-import { Registry } from '@cipherlog/registry'
+import { changesPolicy, Registry } from '@cipherlog/registry'
 
 /** The approximate time between two yields. One signature may take longer. */
 const workingMs = 10
@@ -47,7 +47,8 @@ export function checkEventsAhead(events: readonly Uint8Array[]): Promise<void> {
     const registry = Registry.fromGenesis(events[0]!)
     for (const signed of events.slice(1)) {
       const checked = registry.checkUnplaced(signed)
-      if (checked.kind === 'duplicate') return
+      // A change of cosigners or operators needs its place in the policy chain, so the proof checks the rest.
+      if (checked.kind === 'duplicate' || changesPolicy(checked.event.operation)) return
       yield registry.applyUnplaced(checked)
     }
   })
