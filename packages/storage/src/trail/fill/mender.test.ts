@@ -390,6 +390,39 @@ describe('a trail that installs a snapshot', () => {
     }
   })
 
+  describe('with zeros that no log can judge yet, and that one peer has not dropped', () => {
+    const judgeWith =
+      (verdict: BodyVerdict): BodyJudge =>
+      async (asked) =>
+        asked.map(({ leaf, commands }) => commands.map(() => (leaf === 300 ? verdict : 'unknown')))
+
+    /** Opens the tile because of leaf 300. The unexplained zeros are in leaf 305. */
+    async function opened(node: Node, verdict: BodyVerdict, peer: Node): Promise<TrailCopies> {
+      const rules = { judge: judgeWith(verdict), marksTiles: true }
+      await node.trail.scrub(1, { ...rules, isThorough: true, beforeRead: () => {} })
+      expect(node.trail.marks.openLeaves).toBe(256)
+      return { ...rules, sources: [sourceOf(peer)], isQuorum: ({ length }) => length >= 2 }
+    }
+
+    it.for([
+      ['an erased body', 'erased', [305], undefined],
+      ['a lost body', 'required', [300, 305], undefined],
+      ['a damaged bundle', 'required', [305], bundlePath(1)],
+    ] as const)('does not stay open after the repair of %s', async ([, verdict, zeros, damaged]) => {
+      const node = await withZerosAt(700, ...zeros)
+      if (damaged !== undefined) flip(node, damaged, inLeaf(300))
+      await repaired(node, 1, await opened(node, verdict, await nodeWith(700)))
+      expect((await reopened(node)).trail.marks.marked).toEqual(new Map([[1, 'unjudged']]))
+    })
+
+    it('stays open if a body that was required loses its verdict, also after a restart', async () => {
+      const node = await withZerosAt(700, 300, 305)
+      const copies = { ...(await opened(node, 'required', await nodeWith(700))), judge: judgeWith('unknown') }
+      expect(await codeOf(repaired(node, 1, copies))).toBe('ERR_TRAIL_BACKFILL')
+      expect(await codeOf(repaired(await reopened(node), 1, copies))).toBe('ERR_TRAIL_BACKFILL')
+    })
+  })
+
   it('counts as unchecked if its marker file is damaged', async () => {
     const node = await nodeWith(700)
     await node.trail.storeMarks()
