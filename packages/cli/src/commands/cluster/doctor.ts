@@ -174,10 +174,23 @@ async function namesIn(folder: string): Promise<string[]> {
 /** Settings and files of a node on this machine, whether it runs or not. */
 async function examineFiles(folder: string): Promise<Finding[]> {
   const { checkConfig } = await import('@cipherlog/server')
-  const { problems, warnings, isRunning } = await checkConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} })
+  const file = join(folder, 'node.toml')
+  const { problems, warnings, isRunning } = await checkConfig({ file, env: {}, flags: {} })
   const subject = `node in ${shown(folder)}`
+  // A node starts without the folder of its archive. An invalid setting has the file as its source instead.
+  const away = problems.filter(
+    ({ details }) => details['path'] === 'archive.location' && !String(details['source']).startsWith(file),
+  )
+  const fatal = problems.filter((problem) => !away.includes(problem))
   return [
-    ...problems.map(({ code, message }): Finding => ({
+    ...away.map(({ details }): Finding => ({
+      code: 'archive-fails',
+      severity: 'warning',
+      subject: String(details['source']),
+      says: `the archive folder ${shown(String(details['source']))} is missing`,
+      action: 'mount its disk, or create the folder if the archive is new',
+    })),
+    ...fatal.map(({ code, message }): Finding => ({
       code: 'start-fails',
       // Not critical, because the other replicas may still have a quorum.
       severity: 'warning',
@@ -190,7 +203,7 @@ async function examineFiles(folder: string): Promise<Finding[]> {
       severity: 'warning',
       subject: `${subject}: ${warning}`,
       says: warning,
-      action: `correct ${shown(join(folder, 'node.toml'))}, and reload the node`,
+      action: `correct ${shown(file)}, and reload the node`,
     })),
   ]
 }

@@ -63,12 +63,17 @@ export function addRestore(program: CliCommand): void {
     .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
     .handle(async (context, paths: string[], given: RestoreArguments, command: CliCommand) => {
       const profile = await readProfile(context.directory)
-      const staysAlone = command.getOptionValueSource('nodes') !== 'cli' && isOnDemand(profile)
+      const isCountGiven = command.getOptionValueSource('nodes') === 'cli'
+      const staysAlone = !isCountGiven && isOnDemand(profile)
       const options = staysAlone ? { ...given, nodes: 1 } : given
       const { host, hosts = host } = options
       if (hosts !== undefined) {
         const named = hosts.map((name) => ({ name }))
-        await requireHosts(named, command.getOptionValueSource('nodes') === 'cli' ? options.nodes : undefined)
+        await requireHosts(named, isCountGiven ? options.nodes : undefined)
+      } else if (!isCountGiven && profile.endpoints.length > options.nodes) {
+        context.output.warn(
+          `The cluster directory lists ${profile.endpoints.length} nodes, but the restore creates only ${options.nodes}. Pass --nodes, or run \`cipherlog cluster add\` afterwards.`,
+        )
       }
       if (options.dryRun === true) return restore(context, profile, paths, options)
       await withStartLock(context.directory, async () => {
