@@ -1,7 +1,8 @@
+/** Opens a copy of a stopped node's write-ahead log, because opening repairs it. */
 import { join } from 'node:path'
 import { copyFolderWithHoles, createFileWal, type WalIdentity } from '@cipherlog/storage'
 
-/** Opens a copy of a stopped node's write-ahead log in the folder `work`, because opening repairs it. The caller closes `wal`. */
+/** Makes the copy in the folder `work`. The caller closes `wal`. */
 export async function openCopiedWal(dataDirectory: string, work: string, identity: WalIdentity) {
   await copyFolderWithHoles(join(dataDirectory, 'wal'), join(work, 'wal'), { durable: false })
   const wal = await createFileWal(join(work, 'wal'), { identity })
