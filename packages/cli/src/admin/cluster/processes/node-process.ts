@@ -12,6 +12,7 @@ import { fileURLToPath } from 'node:url'
 import { CipherlogError } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
 import { unlessMissing } from '../../../files.ts'
+import { replacingInherited } from './inherited-descriptors.ts'
 
 /** Time limit for a node to serve. */
 const upMsMax = 60_000
@@ -76,7 +77,8 @@ export async function spawnNode(
     const place = isOnDemand
       ? { env: systemEnvironment(), cwd: parse(program).root, windowsHide: true }
       : { env: nodeEnvironment() }
-    const child = spawn(command!, words, { stdio: ['ignore', log.fd, log.fd], detached, ...place })
+    const replaced = detached ? await replacingInherited(log.fd) : []
+    const child = spawn(command!, words, { stdio: ['ignore', log.fd, log.fd, ...replaced], detached, ...place })
     const exited = exitOf(child)
     try {
       if (child.pid !== undefined) onSpawn?.(child.pid)

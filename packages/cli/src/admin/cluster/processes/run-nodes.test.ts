@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
-import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, open, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { needsLinux, needsUnix, testUnless } from '@cipherlog/testkit/skipping'
@@ -125,3 +125,17 @@ testUnless(needsUnix('the links'))(
     expect(await Promise.all([node!, linked!, other!].map(runningPid))).toEqual([child.pid, child.pid, undefined])
   },
 )
+
+testUnless(needsLinux)('a detached node keeps no file of the calling script open', async () => {
+  const node = nodeFiles(directory, 20)
+  await mkdir(node.directory, { recursive: true })
+  await using lock = await open(join(directory, 'script.lock'), 'w')
+  const command = `
+    import { startNodeProcess } from ${JSON.stringify(new URL('node-process.ts', import.meta.url))}
+    await startNodeProcess(${JSON.stringify(node)}, { detached: true, startWith: () => ['sh', '-c', 'ls -l /proc/self/fd'] })`
+  const stdio = Array.from({ length: 100 }, (_, fd) => ([7, 64, 99].includes(fd) ? lock.fd : 'ignore'))
+  spawnSync(process.execPath, ['--input-type=module', '-e', command], { stdio })
+  const openFiles = await readFile(node.logFile, 'utf8')
+  expect(openFiles).toContain('node.log')
+  expect(openFiles).not.toContain('script.lock')
+})
