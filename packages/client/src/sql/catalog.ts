@@ -37,7 +37,7 @@ export class Catalog {
     const object = this.#find(table)
     const own = [...declared].find(([namespace]) => foldCase(namespace) === table)?.[1]
     const isVirtual = object?.sql.startsWith('CREATE VIRTUAL') ?? true
-    const stored = this.#db.prepare('select lower(name) name, type, hidden from pragma_table_xinfo(?)').all(table)
+    const stored = this.#db.prepare('select lower(name) name, type, hidden from temp.pragma_table_xinfo(?)').all(table)
     const columns = (stored as { name: string; type: string; hidden: number }[]).map(({ name, type, hidden }) => {
       // A trigger may have copied times into a table of the application, whatever the type of their column.
       const other = /int|real|floa|doub/i.test(type)

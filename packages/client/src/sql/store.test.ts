@@ -278,3 +278,18 @@ test('a view takes only a file that is new or its own, and keeps others out', ()
   expect(() => open('a.db')).toThrow(coded('ERR_LOCKED'))
   for (const name of ['a.db', 'a.db-wal']) expect(statSync(join(folder, name)).mode & 0o777).toBe(privateMode)
 })
+
+test.each(['json_each', 'pragma_table_list', 'pragma_table_info', 'pragma_table_xinfo', 'pragma_database_list'])(
+  'a namespace called %s does not hide that function from the view',
+  (namespace) => {
+    const database = new Database(join(folder, 'view.db'))
+    opened.push(database)
+    const schema = `${words} create virtual table places using rtree(id, low, high);`
+    new Store(database, systemClock).reset([...notes, { namespace, isLog: false, columns: [] }], schema, 'basis')
+    database.rewrite()
+    const rows: (readonly SqlValue[])[] = []
+    const query = checkQuery(`select count(*) from ${namespace} where name = ?`, ['2026-01-01'])
+    database.select(query, (row) => rows.push(row))
+    expect(rows).toEqual([[0]])
+  },
+)

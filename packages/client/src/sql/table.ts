@@ -132,7 +132,8 @@ export class Table {
       remove: removing('key = ?'),
       removeEarlier: removing('earlier = ?'),
       removeRange: removing('key between ? and ? and length(key) = ?'),
-      removeSubject: removing('subject = ? and origin in (select value from json_each(?))'),
+      // Without `temp`, a namespace with the name of a function would hide it.
+      removeSubject: removing('subject = ? and origin in (select value from temp.json_each(?))'),
       forgetSubject: database.prepare(`delete from ${gone} where subject = ?`),
       forgetSubjects: database.prepare(`delete from ${gone}`),
       lastDue: database.prepare(`select max(expires) time from ${keys} where expires <= ?`),
