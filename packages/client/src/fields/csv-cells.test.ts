@@ -37,3 +37,8 @@ test('csvCell() leaves numbers to spreadsheets, and writes everything else as te
   const nested = csvCell({ smile: ';-)', a: [1] })
   expect(nested).toBe('"{""smile"":""\\u003b-)"",""a"":[1]}"')
 })
+
+test('a negative number with an exponent stays a number', () => {
+  expect([-2.5e-9, -3e30, '-4E5'].map(csvCell)).toEqual(['-2.5e-9', '-3e+30', '-4E5'])
+  expect(['-e5', '-1e5+E5'].map(csvCell)).toEqual(['"\t-e5"', '"\t-1e5+E5"'])
+})

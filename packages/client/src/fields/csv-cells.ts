@@ -12,7 +12,7 @@ import { toStrictJson } from './json-text.ts'
 const formula = String.raw`(^|[;\r\n])(\t*[=+\-@\uff1d\uff0b\uff0d\uff20])`
 const [unguarded, guarded] = [new RegExp(formula, 'g'), new RegExp(formula.replace('(\\t*', '\\t(\\t*'), 'g')]
 
-const isNumber = (text: string): boolean => /^[-+]?\d+(?:[.,]\d+)?$/.test(text)
+const isNumber = (text: string): boolean => /^[-+]?\d+(?:[.,]\d+)?(?:e[-+]?\d+)?$/i.test(text)
 
 /** Puts a tab before each formula, also if there are tabs already. */
 export function withoutFormulas(text: string): string {
