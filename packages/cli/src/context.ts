@@ -12,6 +12,8 @@ export interface Io extends Streams {
   readonly env: Readonly<Record<string, string | undefined>>
   /** After this call, Ctrl-C and SIGTERM abort the signal instead of ending the process. */
   readonly stopSignal: () => AbortSignal
+  /** After this call, the process fails if the reader of its output leaves early. */
+  readonly requireWholeOutput?: () => void
 }
 
 export interface Context extends Io {
@@ -32,6 +34,9 @@ export class CommandEnded extends Error {
     this.exitCode = exitCode
   }
 }
+
+/** These commands only print data, so `head` may cut them short. Any other could lose a verdict, a secret or its later steps. */
+const printsOnlyData = /^(?:cipherlog (?:watch|find|history|sql|export)|\S+ (?:get|list))$/
 
 /** A command of `cipherlog`. Its subcommands have the same class, and the same streams. */
 export class CliCommand extends Command {
@@ -73,6 +78,7 @@ export class CliCommand extends Command {
    */
   handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
     return this.action(async (...args) => {
+      if (!printsOnlyData.test(`${this.parent?.name()} ${this.name()}`)) this.io.requireWholeOutput?.()
       checkMissingValues(this, this.#line)
       const { finish, ...context } = contextOf(this, this.io)
       for (const warning of checkIgnored(this, this.givenOptions)) context.output.warn(warning)

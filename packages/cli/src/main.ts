@@ -1,14 +1,23 @@
 /** The `cipherlog` process: passes its streams to the program and ends with its exit code. */
 import { env, exit, stderr, stdin, stdout } from 'node:process'
+import { CipherlogError } from '@cipherlog/core'
+import { exitCodes } from './exit-codes.ts'
 import { run } from './program.ts'
+import { printError } from './terminal/output.ts'
 
-// `cipherlog watch | head` closes the output, so nothing is left to do.
+const args = process.argv.slice(2)
+let mayCloseOutput = true
+const requireWholeOutput = (): void => void (mayCloseOutput = false)
+
 stdout.on('error', (error: NodeJS.ErrnoException) => {
-  if (error.code !== 'EPIPE') throw error
-  exit(0)
+  // `cipherlog watch | head` closes the output, so nothing is left to do. A failure that is already known keeps its code.
+  if (error.code === 'EPIPE' && mayCloseOutput) exit()
+  const message = `Standard output could not be written (${error.message}), so the result is lost, and the command may not have finished. Check what it has changed, and send its output to a file with room, or to a program that reads all of it.`
+  printError(new CipherlogError('ERR_FILE', message), args.includes('--json'), { stderr, env })
+  exit(exitCodes.config)
 })
 
-process.exitCode = await run(process.argv.slice(2), { stdin, stdout, stderr, env, stopSignal })
+process.exitCode = await run(args, { stdin, stdout, stderr, env, stopSignal, requireWholeOutput })
 
 /** Until a command calls this, Ctrl-C ends the process. */
 function stopSignal(): AbortSignal {
