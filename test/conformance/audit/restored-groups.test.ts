@@ -165,15 +165,15 @@ test('a restored group holds nothing that was erased since, even if that needs s
     })
     const { entries } = root.ledger.directory!
     const policy = { ...trustPolicy, cluster: cluster.id }
-    const erasedAfter = () => Promise.resolve([nameOf('a'), ...others, nameOf('c')])
-    const anew = await rebuildGroup(entries[1]!, entries, {
-      copy,
-      tables: memoryTables,
-      trustPolicy: policy,
-      peerId: idOf('r1'),
-      isBackup: false,
-      erasedAfter,
-    })
+    const erasedAfter = () =>
+      Promise.resolve({ erasures: [nameOf('a'), ...others, nameOf('c')], unpublishedIn: undefined })
+    const target = { copy, tables: memoryTables, trustPolicy: policy, peerId: idOf('r1'), isBackup: false, erasedAfter }
+    const order = { change: { type: 'move', comes: idOf('r1') } }
+    const moving = { ...entries[1]!, order } as (typeof entries)[number]
+    await expect(rebuildGroup(moving, entries, { ...target, isBackup: true })).rejects.toThrow(
+      'being moved to this node',
+    )
+    const anew = await rebuildGroup(entries[1]!, entries, target)
     expect(anew.operations.map(({ type }) => type)).toEqual(['listErasures', 'listErasures', 'restoreGroup'])
     const { ledger, closed } = anew.group.started
     const has = ['a', 'b', 'c'].map((name) => ledger.reads.value('orders', nameOf(name).name.key) !== undefined)
@@ -183,6 +183,12 @@ test('a restored group holds nothing that was erased since, even if that needs s
     await addRestoredGroups(data, { cluster: cluster.id, peerId: idOf('r1') }, [anew.group], anew.trails)
     const proven = join(data, 'groups', toHex(group.ledger.group), 'trail', 'checkpoint')
     expect(await readFile(proven)).toEqual(Buffer.from(groupTrail.get('checkpoint')!))
+    // A replica that has only begun to join has a state folder, and none of the values.
+    await rm(join(proven, '..'), { recursive: true })
+    await mkdir(join(proven, '..', '..', 'state'))
+    await expect(addRestoredGroups(data, { cluster: cluster.id, peerId: idOf('r1') }, [], anew.trails)).rejects.toThrow(
+      "lacks a part of the backup's history",
+    )
 
     // Others compute the same from the log.
     for (const operation of anew.operations) await root.apply(keyEvent(cluster.event(operation)))

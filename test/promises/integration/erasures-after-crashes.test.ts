@@ -47,6 +47,7 @@ test('a running machine stops when the restore of its group erases its partition
   const { cluster, cipherlog, beside } = await start({ nodes: 3 })
   await cipherlog('namespaces create seats --machine log')
   await cipherlog('cluster groups on --members-min 1 --yes')
+  await cipherlog('cluster groups pause')
   await using log = await open(cluster)
   const group = toHex((await log.view.logs.servingGroups())[0]!.group)
   for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
@@ -68,4 +69,42 @@ test('a running machine stops when the restore of its group erases its partition
   await log.view.logs.renew()
   expect(await kept!.propose('second')).toBe(2)
   await expect(erased!.propose('second')).rejects.toThrow('its partition was erased')
+})
+
+test('the restore of a group names an unpublished erasure, and values whose key version has ended', async () => {
+  let idleMarkMs = 100
+  const startWith = () => ['env', `CIPHERLOG_TUNING_IDLE_MARK_MS=${idleMarkMs}`]
+  const { cluster, cipherlog, beside } = await start({ nodes: 3, startWith })
+  const names = ['gone', 'resting', 'safe']
+  for (const name of names) await cipherlog(`namespaces create ${name} --machine kv`)
+  await cipherlog('cluster groups on --members-min 1 --yes')
+  await cipherlog('cluster groups pause')
+  await using log = await open(cluster)
+  const group = toHex((await log.view.logs.servingGroups())[0]!.group)
+  for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
+  for (const name of names) {
+    await log.kv(name).put('ada', 'secret')
+    await cipherlog(`keys rotate ${name} --grace 0s`)
+  }
+  await cipherlog('keys rewrap safe')
+  await cipherlog(`backup ${beside('saved')}`)
+  await cipherlog('keys rewrap gone')
+  for (const name of names) await cipherlog(`keys retire ${name} 1`)
+  await cipherlog('keys destroy gone 1 --yes')
+  await cluster.stop(3)
+  idleMarkMs = 60_000
+  await cluster.start(3)
+  await log.kv('safe').erase('ada')
+  await cluster.kill(3)
+  const result = await eventually(() =>
+    cipherlog(`--json cluster groups restore ${group} --backup ${beside('saved')} --to 1 --yes`),
+  )
+  expect(result.match(/version 1 of the key of \w+, which is \w+/g)?.toSorted()).toEqual([
+    'version 1 of the key of gone, which is destroyed',
+    'version 1 of the key of resting, which is retired',
+  ])
+  expect(result).toContain(`${cluster.nodes[2]!.dataDirectory} has an erasure that no trail has yet`)
+  await expect(cipherlog('get gone ada')).rejects.toThrow('ERR_KEY_MISSING')
+  await cipherlog('keys retire resting 1 --undo')
+  expect(await cipherlog('get resting ada')).toContain('secret')
 })

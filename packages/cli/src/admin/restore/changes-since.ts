@@ -87,7 +87,7 @@ export async function changesOnNodes(
   return { ...changes, isKnown, unknown, hasAllEvents, hasAllErasures: hasAllEvents && hasAllGroups }
 }
 
-async function dataDirectoriesIn(folder: string): Promise<string[]> {
+export async function dataDirectoriesIn(folder: string): Promise<string[]> {
   const names = (await unlessMissing(readdir(folder))) ?? []
   return names.filter((name) => /^[1-9]\d?$/.test(name)).map((name) => join(folder, name, 'data'))
 }

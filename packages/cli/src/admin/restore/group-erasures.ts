@@ -4,12 +4,15 @@
  *
  * Invariant: an erasure that the copy has is not repeated, because its subject may have been written again.
  */
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { changesIn, changesInLogs, changesInSource, type EndOf } from './changes-since.ts'
+import { changesIn, changesInLogs, changesInSource, dataDirectoriesIn, type EndOf } from './changes-since.ts'
 import { joinChanges, type Erasure } from './erasure-list.ts'
 import { changesInNamed } from './lost-changes.ts'
 import type { Sources } from './opened-sources.ts'
+import { findUnpublishedErasure } from './unpublished-erasures.ts'
 
 /** Groups erase a subject one after the other. This is the longest time between them that is recognised. */
 const spreadMsMax = 600_000
@@ -26,6 +29,13 @@ export interface GroupCopy {
   readonly endOf: EndOf | undefined
 }
 
+export interface GroupErasures {
+  /** The known erasures that the copy lacks. */
+  readonly erasures: readonly Erasure[]
+  /** The data directory of a stopped node whose write-ahead log has a further one, which cannot be repeated. */
+  readonly unpublishedIn: string | undefined
+}
+
 /**
  * @param local - the cluster directory, which need not exist, and the data of the node that gets the group.
  * @throws UsageError if a source that the user has named cannot be read.
@@ -34,7 +44,7 @@ export async function erasuresOfGroup(
   local: { readonly directory: string; readonly dataDir: string },
   sources: Sources,
   copy: GroupCopy,
-): Promise<Erasure[]> {
+): Promise<GroupErasures> {
   const from: EndOf = (origin) => (isRoot(origin) || copy.endOf?.(origin) === Infinity ? Infinity : 0)
   const found = [
     await changesInLogs(local.directory, local.dataDir, from),
@@ -43,7 +53,12 @@ export async function erasuresOfGroup(
   const newer = await Promise.all(sources.newerBackups.map((backup) => changesInSource(backup, from)))
   const own = await Promise.all(copy.trails.map((trail) => changesIn(trail, () => 0)))
   const erasuresOf = (all: typeof own) => joinChanges(all.filter((each) => each !== undefined)).erasures
-  return erasedAfter(copy, erasuresOf([...found, ...newer]), erasuresOf(own))
+  const ends = [...found, ...newer].flatMap((each) => each?.ends ?? []).filter(({ origin }) => origin === copy.origin)
+  const nodes = [local.dataDir, ...(await dataDirectoriesIn(join(local.directory, 'nodes'))), ...sources.erasures]
+  return {
+    erasures: erasedAfter(copy, erasuresOf([...found, ...newer]), erasuresOf(own)),
+    unpublishedIn: await findUnpublishedErasure(nodes, [copy, ...ends], tmpdir()),
+  }
 }
 
 /** The root log lists only what the restores of other groups have repeated. */

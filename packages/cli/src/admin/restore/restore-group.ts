@@ -3,15 +3,15 @@
  * surviving node, or from a backup. That copy is audited first.
  */
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
-import { CipherlogError, encode, systemRandom, toHex } from '@cipherlog/core'
+import { CipherlogError, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
 import { originOfGroup } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { UsageError } from '../../exit-codes.ts'
 import { checkpointOfTrail, type EndOf } from './changes-since.ts'
-import type { GroupCopy } from './group-erasures.ts'
-import { countListed, inLists, type Erasure } from './erasure-list.ts'
+import type { GroupCopy, GroupErasures } from './group-erasures.ts'
+import { countListed, inLists } from './erasure-list.ts'
 import { withinScope, withoutAbsentPartitions, type ScopedErasures } from './erasure-scope.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { machinesOf } from '../backup/named-files.ts'
@@ -21,7 +21,7 @@ import { replayBackup } from '../backup/rebuild-backup.ts'
 const listsMax = 7
 
 /** A rebuilt group, ready to start. */
-export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'> {
+export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'>, Pick<GroupErasures, 'unpublishedIn'> {
   /** For the operators to sign, in this order. The last one begins the group. */
   readonly operations: readonly KeyOperation[]
   readonly group: RestoredGroup
@@ -38,7 +38,7 @@ export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'> {
  * @param entries - the present directory.
  * @param peerId - the id of the node that gets the group.
  * @throws CipherlogError `ERR_AUDIT_INVALID` if the copy does not verify, or lacks the group; UsageError if more was erased
- *   since than operators can list.
+ *   since than operators can list, or if a backup is to go to a node that is joining the group.
  */
 export async function rebuildGroup(
   lost: GroupEntry,
@@ -52,10 +52,17 @@ export async function rebuildGroup(
     /** False: the copy is that of a node, whose logs end at different moments. */
     readonly isBackup: boolean
     /** Returns the known erasures that the copy lacks. */
-    readonly erasedAfter: (copy: GroupCopy) => Promise<readonly Erasure[]>
+    readonly erasedAfter: (copy: GroupCopy) => Promise<GroupErasures>
   },
 ): Promise<RestorableGroup> {
   const { copy, trustPolicy, peerId, isBackup, erasedAfter } = options
+  const comes = lost.order?.change.type === 'move' ? lost.order.change.comes : undefined
+  // The node resumes that move when it starts, and its joining replica then owns the trail that holds the restored values.
+  if (isBackup && comes !== undefined && equalBytes(comes, peerId)) {
+    throw new UsageError(
+      'The lost group was being moved to this node. Restore it onto another node, which `cipherlog cluster add` can create.',
+    )
+  }
   const machines = await machinesOf(copy, trustPolicy.cluster)
   const { report, state, groups } = await replayBackup(new ReplayStore(options.tables), copy, {
     trustPolicy,
@@ -94,17 +101,14 @@ export async function rebuildGroup(
     if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
   }
   const trails = copy.groupTrails.filter((trail) => logs.has(trail.group))
-  const { listed, partlyErased } = withinScope(
-    await erasedAfter({
-      origin: originOfGroup(registry, lost),
-      treeSize: found.end.treeSize,
-      logTime: found.logTime,
-      trails: trails.map(({ path }) => path),
-      endOf: isBackup ? await endsOfGroups(copy, root) : undefined,
-    }),
-    registry,
-    found.logTime,
-  )
+  const later = await erasedAfter({
+    origin: originOfGroup(registry, lost),
+    treeSize: found.end.treeSize,
+    logTime: found.logTime,
+    trails: trails.map(({ path }) => path),
+    endOf: isBackup ? await endsOfGroups(copy, root) : undefined,
+  })
+  const { listed, partlyErased } = withinScope(later.erasures, registry, found.logTime)
   const lists = inLists(withoutAbsentPartitions(listed, registry))
   if (lists.length > listsMax) {
     const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
@@ -124,6 +128,7 @@ export async function rebuildGroup(
     group: { state: found.state, started },
     trails,
     partlyErased,
+    unpublishedIn: later.unpublishedIn,
     erased: lists.reduce((sum, list) => sum + countListed(list), 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,

@@ -72,8 +72,14 @@ export function showRestored(
   )
   for (const { message } of [...revocations.repeated, ...settings.repeated]) output.note(`Repeated: ${message}`)
   for (const warning of warnings) output.note(warning)
-  if (restored.erasuresLeft === 0 && hasErasures(restored, plan))
-    output.note('The names, subjects and partitions that were erased after the backup stay erased.')
+  if (restored.erasuresLeft === 0 && hasErasures(restored, plan)) {
+    const isWhole = !restored.mayHaveReturned.includes('erasures') && restored.partlyErased.length === 0
+    output.note(
+      isWhole
+        ? 'The names, subjects and partitions that were erased after the backup stay erased.'
+        : 'Later erasures were repeated, but perhaps not all of them: see the warnings above.',
+    )
+  }
   output.note(
     `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move both ${applicationMemory} and ${clusterFiles.memory} out of its folder.`,
   )

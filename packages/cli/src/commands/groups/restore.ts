@@ -9,6 +9,7 @@ import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { readProfile } from '@cipherlog/client/profile'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
+import type { Registry } from '@cipherlog/registry'
 import type { NodeFiles } from '../../admin/cluster/layout.ts'
 import type { RestorableGroup } from '../../admin/restore/restore-group.ts'
 import { confirm } from '../../terminal/confirm.ts'
@@ -159,6 +160,8 @@ interface LostGroup {
   readonly lost: GroupEntry
   /** The present directory. */
   readonly entries: readonly GroupEntry[]
+  /** The present registry. */
+  readonly registry: Registry
 }
 
 async function findLost(log: Cipherlog, name: string): Promise<LostGroup> {
@@ -169,7 +172,7 @@ async function findLost(log: Cipherlog, name: string): Promise<LostGroup> {
     )
   }
   const { entries } = await log.view.logs.renew()
-  return { entries, lost: entries.find((entry) => toHex(entry.group) === group)! }
+  return { entries, registry: log.view.current.registry, lost: entries.find((entry) => toHex(entry.group) === group)! }
 }
 
 /** A group may lack a leader only because this node was stopped for the command. */
@@ -213,7 +216,7 @@ interface Target extends LostGroup {
 /** Rebuilds the group, asks for confirmation, and writes it into the data of a stopped node. */
 async function rebuildOnNode(
   context: Context,
-  { lost, entries, trustPolicy, data, backup }: Target,
+  { lost, entries, registry, trustPolicy, data, backup }: Target,
   { erasures = [], yes = false }: RestoreOptions,
 ): Promise<RestorableGroup> {
   const { directory, output } = context
@@ -223,6 +226,7 @@ async function rebuildOnNode(
   const { partlyErasedWarning } = await import('../../admin/restore/erasure-scope.ts')
   const { erasuresOfGroup } = await import('../../admin/restore/group-erasures.ts')
   const { withSources } = await import('../../admin/restore/opened-sources.ts')
+  const { endedVersionWarnings } = await import('../../admin/restore/revocations/lost-rewraps.ts')
   output.progress('Rebuilding the group …')
   return withScratchTables(async (tables) => {
     const rebuilt = await rebuildGroup(lost, entries, {
@@ -245,7 +249,12 @@ async function rebuildOnNode(
       `The copy has ${rebuilt.treeSize} leaves, up to ${time}; the root log knows of ${recorded}. Later writes of the group will be lost permanently.`,
     )
     output.note(unknownErasures(rebuilt.logTime))
-    for (const subject of rebuilt.partlyErased) output.warn(partlyErasedWarning(subject))
+    const warnings = [
+      ...(rebuilt.unpublishedIn === undefined ? [] : [unpublishedErasure(rebuilt.unpublishedIn)]),
+      ...rebuilt.partlyErased.map((subject) => partlyErasedWarning(subject)),
+      ...(await endedVersionWarnings(rebuilt.group.started.ledger, registry)),
+    ]
+    for (const warning of warnings) output.warn(warning)
     if (!yes && !(await confirm(context, 'Restore the group from this copy?'))) {
       throw new UsageError('Nothing was changed. To restore the group without a question, add --yes.')
     }
@@ -281,4 +290,7 @@ async function submitRestore(
 
 /** The group has lost its majority, so no search can be sure to have its last erasures. */
 const unknownErasures = (logTime: number): string =>
-  `Data that was erased after ${new Date(logTime).toISOString()} may have returned, unless a log on these nodes, a newer backup or a source in --erasures has the erasure. Erase it again.`
+  `Data that was erased after ${new Date(logTime).toISOString()} may have returned, unless a trail on these nodes, a newer backup or a source in --erasures has the erasure. Erase it again.`
+
+const unpublishedErasure = (node: string): string =>
+  `The write-ahead log in ${node} has an erasure that no trail has yet, so its data may return. Repeat the last erasures afterwards, or restore the whole cluster from its nodes with \`cipherlog restore\`.`

@@ -20,7 +20,7 @@ test('`keys rewrap` reports what former readers keep, who must act next, and who
   expect(lines).toEqual([
     expect.stringContaining('0 content keys'),
     expect.stringContaining('Another reader has to confirm 2 content keys'),
-    expect.stringContaining('cannot open 1 content key'),
+    expect.stringMatching(/cannot open 1 content key, which former readers.*retired.*--undo/),
     expect.stringMatching(/Reader cdcdcdcd .* abababab/),
   ])
 })

@@ -234,7 +234,11 @@ export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, da
       : [
           `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open, and new readers may not. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
         ]),
-    ...(lacking === 0 ? [] : [`This keyring cannot open ${keys(lacking)}; another reader can.`]),
+    ...(lacking === 0
+      ? []
+      : [
+          `This keyring cannot open ${keys(lacking)}, which former readers may still open. If \`cipherlog keys list\` shows a retired version, run \`cipherlog keys retire\` with --undo, and rewrap again. Otherwise ask another reader.`,
+        ]),
     ...faulty.map(
       ({ envelope, madeBy }) =>
         `Reader ${toHex(madeBy).slice(0, 8)} had put a wrong key in the place of ${toHex(envelope).slice(0, 8)}; it was replaced.`,

@@ -124,8 +124,15 @@ async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): 
   const folder = directory.groupFolder(group)
   const trail = join(folder, 'trail')
   const isWhole = !(await isPartial(trail)) && ((await publishedSizeOf(trail)) ?? 0) >= (await publishedSizeOf(path))!
-  // If the group has a state here, its trail belongs to that state and must stay.
-  if (isWhole || existsSync(join(folder, 'state'))) return
+  if (isWhole || path === trail) return
+  // The trail belongs to that state and must stay, but the restored group could not read its values from it.
+  if (existsSync(join(folder, 'state'))) {
+    throw new CipherlogError(
+      'ERR_DATA_DIR_USED',
+      `This node has a replica of group ${group} that lacks a part of the backup's history. Restore the group onto another node, which \`cipherlog cluster add\` can create.`,
+      { details: { directory: folder } },
+    )
+  }
   await rm(`${trail}.new`, { recursive: true, force: true })
   await adoptTrail(path, `${trail}.new`)
   await rm(trail, { recursive: true, force: true })

@@ -2,8 +2,10 @@
  * Warns that a restore undoes later rewraps. A rewrap is no key event, so an exported list does not show it, and it may need a
  * second reader, so the restore cannot repeat it. The warning therefore names every keyset in which one would matter.
  */
-import { equalBytes } from '@cipherlog/core'
-import { suites } from '@cipherlog/format'
+import { decode, equalBytes } from '@cipherlog/core'
+import { suites, wraps as wrapsCodec } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import type { Ledger } from '@cipherlog/machine'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { versionsOfFormerReaders } from '@cipherlog/registry/access'
 
@@ -23,4 +25,28 @@ export function rewrapWarnings(registry: Registry): string[] {
   return [
     `A rewrap that came after the restored data is undone, so former readers and revoked key versions open older values again. If you ran one, repeat \`cipherlog keys rewrap NAMESPACE\` before they can reach the nodes. This concerns the keysets of ${names.join(', ')}.`,
   ]
+}
+
+/**
+ * Names the values of a restored group that only retired or destroyed key versions open. The root log keeps those ends, although
+ * the copy may be older than the rewrap that allowed them.
+ * @param registry - the present registry of the root log.
+ */
+export async function endedVersionWarnings(group: Ledger, registry: Registry): Promise<string[]> {
+  const namespaces = registry.namespaces()
+  const warnings = new Set<string>()
+  for await (const { envelope, wraps } of group.reads.envelopes(new Uint8Array(0))) {
+    const versions = registry.keyset(envelope.keyset)?.versions
+    const epochs = decode(wrapsCodec, wraps).map(({ wrapEpoch }) => wrapEpoch)
+    const ends = epochs.map((epoch) => versions?.get(epoch)?.end ?? keyEnds.decryptOnly)
+    if (ends.length === 0 || ends.includes(keyEnds.decryptOnly)) continue
+    const { name } = namespaces.find(({ keyset }) => equalBytes(keyset, envelope.keyset))!
+    const retired = epochs[ends.indexOf(keyEnds.retired)]
+    warnings.add(
+      retired === undefined
+        ? `Values in this copy need version ${epochs[0]} of the key of ${name}, which is destroyed, so nobody can read them in the restored group. Only a backup or a node from after the rewrap keeps them.`
+        : `Values in this copy need version ${retired} of the key of ${name}, which is retired. To read them, run \`cipherlog keys retire ${name} ${retired} --undo\`.`,
+    )
+  }
+  return [...warnings]
 }

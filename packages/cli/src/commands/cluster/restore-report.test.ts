@@ -1,0 +1,38 @@
+import { expect, test } from 'vitest'
+import type { Restored } from '../../admin/restore/restore-cluster.ts'
+import type { Context } from '../../context.ts'
+import { showRestored } from './restore-report.ts'
+
+test.each<[Partial<Restored>, boolean]>([
+  [{}, true],
+  [{ mayHaveReturned: ['revocations'] }, true],
+  [{ mayHaveReturned: ['erasures'] }, false],
+  [{ partlyErased: ['5a'] }, false],
+])('a restore with %j promises that data stays erased: %s', (found, promises) => {
+  const notes: string[] = []
+  const output = { result: () => {}, note: (text: string) => notes.push(text) }
+  const none = { repeated: [], notRepeated: [] }
+  const restored = {
+    erased: 2,
+    erasuresLeft: 0,
+    searchedUntil: 0,
+    laterLeavesHere: 0,
+    revocations: none,
+    settings: none,
+    rotated: [],
+    nodeWarnings: [],
+    accessWarnings: [],
+    filesLacking: [],
+    staleIndexes: [],
+    mayHaveReturned: [],
+    partlyErased: [],
+    ...found,
+  }
+  showRestored({ output } as unknown as Context, restored as Restored, {
+    plan: undefined,
+    hasSurvivors: false,
+    goesBack: false,
+    areLocal: true,
+  })
+  expect(notes.some((note) => note.includes('stay erased'))).toBe(promises)
+})
