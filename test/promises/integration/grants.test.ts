@@ -4,8 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
-import { errorCode } from '@cipherlog/core'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { Operator } from '@cipherlog/client/operator'
+import { errorCode, fromHex } from '@cipherlog/core'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
@@ -146,13 +147,52 @@ test('a running service gets a key only with --read, and older values after a re
   await cipherlog('put mail new {"to":"cy"}')
   expect([await get('mail', 'new'), await get('mail', 'old')]).toEqual([{ to: 'cy' }, 'ERR_KEY_MISSING'])
   expect(commandsIn(given.err)).toEqual(['keys rewrap mail'])
-  await cipherlog('keys rewrap mail')
+  expect((await attempt('keys rewrap mail')).code).toBe(69)
   await cipherlog('keys rewrap mail', 'nobody', { CIPHERLOG_SECRET: secret })
   await log.kv('mail').put('own', { to: 'ada' })
   expect((await log.kv('mail').findPage('to', 'ada')).entries.map(({ name }) => name).sort()).toEqual(['old', 'own'])
   await log.kv('stock').put('kept', 1)
   const again = await cipherlog('clients grant mailer --add --grant mail --read')
   expect([again.out, again.err]).toEqual([expect.stringContaining('No older value of mail'), ''])
+})
+
+test('a rewrap fails while a retired version keeps it from opening a key', async () => {
+  await cipherlog('namespaces create drafts --machine kv')
+  // Without a subject, the writer's keyring would keep the content key.
+  await cipherlog('put drafts first 1 --subject ada')
+  await cipherlog('keys rotate drafts --grace 0s')
+  await cipherlog('keys retire drafts 1')
+  const { code, out } = await attempt('keys rewrap drafts --json')
+  expect([code, JSON.parse(out)]).toMatchObject([78, { lacking: 1 }])
+  await cipherlog('keys retire drafts 1 --undo')
+  await cipherlog('keys rewrap drafts')
+})
+
+test('a rekey fails if it leaves a sum under an older version', async () => {
+  await cipherlog('namespaces create clicks --machine counter')
+  // A real counter stays only if a writer wins a race in every round.
+  const left = [{ namespace: 'clicks', cell: 'busy', keyEpoch: 1 }]
+  const rekey = vi.spyOn(Cipherlog.prototype, 'rekey').mockResolvedValue({ keyEpoch: 2, moved: 3, left })
+  onTestFinished(() => rekey.mockRestore())
+  const { code, err } = await attempt('keys rekey clicks')
+  expect([code, err]).toEqual([69, expect.stringContaining('busy')])
+})
+
+test('a scheduled rotation fails if it has to leave a due key to another reader', async () => {
+  await cipherlog('keys rotate-due')
+  const { keysets } = JSON.parse((await cipherlog('keys list --json')).out) as { keysets: { keyset: string }[] }
+  const result = { rotated: [], left: [{ keyset: fromHex(keysets[0]!.keyset) }], warnings: [] }
+  const rotate = vi.spyOn(Operator.prototype, 'rotateDueKeys').mockResolvedValue(result as never)
+  onTestFinished(() => rotate.mockRestore())
+  const { code, err } = await attempt('keys rotate-due')
+  expect([code, err]).toEqual([78, expect.stringContaining('not one of its readers')])
+})
+
+test('the erasure of a list warns of later writes before it asks', async () => {
+  const list = join(folder, 'erasures.txt')
+  await cipherlog(`erase --export ${list}`)
+  const { code, err } = await attempt(`erase --list ${list}`)
+  expect([code, err]).toEqual([2, expect.stringContaining('since their first erasure')])
 })
 
 test('a new reader of a counter is told to rekey, and then reads the sum', async () => {

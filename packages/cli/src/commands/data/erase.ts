@@ -88,6 +88,7 @@ export function addErase(program: CliCommand): void {
           : `everything about ${subject}, in all namespaces and partitions`
       const what = listed === undefined ? one : `everything listed in ${list}`
       const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
+      if (listed !== undefined) context.output.warn(aboutLaterWrites)
       await confirmErasure(context, what, yes)
       await withLog(context, async (log) => {
         if (name !== undefined) requireNames(log, namespace!)
@@ -195,6 +196,9 @@ export async function confirmErasure(context: Context, what: string, yes = false
   if (!yes && !(await confirm(context, `Erase ${what}?`)))
     throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
 }
+
+const aboutLaterWrites =
+  'This also erases what has been written to the listed names, subjects and partitions since their first erasure.'
 
 /** Replicas know subjects only as hashes, and accept the erasure of an unknown one. */
 const aboutSpelling =

@@ -6,7 +6,7 @@ import { toHex } from '@cipherlog/core'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../terminal/confirm.ts'
-import type { CliCommand, Context } from '../../context.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../arguments/units.ts'
 import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
 import { changeAccess, withReadOnlyLog } from '../../session.ts'
@@ -97,7 +97,9 @@ export function addKeyLife(keys: CliCommand): void {
     .option('--watch', 'keep running, and rotate each key when it is due, until Ctrl-C')
     .handle(async (context, { grace, watch = false }: { grace: string; watch?: boolean }) => {
       const graceMs = parseDuration(grace)
-      await (watch ? rotateWhenDue(context, graceMs, context.stopSignal()) : rotateDue(context, graceMs))
+      if (watch) return rotateWhenDue(context, graceMs, context.stopSignal())
+      const { left } = await rotateDue(context, graceMs)
+      if (left > 0) throw new CommandEnded(exitCodes.config)
     })
 
   keys
@@ -122,7 +124,7 @@ export function addKeyLife(keys: CliCommand): void {
     })
 }
 
-async function rotateDue(context: Context, graceMs: number): Promise<void> {
+async function rotateDue(context: Context, graceMs: number): Promise<{ readonly left: number }> {
   const { describeKeyset } = await import('@cipherlog/client/recovery-kit')
   const { registry, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
     ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
@@ -137,6 +139,7 @@ async function rotateDue(context: Context, graceMs: number): Promise<void> {
       `The key of ${describeKeyset(registry, keyset)} is due, but this keyring is not one of its readers. Run this command with a reader's keyring.`,
     )
   }
+  return { left: done.left.length }
 }
 
 /** Checks without locking the directory, so that other commands can run meanwhile. */

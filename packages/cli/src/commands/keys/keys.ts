@@ -4,7 +4,7 @@ import type { KeyUse } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, suites, type KeyState, type Suite } from '@cipherlog/format'
 import { integer, oneOf } from '../../arguments/arguments.ts'
-import type { CliCommand } from '../../context.ts'
+import { CommandEnded, type CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
 import {
   changeAccess,
@@ -18,7 +18,7 @@ import { table } from '../../terminal/table.ts'
 import { addChangePassphrase } from './change-passphrase.ts'
 import { addKeyLife } from './key-life.ts'
 import { addShareKeys } from './share-keys.ts'
-import { UsageError } from '../../exit-codes.ts'
+import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { readBytes, writeNew } from '../../files.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { changeKeyset, keysetHelp, withKeyset } from './named-keyset.ts'
@@ -198,6 +198,7 @@ function addRekey(keys: CliCommand): void {
       context.output.note(
         `These stay under older versions, because somebody added to them or they are at their limits. Run it again when the grace period is over:\n${table(['namespace', 'sum', 'version'], rows)}`,
       )
+      throw new CommandEnded(exitCodes.unavailable)
     })
 }
 
@@ -222,6 +223,8 @@ function addRewrapKeys(keys: CliCommand): void {
       const connect = sidecarSecret(context) === undefined ? withLog : withSidecarLog
       const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }), connect)
       context.output.result({ keyset, ...found }, rewrappedText(found))
+      if (found.lacking > 0) throw new CommandEnded(exitCodes.config)
+      if (found.unconfirmed > 0) throw new CommandEnded(exitCodes.unavailable)
     })
 }
 
