@@ -82,8 +82,7 @@ test('without a kit, commands name the only copy of a secret, and an old keyring
 test('a kit confirms a rewrap, after which only a version from before the kit can be destroyed', async () => {
   const rewrap = async (person: string) => JSON.parse(await as(person, 'keys', 'rewrap', 'notes', '--json')) as object
   await as('olga', 'keys', 'rotate', 'notes', '--grace', '0s')
-  const first = await asked('olga', 'keys', 'rewrap', 'notes', '--json')
-  expect([first.code, JSON.parse(first.out)]).toMatchObject([69, { unconfirmed: 1 }])
+  expect(await rewrap('olga')).toMatchObject({ unconfirmed: 1 })
   await writeFile(file('olga.txt'), 'kit of olga\n')
   await as('spare', 'kit', 'recover', file('olga.kit'), '--kit-passphrase-file', file('olga.txt'))
   expect(await rewrap('spare')).toMatchObject({ done: 1, unconfirmed: 0 })

@@ -147,7 +147,7 @@ test('a running service gets a key only with --read, and older values after a re
   await cipherlog('put mail new {"to":"cy"}')
   expect([await get('mail', 'new'), await get('mail', 'old')]).toEqual([{ to: 'cy' }, 'ERR_KEY_MISSING'])
   expect(commandsIn(given.err)).toEqual(['keys rewrap mail'])
-  expect((await attempt('keys rewrap mail')).code).toBe(69)
+  await cipherlog('keys rewrap mail')
   await cipherlog('keys rewrap mail', 'nobody', { CIPHERLOG_SECRET: secret })
   await log.kv('mail').put('own', { to: 'ada' })
   expect((await log.kv('mail').findPage('to', 'ada')).entries.map(({ name }) => name).sort()).toEqual(['old', 'own'])

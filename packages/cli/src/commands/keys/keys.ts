@@ -223,8 +223,8 @@ function addRewrapKeys(keys: CliCommand): void {
       const connect = sidecarSecret(context) === undefined ? withLog : withSidecarLog
       const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }), connect)
       context.output.result({ keyset, ...found }, rewrappedText(found))
+      // An unconfirmed key is no failure, because scripts run the command for one reader and then for the other.
       if (found.lacking > 0) throw new CommandEnded(exitCodes.config)
-      if (found.unconfirmed > 0) throw new CommandEnded(exitCodes.unavailable)
     })
 }
 
