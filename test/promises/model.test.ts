@@ -105,6 +105,22 @@ test(
   runMsMax,
 )
 
+test(
+  'a fast restore does not repeat the erasure of a subject that came right before groups on and a split',
+  async () => {
+    const ada = { by: 'admin', namespace: 'people', name: 'ada', subject: 'ada' }
+    const steps: Step[] = [
+      { op: 'put', ...ada },
+      { op: 'eraseSubject', by: 'admin', subject: 'ada' },
+      { op: 'put', ...ada, name: 'bob' },
+      { op: 'split', at: 'sorted', group: 0 },
+      { op: 'rescue', node: 1, survivors: 'most', at: 0, fast: true, snapshot: true },
+    ]
+    await expectEachStepHolds({ nodes: 3, steps })
+  },
+  runMsMax,
+)
+
 test('erased tenants stay erased through new keys and a restore', () => expectEachStepHolds(tenantsLeave), runMsMax)
 
 // These explore, and stand for no particular fault.

@@ -75,14 +75,15 @@ export const agent = {
   agentRead: operation('read', 4, { by, ...target }, async (scene, step) => {
     const log = await scene.handle(step.by)
     const expected = scene.model.get(step)
-    const reading = call(log, 'GET', step)
-    if (expected === undefined) await assert.rejects(reading, { code: 'ERR_NOT_FOUND' })
-    else
-      assert.deepEqual(
-        await reading,
-        { value: expected.value, position: expected.position },
-        'the value from the agent',
-      )
+    // Another error is a failed read, which a stalled call excuses, and not a wrong answer.
+    const found = await call(log, 'GET', step).catch((error: { code?: string }) => {
+      if (error.code !== 'ERR_NOT_FOUND') throw error
+    })
+    assert.deepEqual(
+      found,
+      expected && { value: expected.value, position: expected.position },
+      'the value from the agent',
+    )
     const listed: { name: string; position: string }[] = []
     let after: string | undefined
     do {

@@ -15,7 +15,7 @@ import { settledItemsMax, type SettleLeaf } from '@cipherlog/format/rescue'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { hasErasablePartitions, rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
-import { descendantsOf, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
+import { precedes, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
 import { bundleIn, unlessInvalid, type TrailCopy } from './trail-copy.ts'
 
 type Erased = Pick<SettleLeaf, 'names' | 'subjects' | 'partitions'>
@@ -102,8 +102,6 @@ export class RescuedErasures {
     })
   }
 }
-
-const precedes = (log: Lineage, other: Lineage): boolean => descendantsOf(log).has(other)
 
 const overlap = (a: KeyRange, b: KeyRange): boolean =>
   (a.to === undefined || compareBytes(b.from, a.to) < 0) && (b.to === undefined || compareBytes(a.from, b.to) < 0)

@@ -5,6 +5,7 @@
 import { decode, DecodeError, emptyBytes, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import {
   entryKinds,
+  group0,
   leafKinds,
   mark,
   markReasons,
@@ -78,6 +79,10 @@ export function descendantsOf(log: Lineage): Set<Lineage> {
   for (const each of logs) for (const next of each.successors) logs.add(next)
   return logs
 }
+
+/** Whether `other` is that log, or has inherited its data. The root log is not linked to a first group that was skipped. */
+export const precedes = (log: Lineage, other: Lineage): boolean =>
+  log.name.group === toHex(group0) || descendantsOf(log).has(other)
 
 /** A base, and the leaves before it. */
 export interface LogBase {

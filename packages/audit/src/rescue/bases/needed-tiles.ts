@@ -7,7 +7,7 @@ import { commandsWith, isBodyGone, verifyLeaf, type VerifiedLeaf } from '@cipher
 import { liveValues, neededEnvelopes, type State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { ClusterReplay } from '../cluster-replay.ts'
-import { descendantsOf, type RebuiltLog } from '../rebuilt-log.ts'
+import { precedes, type RebuiltLog } from '../rebuilt-log.ts'
 import type { BaseChoice } from './base-choice.ts'
 import type { BegunLog } from './skipped-logs.ts'
 import { judgeByStates } from './state-verdicts.ts'
@@ -102,8 +102,8 @@ async function findWrapDigests(cluster: ClusterReplay, logs: readonly Log[], nee
       await tables.settle()
     }
     for (const [number, log] of logs.entries()) {
-      const { before, name } = log
-      if (before === undefined || (name.group !== cluster.root.name.group && !descendantsOf(log).has(serving))) continue
+      const { before } = log
+      if (before === undefined || !precedes(log, serving)) continue
       for await (const [key] of wanted.iterate(emptyBytes)) {
         const [index, id] = [readU64(key, 0), key.subarray(8)]
         if (index >= before.treeSize) break
