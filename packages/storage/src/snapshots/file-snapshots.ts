@@ -213,6 +213,9 @@ class FileSnapshots implements SnapshotStore {
       const known = this.#whole.get(name)
       if (known !== undefined) {
         await removeFolder(this.#disk, folder)
+        // It is now the later one at its index. An idle log makes no other, so an erasure would wait for it forever.
+        this.#whole.delete(name)
+        this.#whole.set(name, known)
         return known
       }
       await this.#disk.syncDirectory(folder)

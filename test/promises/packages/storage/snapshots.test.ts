@@ -155,6 +155,15 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect(other.digest).not.toEqual(first.digest)
       }))
 
+    it('lists the last one that was written at an index first, also if it had been written before', () =>
+      on(async (store) => {
+        for (const seed of [1, 2, 1, 2]) {
+          const { digest } = await store.write(headOf(5), from(pairsOf(seed, 5, 10)))
+          expect(store.list()[0]!.digest).toEqual(digest)
+        }
+        expect(store.list()).toHaveLength(2)
+      }))
+
     it('lists the newest first, and prunes all but the newest two', () =>
       on(async (store, reopen) => {
         const all: StoredSnapshot[] = []
