@@ -211,6 +211,38 @@ test('a temporary cluster ignores CIPHERLOG_SECRET, and takes sums and polls', a
   ])
 })
 
+test('a client that may only write is told how to put in a transaction without reading', async () => {
+  const declared = defineSchema({
+    namespaces: { tips: { machine: 'kv', readPolicy: 'granted' }, hints: { machine: 'kv' } },
+    clients: { intake: { write: ['tips', 'hints'] } },
+  })
+  const intake = await opened(declared, { as: 'intake' })
+  const reader = await opened(declared)
+  for (const [namespace, name, code] of [
+    ['tips', 'PolicyError', 'ERR_POLICY_READ'],
+    ['hints', 'CipherlogError', 'ERR_KEY_MISSING'],
+  ] as const) {
+    await reader.kv(namespace).put('a', 1)
+    const kv = intake.kv(namespace)
+    const message = expect.stringContaining('expiresAt')
+    await expect(intake.transaction((tx) => tx.put(kv, 'a', 2))).rejects.toMatchObject({ name, code, message })
+    await intake.transaction((tx) => tx.put(kv, 'a', 3, { subject: null, expiresAt: null }))
+    expect((await reader.kv(namespace).get('a'))?.value).toBe(3)
+  }
+})
+
+test('the command that a refused secret names revokes the client, and rotates its keys', async () => {
+  const declared: Schema = { namespaces: { leads: { machine: 'kv' } }, clients: { desk: { read: ['leads'] } } }
+  await apply(declared, '--secret', 'desk')
+  rmSync(join(local, 'client-desk.keyring'))
+  const [, advice] = /`cipherlog (clients revoke .*?)`/.exec((await apply(declared, '--secret', 'desk')).err)!
+  expect(await command(...advice!.split(' '))).toMatchObject({ code: 0 })
+  expect(await apply(declared, '--secret', 'desk')).toMatchObject({
+    code: 0,
+    err: expect.not.stringContaining('opens new values'),
+  })
+})
+
 test('an index needs consent while a writer cannot open the older records', async () => {
   const pay = { machine: 'kv', indexes: { cents: { fields: ['cents'] } } } as const
   const { steps } = await planSchema(owner, changed({ pay }, { api: { read: ['*'], write: ['*'], erase: true } }))

@@ -64,7 +64,9 @@ export function membersWithout(
   }
   const kit = kitsOf(registry).find(({ reader }) => toHex(reader.signingKey) === leaving)
   if (kit !== undefined) {
-    throw new UsageError(`${name} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)}\`.`)
+    throw new UsageError(
+      `${name} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)} --reason removed --yes\`.`,
+    )
   }
   return (staying) => staying.filter(({ signingKey }) => toHex(signingKey) !== leaving)
 }

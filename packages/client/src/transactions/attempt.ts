@@ -4,6 +4,7 @@
  *
  * Invariant: a name is read at most once in an attempt, so the callback sees one value of it, and then its own writes.
  */
+import { CipherlogError, PolicyError } from '@cipherlog/core'
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { companionOf } from '@cipherlog/registry'
 import type { LookupValue } from '../indexes/field-index.ts'
@@ -240,7 +241,7 @@ export class Attempt {
   async commands(): Promise<Commands> {
     const written = [...this.#written]
     const lacking = written.filter((entry) => entry.read === undefined && keepsAnything(entry.write!))
-    if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry)))
+    if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry))).catch(explainReadOfPut)
     const writes = written.map(({ kv, name, read, found, write }) => {
       const { op, content, options } = write!
       const kept = op === 'put' ? subjectAndExpiryAfter(found, options) : subjectOfDeletion(found, options)
@@ -385,6 +386,16 @@ const givesExpiry = ({ expiresIn, expiresAt }: TransactionPutOptions) =>
 
 function keepsAnything({ op, options }: NonNullable<Entry['write']>): boolean {
   return op === 'put' && !(givesSubject(options) && givesExpiry(options))
+}
+
+/** The callback has not asked for this read, and the usual advice would make a reader of a client that should only write. */
+function explainReadOfPut(error: unknown): never {
+  if (!(error instanceof CipherlogError) || !['ERR_POLICY_READ', 'ERR_KEY_MISSING'].includes(error.code)) throw error
+  throw new (error instanceof PolicyError ? PolicyError : CipherlogError)(
+    error.code,
+    `${error.message} A put in a transaction reads the old value to keep its subject and expiry. If this client should only write, give the put both \`subject\` and \`expiresAt\` instead, which may be null.`,
+    { cause: error, details: error.details },
+  )
 }
 
 /** The options of a put that follows another write of the same transaction. */

@@ -68,7 +68,7 @@ function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: 
   throw new RangeError(
     client === undefined
       ? 'its keyring belongs to a revoked or another client; give an empty one'
-      : `this client exists, and its keys are not here. Use its secret, or run \`cipherlog clients revoke ${label}\` to make room for a new one`,
+      : `this client exists, and its keys are not here. Use its secret, or run \`cipherlog clients revoke ${label} --reason new-secret --yes\` to make room for a new one, which stops the programs that use the old one`,
   )
 }
 
