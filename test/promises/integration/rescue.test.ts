@@ -176,7 +176,7 @@ test('a survivor without one group needs a further source or --force', async () 
     'lacks its part',
   )
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
-  expect(await ok('restore', at('part'), '--nodes', '1')).toContain('application.memory for a program')
+  expect(await ok('restore', at('part'), '--nodes', '1')).toContain('application.memory and me.memory')
   await ok('up', '--detach')
   await ok('backup', at('last'))
   await expect(open(memory)).rejects.toMatchObject({ code: 'ERR_POLICY_RESTORED' })
