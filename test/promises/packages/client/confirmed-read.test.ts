@@ -1,5 +1,5 @@
 /** Confirmed reads from three replicas, of which the first one lies. A client asks that one first. */
-import { CipherlogError, emptyBytes, sleep, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, emptyBytes, sleep, systemClock, toHex, type TimedClock } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
@@ -122,6 +122,59 @@ describe('one replica does not block a read if it', () => {
     await written.put('a', 1)
     replicas.conduct.push(conduct, {}, slow)
     expect((await (await reader()).get('a', confirmed))?.value).toBe(1)
+  })
+})
+
+describe('a page that closely follows another', () => {
+  let kv: Kv
+  let nowMs: number
+  let hasTimers: boolean
+
+  /** @returns the number of replicas that were asked. */
+  async function expectWholePage(): Promise<number> {
+    replicas.queries.length = 0
+    expect(await listOf(kv)).toEqual(['a=1', 'b=1'])
+    return replicas.queries.length
+  }
+
+  beforeEach(async () => {
+    await Promise.all(['a', 'b'].map((name) => written.put(name, 1)))
+    ;[nowMs, hasTimers] = [0, true]
+    const clock: TimedClock = {
+      now: () => world.testLog.clock.now(),
+      monotonic: () => nowMs,
+      after: (ms, run) => (hasTimers ? systemClock.after(ms, run) : () => undefined),
+    }
+    opened.push(await world.connect({ dial: replicas.dial, clock }))
+    kv = opened.at(-1)!.kv('orders')
+    replicas.conduct.push({}, {}, { before: never })
+    expect(await expectWholePage()).toBe(3)
+    replicas.conduct[2] = {}
+    hasTimers = false
+  })
+
+  test('asks only its quorum, and all replicas again after a second', async () => {
+    nowMs = 600
+    expect(await expectWholePage()).toBe(2)
+    nowMs = 1200
+    expect(await expectWholePage()).toBe(3)
+  })
+
+  test.each<[string, Conduct]>([
+    ['is down', down],
+    ['refuses', { before: failing('ERR_REQUEST_INVALID') }],
+    ['leaves a name out', { edit: ({ found }) => ({ found: found.slice(1) }) }],
+  ])('asks the others without a pause if a member of that quorum %s', async (_fault, conduct) => {
+    replicas.conduct[0] = conduct
+    expect(await expectWholePage()).toBe(3)
+  })
+
+  test('waits only once for a member that has frozen', async () => {
+    replicas.conduct[0] = { before: never }
+    hasTimers = true
+    expect(await expectWholePage()).toBe(3)
+    hasTimers = false
+    expect(await expectWholePage()).toBe(2)
   })
 })
 
