@@ -105,7 +105,7 @@ export class SealedCluster {
   }
 
   async start(): Promise<Cipherlog> {
-    this.#nodes = this.software.cluster.startNodes(this.nodes, this.#options)
+    this.#nodes = this.software.cluster.startNodes(this.nodes, { startWith: this.#options.startWith })
     this.#pids = (await this.#nodes).map(({ pid }) => pid)
     this.#log = await this.connect()
     return this.#log
@@ -130,7 +130,7 @@ export class SealedCluster {
   async restart(node: number): Promise<void> {
     const others = await this.#running()
     this.#nodes = this.software.cluster
-      .startNodes([this.nodes[node]!], this.#options)
+      .startNodes([this.nodes[node]!], { startWith: this.#options.startWith })
       .then(([again]) => others.with(node, again!))
     this.#pids = (await this.#nodes).map(({ pid }) => pid)
   }

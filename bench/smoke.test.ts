@@ -165,7 +165,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json', '--release', 'a354453f'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
-    expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 2, 3])
+    expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 2, 3, 4])
     expect(rest).toEqual([])
   })
 

@@ -10,19 +10,22 @@ import { fill, namespaceOf, prepareWindow, type Window, type WindowFigures, type
 
 const gets = { writes: 0, keys: 'zipfian', scans: false, callers: 16, raw: false } as const
 const puts = { ...gets, writes: 1, keys: 'uniform' } as const
-/** Those that overwrite come last, so that the others find the same log on every side. */
+/**
+ * Those that overwrite follow the gets, which so find the same log on every side. The scans come last, because their own set of records
+ * slows etcd's other rows.
+ */
 const workloads: Readonly<Record<string, Workload>> = {
   cached: { ...gets, title: 'cached gets', keys: 'cached' },
   uniform: { ...gets, title: 'uniform gets', keys: 'uniform' },
   new: { ...gets, title: 'uniform gets, new process', keys: 'uniform', isCold: true },
   C: { ...gets, title: 'C, Zipfian gets' },
-  E: { ...gets, title: 'E, short scans', writes: 0.05, scans: true },
   B: { ...gets, title: 'B, 5 % writes', writes: 0.05 },
   A: { ...gets, title: 'A, 50 % writes', writes: 0.5 },
   'put-1': { ...puts, title: 'puts, 1 caller', callers: 1 },
   'put-16': { ...puts, title: 'puts, 16 callers' },
   'put-256': { ...puts, title: 'puts, 256 callers', callers: 256 },
   'bytes-256': { ...puts, title: 'puts of bytes, 256 callers', callers: 256, raw: true },
+  E: { ...gets, title: 'E, short scans', writes: 0.05, scans: true },
 }
 
 /** V8 needs some seconds of a load to optimize its code, in the client and in the nodes. */
@@ -51,14 +54,11 @@ export const ycsb: Bench = {
     const chosen = Object.entries(workloads).flatMap(([name, each]) =>
       choices.only?.includes(name) === false ? [] : [each],
     )
-    const { plain, early, others, deployments } = await startSides(
-      context,
-      records,
-      new Set(chosen.map(({ scans }) => scans)),
-    )
+    const { plain, early, others, deployments, fillAll } = await startSides(context, records)
     const pids = [plain, ...others].flatMap((side) => side.pids)
     const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
-    for (const workload of chosen) {
+    for (const [row, workload] of chosen.entries()) {
+      if (workload.scans !== chosen[row - 1]?.scans) await fillAll(workload.scans)
       // A host's speed drifts by more than two versions differ, so the sides alternate often.
       const [slices, ms] = quick ? [1, 300] : workload.isCold === true ? [1, 3000] : [3, 1000]
       const rounds = context.rounds * slices
@@ -110,22 +110,24 @@ export const ycsb: Bench = {
   },
 }
 
-async function startSides(context: BenchContext, records: number, scanned: ReadonlySet<boolean>) {
+async function startSides(context: BenchContext, records: number) {
   const { folder, scope, quick, say } = context
   const members = quick ? 1 : 3
   const loadProgram = await buildEtcdLoad(folder, new URL('./etcd-ycsb/main.go', import.meta.url))
   const deployments: Deployment[] = []
-  for (const software of await loadSoftware(context)) {
-    say(`filling ${software.name}`)
-    const deployment = await Deployment.create(software, join(folder, software.name), members, scope)
-    for (const scans of scanned) await fill(deployment, scans, records)
-    deployments.push(deployment)
-  }
-  say('filling etcd')
+  for (const software of await loadSoftware(context))
+    deployments.push(await Deployment.create(software, join(folder, software.name), members, scope))
   const servers = (
     await EtcdServers.createEach(join(folder, 'etcd'), [], { members, tls: false, loadProgram, scope })
   )[0]!
-  for (const scans of scanned) await servers.load({ fill: true, prefix: namespaceOf(scans), records, note: largeNote })
+  const fillAll = async (scans: boolean): Promise<void> => {
+    for (const deployment of deployments) {
+      say(`filling ${deployment.software.name}`)
+      await fill(deployment, scans, records)
+    }
+    say('filling etcd')
+    await servers.load({ fill: true, prefix: namespaceOf(scans), records, note: largeNote })
+  }
   const etcd: Side = {
     name: 'etcd',
     pids: servers.pids,
@@ -145,6 +147,7 @@ async function startSides(context: BenchContext, records: number, scanned: Reado
   const [checkout, ...released] = deployments
   return {
     deployments,
+    fillAll,
     plain: sideOf(checkout!),
     early: sideOf(checkout!, true),
     others: [etcd, ...released.map((each) => sideOf(each))],

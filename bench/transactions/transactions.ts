@@ -10,6 +10,7 @@ import { measured, ratio, type Measured, type Table } from '../report.ts'
 import { createKv, SealedCluster } from '../sealed.ts'
 import { loadSoftware, type Software } from '../size/software.ts'
 import { Accounts, creditNamespace } from './accounts.ts'
+import { watchedTransactions } from './watchers.ts'
 
 const levels = [1, 64]
 /** One caller makes few transfers, so V8 takes about ten seconds to optimize their code. */
@@ -33,9 +34,11 @@ interface Figures {
 export const transactions: Bench = {
   name: 'transactions',
   about: 'transfers between two keys, in one log and across two groups, against plain writes and the Txn of etcd',
-  takes: ['release'],
+  takes: ['only', 'release'],
+  rows: ['transfers', 'watchers'],
   async run(context) {
-    const { folder, quick, scope } = context
+    const { choices, folder, quick, scope } = context
+    const isChosen = (row: string): boolean => choices.only?.includes(row) ?? true
     const loadProgram = await buildEtcdLoad(folder)
     const options = { members: quick ? 1 : 3, tls: false, loadProgram, scope }
     const [etcd] = await EtcdServers.createEach(join(folder, 'etcd'), [], options)
@@ -53,7 +56,7 @@ export const transactions: Bench = {
     const transfersOf =
       (of: typeof bank): Side =>
       async (callers) => {
-        const cpu = async () => ownCpuSeconds() + (await cpuSecondsOf(of.pids))
+        const cpu = async () => ownCpuSeconds() + (await cpuSecondsOf(of.cluster.pids))
         const before = await cpu()
         // The calls of the warm-up count too, as their CPU does.
         let calls = 0
@@ -78,16 +81,20 @@ export const transactions: Bench = {
         }),
     }
 
-    const oneLog = await inOneLog(context, sides, ofRelease)
+    const oneLog = isChosen('transfers') ? await inOneLog(context, sides, ofRelease) : undefined
     await accounts.checkAll()
     await etcd!.stop()
     await bank.split()
     await released?.split()
-    const tables = [
-      oneLog.table,
-      await acrossGroups(context, sides, oneLog.etcd, ofRelease),
-      await bystanders(context, sides),
-    ]
+    const tables: Table[] = []
+    if (oneLog !== undefined)
+      tables.push(
+        oneLog.table,
+        await acrossGroups(context, sides, oneLog.etcd, ofRelease),
+        await bystanders(context, sides),
+      )
+    if (isChosen('watchers'))
+      tables.push(await watchedTransactions(context, released ? [bank.cluster, released.cluster] : [bank.cluster]))
     await accounts.checkAll()
     return tables
   },
@@ -103,7 +110,7 @@ async function openBank(context: BenchContext, software: Software) {
     await spreadLeaders(cluster)
     await accounts.expectGroups()
   }
-  return { accounts, split, pids: cluster.pids }
+  return { accounts, split, cluster }
 }
 
 type Sides = Record<'transfers' | 'plain' | 'receipts' | 'puts' | 'etcd', Side>
