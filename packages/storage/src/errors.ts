@@ -14,7 +14,7 @@ export class StorageFailedError extends CipherlogError {
   /** Undefined: the operator has to examine the disk. Also in `details`. */
   readonly problem: StorageProblem | undefined
   constructor(what: string, cause: unknown) {
-    const problem = problemOf(cause)
+    const problem = storageProblemOf(cause)
     const message =
       problem === undefined
         ? `Writing ${what} failed; stop this node, check its disk, then start it again.`
@@ -37,7 +37,7 @@ const problems: readonly (readonly [problem: StorageProblem, codes: readonly str
 ]
 
 /** LevelDB's errors hold the system's message, but no code. */
-function problemOf(cause: unknown): StorageProblem | undefined {
+export function storageProblemOf(cause: unknown): StorageProblem | undefined {
   for (let error = cause; error instanceof Error; error = error.cause) {
     const { code, message } = error as NodeJS.ErrnoException
     const found = problems.find(([, codes, words]) => codes.includes(code ?? '') || words.test(message))

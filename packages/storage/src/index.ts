@@ -102,6 +102,7 @@ export {
   StateDamagedError,
   StorageClosedError,
   StorageFailedError,
+  storageProblemOf,
   opening,
   type StorageProblem,
   TrailDamagedError,

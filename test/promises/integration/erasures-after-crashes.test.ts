@@ -1,5 +1,5 @@
 /** Erasures of which a crash or the loss of a group has left no published command. */
-import { writeFile } from 'node:fs/promises'
+import { cp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { toHex } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
@@ -35,6 +35,9 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
   }
   await expect(cipherlog(`erase --export ${beside('list')}`)).rejects.toThrow('only in the write-ahead log')
   const restore = (more: string) => cipherlog(`--json restore ${beside('saved')} ${more}`)
+  await cp(cluster.nodes[0]!.dataDirectory, beside('damaged'), { recursive: true })
+  await writeFile(join(beside('damaged'), 'identity.json'), '{')
+  expect(await restore(`--dry-run --erasures ${beside('damaged')}`)).toContain('damaged was not searched for erasures')
   expect(await restore('--dry-run')).toMatch(/an erasure that no trail has yet/)
   expect(await restore(cluster.nodes[0]!.dataDirectory)).not.toMatch(/no trail has|may have returned/)
   await cipherlog('up --detach')

@@ -1,8 +1,7 @@
 /** Collects the facts for `judgeBody` from the states of a rescue that has begun at bases, and so has not seen the older leaves. */
-import { toHex } from '@cipherlog/core'
-import { group0, type BodyVerdict, type CommandBundle } from '@cipherlog/format'
+import type { BodyVerdict, CommandBundle } from '@cipherlog/format'
 import { judgeBody, type BodyFacts } from '@cipherlog/registry'
-import { descendantsOf, type Lineage, type RebuiltLog } from '../rebuilt-log.ts'
+import { precedes, type Lineage, type RebuiltLog } from '../rebuilt-log.ts'
 
 export interface StoredCommand {
   readonly log: Lineage
@@ -16,8 +15,8 @@ export function judgeByStates(
   serving: readonly RebuiltLog[],
   { lifetime, retention }: Pick<BodyFacts, 'lifetime' | 'retention'>,
 ): BodyVerdict {
-  const [head, later] = [bundle.heads[command]!, descendantsOf(log)]
-  const successors = log.name.group === toHex(group0) ? serving : serving.filter((each) => later.has(each))
+  const head = bundle.heads[command]!
+  const successors = serving.filter((each) => precedes(log, each))
   return judgeBody(head, {
     canErase: successors.every(({ ledger }) => ledger.erasures.canErase(head)),
     isErased: successors.some(({ ledger }) => ledger.erasures.of(leaf, bundle, [command]).length > 0),

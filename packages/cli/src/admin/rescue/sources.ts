@@ -22,6 +22,7 @@ import { unlessMissing } from '../../files.ts'
 import { withArchive } from '../../replay/archived-source.ts'
 import { manifestUnlessDamaged } from '../backup/kept-backups.ts'
 import { openCopiedWal } from './copied-wal.ts'
+import { damageIn, unlessDamaged } from './damage.ts'
 
 export interface SourceFolder {
   readonly name: string
@@ -199,15 +200,4 @@ async function newestSnapshot(folder: string): Promise<Pick<State, 'iterate'> & 
     },
     close: () => store.close(),
   }
-}
-
-function unlessDamaged<T>(read: () => Promise<T>, onDamage: (why: string) => void): Promise<T | undefined> {
-  return read().catch((error: unknown) => void onDamage(damageIn(error)))
-}
-
-/** The message of an error that a damaged disk explains. A full scratch folder, and any other error, is thrown again. */
-function damageIn(error: unknown): string {
-  const { code, message } = error as NodeJS.ErrnoException
-  if (code === undefined || /ENOSPC|No space left/.test(message)) throw error
-  return message
 }

@@ -32,8 +32,8 @@ export interface GroupCopy {
 export interface GroupErasures {
   /** The known erasures that the copy lacks. */
   readonly erasures: readonly Erasure[]
-  /** The data directory of a stopped node whose write-ahead log has a further one, which cannot be repeated. */
-  readonly unpublishedIn: string | undefined
+  /** They name the write-ahead logs that have a further erasure, which cannot be repeated, or that cannot be read. */
+  readonly warnings: readonly string[]
 }
 
 /**
@@ -55,10 +55,13 @@ export async function erasuresOfGroup(
   const erasuresOf = (all: typeof own) => joinChanges(all.filter((each) => each !== undefined)).erasures
   const ends = [...found, ...newer].flatMap((each) => each?.ends ?? []).filter(({ origin }) => origin === copy.origin)
   const nodes = [local.dataDir, ...(await dataDirectoriesIn(join(local.directory, 'nodes'))), ...sources.erasures]
-  return {
-    erasures: erasedAfter(copy, erasuresOf([...found, ...newer]), erasuresOf(own)),
-    unpublishedIn: await findUnpublishedErasure(nodes, [copy, ...ends], tmpdir()),
-  }
+  const warnings: string[] = []
+  const crashed = await findUnpublishedErasure(nodes, [copy, ...ends], tmpdir(), (message) => warnings.push(message))
+  if (crashed !== undefined)
+    warnings.push(
+      `The write-ahead log in ${crashed} has an erasure that no trail has yet, so its data may return. Repeat the last erasures afterwards, or restore the whole cluster from its nodes with \`cipherlog restore\`.`,
+    )
+  return { erasures: erasedAfter(copy, erasuresOf([...found, ...newer]), erasuresOf(own)), warnings }
 }
 
 /** The root log lists only what the restores of other groups have repeated. */

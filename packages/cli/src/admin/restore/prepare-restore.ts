@@ -82,7 +82,7 @@ export async function prepareRestore(
   // A rescue has applied the entries of its nodes, unless it ends earlier.
   const replayed = rebuilt.rescued?.plan.logs.map(({ origin, time }) => ({ origin, logTime: time + 1 })) ?? []
   const folders = [...others, ...options.sources.map(({ folder }) => folder)]
-  const crashed = await findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch)
+  const crashed = await findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch, options.warn)
   if (crashed !== undefined)
     options.warn(
       `The write-ahead log in ${crashed} has an erasure that no trail has yet, so its data may return. Restore with that folder as a further source, or repeat the last erasures before clients connect.`,

@@ -21,7 +21,7 @@ import { replayBackup } from '../backup/rebuild-backup.ts'
 const listsMax = 7
 
 /** A rebuilt group, ready to start. */
-export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'>, Pick<GroupErasures, 'unpublishedIn'> {
+export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'>, Pick<GroupErasures, 'warnings'> {
   /** For the operators to sign, in this order. The last one begins the group. */
   readonly operations: readonly KeyOperation[]
   readonly group: RestoredGroup
@@ -128,7 +128,7 @@ export async function rebuildGroup(
     group: { state: found.state, started },
     trails,
     partlyErased,
-    unpublishedIn: later.unpublishedIn,
+    warnings: later.warnings,
     erased: lists.reduce((sum, list) => sum + countListed(list), 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,

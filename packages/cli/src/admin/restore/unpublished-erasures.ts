@@ -10,6 +10,7 @@ import { errorCode } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import { lockDataDirectory, readIdentity } from '@cipherlog/storage'
 import { openCopiedWal } from '../rescue/copied-wal.ts'
+import { damageIn } from '../rescue/damage.ts'
 import { dataIn } from './changes-since.ts'
 
 type Ends = readonly { readonly origin: string; readonly logTime: number }[]
@@ -17,12 +18,14 @@ type Ends = readonly { readonly origin: string; readonly logTime: number }[]
 /**
  * @param sources - folders of nodes. Other paths are skipped.
  * @param ends - the logs that were searched for erasures.
+ * @param warn - names each log that cannot be read.
  * @returns the data directory of a stopped node that has an erasure beyond those ends.
  */
 export async function findUnpublishedErasure(
   sources: readonly string[],
   ends: Ends,
   scratch: string,
+  warn: (message: string) => void,
 ): Promise<string | undefined> {
   for (const node of new Set(sources.map(dataIn))) {
     if (!existsSync(join(node, 'wal'))) continue
@@ -31,7 +34,9 @@ export async function findUnpublishedErasure(
       if (!(await isRunning(node)) && (await hasErasureBeyond(node, ends, work))) return node
     } catch (error) {
       // The disk may be damaged, which is why there is a restore. An acknowledged entry is on other nodes too.
-      if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error
+      warn(
+        `The write-ahead log in ${node} was not searched for erasures, because it cannot be read: ${damageIn(error)}`,
+      )
     } finally {
       await rm(work, { recursive: true, force: true })
     }

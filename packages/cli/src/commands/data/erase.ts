@@ -256,7 +256,7 @@ async function exportErasures({ directory, output }: Context, file: string, from
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   const { findUnpublishedErasure } = await import('../../admin/restore/unpublished-erasures.ts')
-  const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir())
+  const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir(), (message) => output.warn(message))
   if (crashed !== undefined) {
     const message = `${file} has ${count} erasures, and lacks one that is only in the write-ahead log in ${crashed}. Start the nodes and export again, or restore with that folder as a further source.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)

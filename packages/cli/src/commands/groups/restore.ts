@@ -250,7 +250,7 @@ async function rebuildOnNode(
     )
     output.note(unknownErasures(rebuilt.logTime))
     const warnings = [
-      ...(rebuilt.unpublishedIn === undefined ? [] : [unpublishedErasure(rebuilt.unpublishedIn)]),
+      ...rebuilt.warnings,
       ...rebuilt.partlyErased.map((subject) => partlyErasedWarning(subject)),
       ...(await endedVersionWarnings(rebuilt.group.started.ledger, registry)),
     ]
@@ -291,6 +291,3 @@ async function submitRestore(
 /** The group has lost its majority, so no search can be sure to have its last erasures. */
 const unknownErasures = (logTime: number): string =>
   `Data that was erased after ${new Date(logTime).toISOString()} may have returned, unless a trail on these nodes, a newer backup or a source in --erasures has the erasure. Erase it again.`
-
-const unpublishedErasure = (node: string): string =>
-  `The write-ahead log in ${node} has an erasure that no trail has yet, so its data may return. Repeat the last erasures afterwards, or restore the whole cluster from its nodes with \`cipherlog restore\`.`
