@@ -178,12 +178,18 @@ test(
     await log.close()
     await cipherlog('down')
     returned.overwrite(returned.bytes)
+    const intact = bodyAt(1, replaced.position)
     for (const { position } of [replaced, live]) bodyAt(1, position).overwrite()
     fs.rmSync(ofNode(1, 'data/trail/trail-open'))
     await cipherlog('up', '--detach')
 
     const found = await losses()
     expect(found.positions).toEqual([replaced.position, live.position])
+    // The answer comes from a new search, and not from the node's last one.
+    intact.overwrite(intact.bytes)
+    expect((await losses()).positions).toEqual([live.position])
+    intact.overwrite()
+    expect((await losses()).positions).toEqual(found.positions)
     expect([returned.isZeros, bodyAt(1, erased.position).isZeros]).toEqual([false, true])
     expect((await attempt('cluster', 'accept-loss', '0123456789ab')).err).toContain('No node reports the loss')
     for (const _ of [1, 2])

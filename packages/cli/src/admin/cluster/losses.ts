@@ -43,9 +43,10 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
   // A node also reports the removed peers that its settings still name.
   const peers = (await admin.status()).peers.filter(({ voter, learner }) => voter || learner)
   let least = { leaves: Infinity, at: performance.now() }
+  let hasSearched = accepted.length > 0
   for (; ; await sleep(pollMs)) {
     const nodes = await Promise.all(
-      peers.map(async ({ peerId, peers: address }) => ({ peerId, ...(await reportOf(admin, address)) })),
+      peers.map(async ({ peerId, peers: address }) => ({ peerId, address, ...(await reportOf(admin, address)) })),
     )
     const all = nodes.flatMap(({ peerId, report }) => report?.losses.map((loss) => ({ peerId, loss })) ?? [])
     const leaves = nodes.reduce((sum, { report }) => sum + (report?.uncheckedLeaves ?? 0), 0)
@@ -58,12 +59,26 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
       onProgress(leaves)
       continue
     }
+    // A node knows only the result of its last search, during which the peer with a copy may have been down.
+    const lacking = nodes.filter(({ report }) => report?.losses.some(({ isAccepted }) => !isAccepted))
+    if (!hasSearched && lacking.length > 0) {
+      hasSearched = true
+      await Promise.all(lacking.map(({ address }) => post(admin, address, '/losses')))
+      continue
+    }
     const byName = Map.groupBy(all, ({ loss }) => `${loss.name} ${loss.isAccepted}`)
     return {
       losses: Array.from(byName.values(), (same) => ({ ...same[0]!.loss, nodes: same.map(({ peerId }) => peerId) })),
       unchecked: nodes.flatMap(({ peerId, obstacle }) => (obstacle === undefined ? [] : `node ${peerId} ${obstacle}`)),
     }
   }
+}
+
+/** @returns the status, or undefined if the node does not answer. */
+async function post(admin: Admin, address: string, path: string): Promise<number | undefined> {
+  const answer = await (await admin.replicaAt(address))?.backup(path, { method: 'POST' })
+  if (answer !== undefined) await buffer(answer.body)
+  return answer?.status
 }
 
 async function reportOf(
@@ -114,10 +129,9 @@ export async function acceptLosses(
   const { peers } = await admin.status()
   for (const { name, nodes } of losses.filter((loss) => names.includes(loss.name) && !loss.isAccepted)) {
     for (const { peerId, peers: address } of peers.filter((peer) => nodes.includes(peer.peerId))) {
-      const answer = await (await admin.replicaAt(address))?.backup(`/losses/${name}`, { method: 'POST' })
-      if (answer !== undefined) await buffer(answer.body)
+      const status = await post(admin, address, `/losses/${name}`)
       // With 409 the loss has changed meanwhile, or the node has taken the acceptance from the others. The result shows which.
-      if (answer?.status !== 204 && answer?.status !== 409)
+      if (status !== 204 && status !== 409)
         throw new CipherlogError('ERR_UNAVAILABLE', `Node ${peerId} has not accepted the loss; repeat this command.`)
     }
   }

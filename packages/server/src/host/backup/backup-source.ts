@@ -8,6 +8,7 @@
  * | `GET /backup/barrier` | a JSON number: the index in the root log that covers every acknowledged entry |
  * | `GET /backup/held` | {@link HeldGroups} as JSON |
  * | `GET /backup/losses` | the `LossReport` of this node as JSON |
+ * | `POST /backup/losses` | searches for copies again; until then the report counts their leaves as unchecked |
  * | `POST /backup/losses/NAME` | accepts a loss; 409 if this node has none of that name |
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
  * | `GET /backup/ceremonies/HASH`, `/backup/machines/HASH.mts`, `.mjs` | a file that the log names by its hash |
@@ -82,7 +83,16 @@ export interface BackupSourceOptions {
   readonly replica: string
   readonly groups: Pick<
     NodeGroups,
-    'root' | 'members' | 'find' | 'trailOf' | 'mendTile' | 'lackingLeaves' | 'losses' | 'acceptLoss' | 'localTrails'
+    | 'root'
+    | 'members'
+    | 'find'
+    | 'trailOf'
+    | 'mendTile'
+    | 'lackingLeaves'
+    | 'losses'
+    | 'searchAgain'
+    | 'acceptLoss'
+    | 'localTrails'
   >
   /** @param time - when a complete backup was made, in milliseconds. */
   readonly onDone: (time: number) => Promise<void>
@@ -121,6 +131,10 @@ export class BackupSource {
     }
     const [, ofBases] = /^bases\/([0-9a-f]{32})$/.exec(path ?? '') ?? []
     if (ofBases !== undefined) return this.#bases(method, ofBases)
+    if (method === 'POST' && path === 'losses') {
+      this.#options.groups.searchAgain()
+      return { status: 204 }
+    }
     const [, loss] = /^losses\/([0-9a-f]{12})$/.exec(path ?? '') ?? []
     if (method === 'POST' && loss !== undefined)
       return { status: (await this.#options.groups.acceptLoss(loss)) ? 204 : 409 }

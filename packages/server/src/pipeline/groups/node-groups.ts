@@ -178,7 +178,12 @@ export class NodeGroups {
     const trails = this.#running.trails?.all()
     // A trail that has not begun here has no gap to count.
     const absent = this.#missingCopies(false).filter(({ code }) => code !== 'member-gone').length * packLeaves
-    return trails && reportLosses(trails, this.#scrubber.damaged, this.trailHealth.missingLeaves + absent)
+    return trails && reportLosses(trails, this.#scrubber, this.trailHealth.missingLeaves + absent)
+  }
+
+  /** As {@link TrailScrubber.searchAgain}. */
+  searchAgain(): void {
+    this.#scrubber.searchAgain()
   }
 
   /** As {@link TrailScrubber.acceptLoss}. */

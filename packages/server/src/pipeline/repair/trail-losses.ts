@@ -22,7 +22,7 @@ export interface TrailLoss {
 }
 
 export interface LossReport {
-  /** Leaves that await a verdict, a backfill or a repair, apart from those with a named loss. */
+  /** Leaves that await a verdict, a backfill or a repair, apart from those with a named loss for which no search is wanted. */
   readonly uncheckedLeaves: number
   readonly losses: readonly TrailLoss[]
 }
@@ -42,16 +42,17 @@ export function lossOf({ origin }: Trail, bodies: readonly ErasedBodies[], isAcc
   return { name: toHex(sha256(utf8(`${origin} ${positions.join()}`)).subarray(0, 6)), origin, positions, isAccepted }
 }
 
-/** @param damaged - the tiles that await a repair. One whose heads are lost has no bodies to name. */
+/** The `damaged` tiles await a repair. One whose heads are lost has no bodies to name. */
 export function reportLosses(
   trails: readonly Trail[],
-  damaged: readonly DamagedTile[],
+  { damaged, searching }: Readonly<Record<'damaged' | 'searching', readonly DamagedTile[]>>,
   missingLeaves: number,
 ): LossReport {
   let uncheckedLeaves = missingLeaves
   const losses = trails.flatMap((trail) => {
     const { marks } = trail.store
-    const named = [...marks.lost.values()].filter((bodies) => bodies.length > 0).length
+    const inDoubt = new Set(searching.flatMap(({ origin, tile }) => (origin === trail.origin ? tile : [])))
+    const named = [...marks.lost].filter(([tile, bodies]) => bodies.length > 0 && !inDoubt.has(tile)).length
     const unmarked = damaged.filter(
       ({ origin, tile }) => origin === trail.origin && marks.marked.get(tile) !== 'open',
     ).length

@@ -34,6 +34,8 @@ export interface DamagedTile {
 interface Known extends DamagedTile {
   failures: number
   dueAt: number
+  /** Set until an attempt ends that has begun after {@link TrailRepairs.searchAgain}. */
+  search?: 'wanted' | 'begun' | undefined
   /** The files that attempts have replaced so far. They count as repaired only once the whole tile is. */
   readonly files: Set<string>
   /** The tile was open already, so this disk may not be at fault. */
@@ -72,6 +74,16 @@ export class TrailRepairs {
     return [...this.#known.values()].filter(({ failures }) => failures > 0)
   }
 
+  /** The tiles for which {@link searchAgain} has no result yet. */
+  get searching(): readonly DamagedTile[] {
+    return [...this.#known.values()].filter(({ search }) => search !== undefined)
+  }
+
+  /** Tries each tile once more without a pause, because a copy may have appeared since its last attempt. */
+  searchAgain(): void {
+    for (const known of this.#known.values()) known.search = 'wanted'
+  }
+
   get isWorking(): boolean {
     return this.#working !== undefined
   }
@@ -99,7 +111,9 @@ export class TrailRepairs {
     for (const trail of byOrigin.values()) this.#collect(trail)
     if (this.#working !== undefined) return
     const now = this.#options.clock.monotonic()
-    const due = [...this.#known.values()].filter(({ origin, dueAt }) => dueAt <= now && byOrigin.has(origin))
+    const due = [...this.#known.values()].filter(
+      ({ origin, dueAt, search }) => (dueAt <= now || search === 'wanted') && byOrigin.has(origin),
+    )
     const [next] = due.sort((a, b) => a.failures - b.failures)
     if (next === undefined) return
     this.#working = this.#repair(byOrigin.get(next.origin)!, next).then(() => {
@@ -130,6 +144,7 @@ export class TrailRepairs {
     const { origin, tile } = known
     const start = clock.monotonic()
     let hasChanged = false
+    known.search &&= 'begun'
     try {
       await onChange(trail, tile)
       await trail.store.repair(tile, trail.copies(tile), (path) => {
@@ -149,6 +164,7 @@ export class TrailRepairs {
       if (known.failures++ === 0)
         logger.warn({ err: error, origin }, 'a damaged file of a trail cannot be repaired yet')
     } finally {
+      if (known.search === 'begun') known.search = undefined
       if (hasChanged) await onChange(trail, tile).catch(onFatal)
     }
   }

@@ -94,6 +94,16 @@ export class TrailScrubber {
     return this.#repairs.failed
   }
 
+  /** As {@link TrailRepairs.searching}. */
+  get searching(): readonly DamagedTile[] {
+    return this.#repairs.searching
+  }
+
+  /** As {@link TrailRepairs.searchAgain}. */
+  searchAgain(): void {
+    this.#repairs.searchAgain()
+  }
+
   get health(): Omit<TrailHealth, 'missingLeaves'> {
     const { origin, tile, passedAt } = this.#position
     let [leaves, scrubbedLeaves] = [0, 0]
