@@ -100,7 +100,8 @@ export const groupsMutants: readonly Mutant[] = [
     caughtBy: 'many logs',
     firstSeed: 7,
     seeds: 15,
-    says: /Liveness/,
+    // No group serves the right range any more, which a reader may notice first.
+    says: /Liveness|has handed its data over/,
   },
   {
     name: 'old-directory-believed',

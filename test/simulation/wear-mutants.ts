@@ -23,7 +23,7 @@ export const wearMutants: readonly Mutant[] = [
     ],
     caughtBy: 'wear',
     seeds: 15,
-    says: /no whole trail on every replica|no (removal|erasure|read by a new client)/,
+    says: /no whole trail on every replica|no (removal|erasure|read by a new client|writes while a node is down)/,
   },
   {
     name: 'future-note-kept',

@@ -49,6 +49,6 @@ export const zerosMutants: readonly Mutant[] = [
     ],
     caughtBy: 'zeros',
     seeds: 15,
-    says: /whose erasure is confirmed|no (whole trail|replacement|history on the new node)/,
+    says: /whose erasure is confirmed|no (confirmed erasure|whole trail|replacement|history on the new node)/,
   },
 ]
