@@ -72,7 +72,7 @@ async function unsyncedBy(command: string, args: string[]): Promise<string[]> {
       .map((path) => `${what} ${relative(folder, path)}`)
   // A lock, a process id or a diagnostic log means nothing after a power cut.
   return [...kept(contents, 'content of'), ...kept(names, 'name of')].filter(
-    (each) => !/(lock|\.pid|[./]log)$/i.test(each),
+    (each) => !/(lock|\.pid|[./]log|\/LOG\.old)$/i.test(each),
   )
 }
 
