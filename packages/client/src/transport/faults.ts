@@ -62,14 +62,20 @@ export function lostRequest(): CipherlogError {
 export const isLostRequest = (error: CipherlogError): boolean => lostRequests.has(error)
 
 const ofOneReplica = new WeakSet<object>()
+const verified = new WeakSet<object>()
 
 export function noteLoneClaim(error: CipherlogError): void {
   ofOneReplica.add(error)
 }
 
+/** The client has proof of this error, so it is no mere claim even if only one replica has answered. */
+export function noteVerified(error: CipherlogError): void {
+  verified.add(error)
+}
+
 /** Whether a call has failed by the claim of one replica: the leader has refused a write, or the others did not answer a read. */
 export function isLoneClaim(error: unknown): boolean {
-  return ofOneReplica.has(error as object)
+  return ofOneReplica.has(error as object) && !verified.has(error as object)
 }
 
 /**

@@ -83,6 +83,19 @@ describe('read()', () => {
     expect(refusals).toBeGreaterThanOrEqual(4)
   })
 
+  test('a reader without a limit ends at a restore that the only remaining replica has proven', async () => {
+    const replicas = replicasOf(testLog.endpoints, 10_000, new JumpingClock())
+    const restored = new PolicyError('ERR_POLICY_GENERATION', 'x')
+    let attempts = 0
+    const read = async () => {
+      if (++attempts > 1) return 'repeated'
+      return replicas
+        .read((_, at) => Promise.reject(at === first ? restored : new CipherlogError('ERR_UNAVAILABLE', 'x')))
+        .finally(() => replicas.endGeneration(restored))
+    }
+    await expect(retryUntilAborted(replicas, Infinity, new AbortController().signal, read)).rejects.toBe(restored)
+  })
+
   test('finds a log that has moved off its known nodes, even if a node was replaced and the first look-up is stale', async () => {
     const lookUps = [[first], [third]]
     const replicas: Replicas = new Replicas({

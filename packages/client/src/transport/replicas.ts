@@ -26,7 +26,7 @@ import { noteFailedRequest } from '../model/value-problems.ts'
 import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import type { Connection, Dial, ReplicaStatus } from './connection.ts'
-import { faultOf, WithoutAnswer } from './faults.ts'
+import { faultOf, noteVerified, WithoutAnswer } from './faults.ts'
 import { Answers, HedgeDelay, LostRequests, SignsOfLife } from './hedged-request.ts'
 import { NodeRoutes, type NamedNode } from './node-routes.ts'
 import { signing } from './signed-connection.ts'
@@ -182,6 +182,7 @@ export class Replicas {
   }
 
   endGeneration(error: PolicyError): void {
+    noteVerified(error)
     this.#restored = error
   }
 
