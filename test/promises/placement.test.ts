@@ -67,6 +67,8 @@ afterAll(async () => {
 test('a cancelled move leaves the members as they were, and no copy on the new node', async () => {
   await expect(groups('cancel', group)).rejects.toThrow('has never moved')
   await groups('move', group, '--from', '3')
+  // A node that returns before it has given up its replica needs no copy.
+  await expect.poll(() => nodes[2]!.groups.members.length, patience).toBe(1)
   for (let n = 0; n < 24; n++) await log.kv('orders').put(`large ${n}`, new Uint8Array(500_000).fill(n))
   const hasSnapshot = async ({ groups: { members } }: RunningNode) =>
     members[1]!.stateBytes > 12e6 || void (await members[1]!.ownSnapshots.request(true))
