@@ -120,11 +120,11 @@ export const racing = {
         const found = step.settles === 'lookUp' ? await other.lookUp(unknown.bytes) : undefined
         return found ?? (step.settles === 'resend' ? unknown.resend() : other.resume(unknown.bytes))
       }
-      // The bundle may have been sealed under an old key, or for a log that has ended. It is then never applied.
+      // The bundle may have been sealed or signed with an old key, or for a log that has ended. It is then never applied.
       const done = await (
         outcome instanceof CommandOutcomeUnknownError ? settle(outcome) : Promise.resolve(outcome as Done)
       ).catch((error: unknown) =>
-        assert.match(codeOf(error) ?? String(error), /^ERR_(REJECTED_|GROUP_ENDED)/, 'the end of a late put'),
+        assert.match(codeOf(error) ?? String(error), /^ERR_(REJECTED_|GROUP_ENDED|SIGNATURE)/, 'the end of a late put'),
       )
       if (done !== undefined) record(scene, { by: 'fresh' }, [write], [done])
       await checkGet(scene, await scene.handle('fresh'), step)
