@@ -14,6 +14,9 @@ import type { SweepProgress } from './sweep-progress.ts'
 /** No trail has this leaf. So a node of any release confirms it only when it has no trail, replica or entry of the log. */
 export const wholeLog = Number.MAX_SAFE_INTEGER
 
+/** The confirmation of a node from an earlier run. */
+const storedAnswer = { index: 0, isClear: true }
+
 interface Questions {
   /** The last order that the group has answered. Each move ends with one, so all nodes are then asked again. */
   order: number | undefined
@@ -46,13 +49,17 @@ export class FormerMembers {
       questions.nodes.clear()
     }
     const { configuration, commitIndex } = member.replicator.status()
-    const taking = [...configuration.voters, ...configuration.learners, ...configuration.votersOutgoing]
+    const staying = [...configuration.voters, ...configuration.learners]
+    const taking = [...staying, ...configuration.votersOutgoing]
     const { members } = signers.sets.at(-1)!.set
     return this.#options
       .nodes()
       .filter((node) => questions.order !== undefined || taking.includes(node))
       .filter((node) => {
         const isMember = members.some(({ peerId }) => toHex(peerId) === node)
+        // After a restart, the joint configuration in which a node left can apply again. Its stored answer is newer than that.
+        const isLeaving = !isMember && taking.includes(node) && !staying.includes(node)
+        if (isLeaving && questions.nodes.get(node) === storedAnswer) return true
         if (isMember || taking.includes(node)) questions.nodes.delete(node)
         else if (!questions.nodes.has(node)) questions.nodes.set(node, { index: commitIndex, isClear: false })
         return !isMember && questions.nodes.get(node)?.isClear !== true
@@ -64,7 +71,7 @@ export class FormerMembers {
     const stored = this.#options.progress.of(member.ledger.origin).clearNodes
     // A state that is being rebuilt may be at that order although the group has moved since.
     const clear = stored !== undefined && stored.order === order && !member.isRebuilding ? stored.nodes : []
-    return { order, hasSeenOrder: false, nodes: new Map(clear.map((node) => [node, { index: 0, isClear: true }])) }
+    return { order, hasSeenOrder: false, nodes: new Map(clear.map((node) => [node, storedAnswer])) }
   }
 
   problems(member: GroupMember): Problem[] {
