@@ -76,7 +76,8 @@ test.each([[[]], [['--fast']]])(
     // That backup was made a moment before.
     makeStale(files, workload.pathOf('tuesday', 'single'), `groups/${workload.groups[1]}`)
     await rm(join(files, 'backup.json'))
-    expect(await trial.restore(...options)).toEqual({ text: expect.stringContaining('from before that backup') })
+    const outcome = await trial.restore(...options)
+    expect(outcome, outcome.text).toEqual({ text: expect.stringContaining('from before that backup') })
   },
 )
 

@@ -61,6 +61,7 @@ export class Workload {
       try {
         await (day === 'monday' ? this.#monday() : this.#tuesday())
         await this.#log.close()
+        if (day === 'tuesday') await this.#restart()
         for (const kind of day === 'monday' ? [] : (['series', 'followed'] as const))
           await copy(this.pathOf('monday', kind), this.pathOf(day, kind))
         await this.#command('backup', this.pathOf(day, 'single'))
@@ -110,6 +111,15 @@ export class Workload {
     for (const each of this.names.values()) each.isErased ||= subjectOf(each) === 'leaver'
     this.lastWriteAt = Date.now()
     await this.#transfer('third')
+  }
+
+  /**
+   * The root log records its groups at a start, and then once a minute. A test needs two backups without a record between them, and
+   * the writes of Tuesday take about a minute.
+   */
+  async #restart(): Promise<void> {
+    await this.#command('down')
+    await this.#command('up', '--detach')
   }
 
   async #write(prefix: string, count: number): Promise<void> {
