@@ -61,6 +61,7 @@ export class Scene {
     hasVectors: false,
     hasKit: false,
     hasForgery: false,
+    hasChangedKey: false,
   }
   readonly kept = {
     /** Pieces of what was sent for each position. */

@@ -44,6 +44,7 @@ export const keys = {
   changeKey: operation('change', 1, {}, async (scene) => {
     try {
       await (await scene.handle('admin')).changeKey({ onWarning: scene.safe.heed })
+      scene.history.hasChangedKey = true
     } catch (error) {
       // A client changes its key at most once an hour.
       if (codeOf(error) !== 'ERR_REGISTRY_KEY_STATE') throw error
