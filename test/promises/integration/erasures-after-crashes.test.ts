@@ -38,6 +38,9 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
   await cp(cluster.nodes[0]!.dataDirectory, beside('damaged'), { recursive: true })
   await writeFile(join(beside('damaged'), 'identity.json'), '{')
   expect(await restore(`--dry-run --erasures ${beside('damaged')}`)).toContain('damaged was not searched for erasures')
+  await expect(cipherlog(`erase --export ${beside('list')} --from ${beside('damaged')}`)).rejects.toThrow(
+    /may lack others.*damaged was not searched/s,
+  )
   expect(await restore('--dry-run')).toMatch(/an erasure that no trail has yet/)
   expect(await restore(cluster.nodes[0]!.dataDirectory)).not.toMatch(/no trail has|may have returned/)
   await cipherlog('up --detach')

@@ -256,9 +256,14 @@ async function exportErasures({ directory, output }: Context, file: string, from
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   const { findUnpublishedErasure } = await import('../../admin/restore/unpublished-erasures.ts')
-  const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir(), (message) => output.warn(message))
+  const unsearched: string[] = []
+  const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir(), (why) => unsearched.push(why))
   if (crashed !== undefined) {
     const message = `${file} has ${count} erasures, and lacks one that is only in the write-ahead log in ${crashed}. Start the nodes and export again, or restore with that folder as a further source.`
+    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
+  }
+  if (unsearched.length > 0) {
+    const message = `${file} has ${count} erasures, and may lack others. Export to the same file again, with --from and another node. ${unsearched[0]}`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
