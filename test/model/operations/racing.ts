@@ -121,12 +121,12 @@ export const racing = {
         return found ?? (step.settles === 'resend' ? unknown.resend() : other.resume(unknown.bytes))
       }
       // The bundle may have been sealed or signed with an old key, or for a log that has ended. It is then never applied.
-      const refusal = scene.history.hasChangedKey ? /^ERR_(REJECTED_|GROUP_ENDED|SIGNATURE)/ : /^ERR_(REJECTED_|GROUP_ENDED)/
+      const refusal = scene.history.hasChangedKey
+        ? /^ERR_(REJECTED_|GROUP_ENDED|SIGNATURE)/
+        : /^ERR_(REJECTED_|GROUP_ENDED)/
       const done = await (
         outcome instanceof CommandOutcomeUnknownError ? settle(outcome) : Promise.resolve(outcome as Done)
-      ).catch((error: unknown) =>
-        assert.match(codeOf(error) ?? String(error), refusal, 'the end of a late put'),
-      )
+      ).catch((error: unknown) => assert.match(codeOf(error) ?? String(error), refusal, 'the end of a late put'))
       if (done !== undefined) record(scene, { by: 'fresh' }, [write], [done])
       await checkGet(scene, await scene.handle('fresh'), step)
     },
