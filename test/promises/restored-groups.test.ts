@@ -169,11 +169,13 @@ test('a program whose write was lost in a restore is told so, until it writes ag
   }
   await using stopped = await connect(groupsIn(ofReader))
   const evidence = { code: 'ERR_POLICY_RESTORED', details: { origin: position.split('#')[0], generation } }
+  await expect(stopped.ready()).rejects.toMatchObject(evidence)
   await expect(stopped.kv('orders').get('kept')).rejects.toMatchObject(evidence)
   await expect(stopped.kv('orders').put('other', 1)).rejects.toMatchObject(evidence)
 
   // The writer has verified no checkpoint with its lost writes.
   await using after = await connect(groupsIn(saved))
+  await after.ready()
   const orders = after.kv('orders')
   expect(await orders.get('kept')).toMatchObject({ value: 'old' })
   await expect(orders.get('lost')).rejects.toMatchObject({ code: 'ERR_POLICY_RESTORED', details: { position } })

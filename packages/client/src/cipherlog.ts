@@ -729,7 +729,7 @@ export class Cipherlog {
         if (answer.leaderId === undefined) throw new NotLeaderError(undefined)
         return answer
       })
-      // The directory is fetched only if a node is down.
+      await this.view.logs.requireNoLosses()
       if (status.peers.some(({ connected }) => !connected))
         requireMajorities(await this.view.logs.servingGroups(), status)
       if (this.identity !== undefined) await checkMayWrite(this.identity, this.view)

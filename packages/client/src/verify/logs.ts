@@ -169,6 +169,17 @@ export class Logs {
     )
   }
 
+  /** Fetches the first directory after a restore. @throws PolicyError `ERR_POLICY_RESTORED` if a group has lost verified leaves. */
+  async requireNoLosses(): Promise<void> {
+    if (this.areMany && this.#directory === undefined && this.#mayHaveLosses) await this.#renewPart()
+  }
+
+  /** A restore that the trust policy does not name may have lost leaves of any group. */
+  get #mayHaveLosses(): boolean {
+    const { generation, trustPolicy } = this.#options.view.current.policy
+    return generation > trustPolicy.generation
+  }
+
   /** The groups that serve data, from a newly fetched directory. A cluster with one log has none, and no replica is asked. */
   async servingGroups(): Promise<GroupEntry[]> {
     return this.areMany ? (await this.renew()).entries.filter(({ successors }) => successors === undefined) : []
@@ -316,9 +327,7 @@ export class Logs {
   /** Asks for the newest entries of all logs that this client knows, and of the groups that serve its routing keys. */
   #renewPart(): Promise<Directory> {
     const { view, replicas } = this.#options
-    const { generation, trustPolicy } = view.current.policy
-    // A restore that the trust policy does not name may have lost leaves of any group.
-    if (generation > trustPolicy.generation) this.#partKeys = undefined
+    if (this.#mayHaveLosses) this.#partKeys = undefined
     this.#renewing ??= replicas
       .read((connection) => Directory.fetch(connection, view, this.#partKeys))
       .then(async (directory) => {
