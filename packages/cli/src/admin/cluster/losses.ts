@@ -44,6 +44,7 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
   const peers = (await admin.status()).peers.filter(({ voter, learner }) => voter || learner)
   let least = { leaves: Infinity, at: performance.now() }
   let hasSearched = accepted.length > 0
+  const stale: string[] = []
   for (; ; await sleep(pollMs)) {
     const nodes = await Promise.all(
       peers.map(async ({ peerId, peers: address }) => ({ peerId, address, ...(await reportOf(admin, address)) })),
@@ -63,13 +64,16 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
     const lacking = nodes.filter(({ report }) => report?.losses.some(({ isAccepted }) => !isAccepted))
     if (!hasSearched && lacking.length > 0) {
       hasSearched = true
-      await Promise.all(lacking.map(({ address }) => post(admin, address, '/losses')))
+      for (const { peerId, address } of lacking) if ((await post(admin, address, '/losses')) !== 204) stale.push(peerId)
       continue
     }
     const byName = Map.groupBy(all, ({ loss }) => `${loss.name} ${loss.isAccepted}`)
     return {
       losses: Array.from(byName.values(), (same) => ({ ...same[0]!.loss, nodes: same.map(({ peerId }) => peerId) })),
-      unchecked: nodes.flatMap(({ peerId, obstacle }) => (obstacle === undefined ? [] : `node ${peerId} ${obstacle}`)),
+      unchecked: nodes.flatMap(({ peerId, obstacle }) => {
+        if (obstacle !== undefined) return `node ${peerId} ${obstacle}`
+        return stale.includes(peerId) ? `node ${peerId} has not searched for copies again` : []
+      }),
     }
   }
 }
