@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { command, open } from '../../conformance/verifier/live-cluster.ts'
 import { startProcesses, type ProcessOptions } from '../../integration/processes.ts'
+import { entriesOnDisk, flipBit } from '../../support/wal-files.ts'
 
 async function start(options: ProcessOptions) {
   const cluster = await startProcesses(options)
@@ -31,6 +32,8 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
     idleMarkMs = 60_000
     await cluster.start(1)
     await log.kv('people').erase('ada')
+    // Damage to the last entry would look like a torn write.
+    await log.kv('people').put('cy', 'secret')
     await cluster.kill(1)
   }
   await expect(cipherlog(`erase --export ${beside('list')}`)).rejects.toThrow('only in the write-ahead log')
@@ -41,6 +44,11 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
   await expect(cipherlog(`erase --export ${beside('list')} --from ${beside('damaged')}`)).rejects.toThrow(
     /may lack others.*damaged was not searched/s,
   )
+  const erasure = (await entriesOnDisk(cluster.nodes[0]!)).at(-2)!
+  await flipBit(erasure)
+  await expect(cipherlog(`erase --export ${beside('list')}`)).rejects.toThrow('which may be erasures')
+  expect(await restore('--dry-run')).toMatch(/"mayHaveReturned":\["erasures"\]/)
+  await flipBit(erasure)
   expect(await restore('--dry-run')).toMatch(/an erasure that no trail has yet/)
   expect(await restore(cluster.nodes[0]!.dataDirectory)).not.toMatch(/no trail has|may have returned/)
   await cipherlog('up --detach')

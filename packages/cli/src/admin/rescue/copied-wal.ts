@@ -6,5 +6,7 @@ import { copyFolderWithHoles, createFileWal, type WalIdentity } from '@cipherlog
 export async function openCopiedWal(dataDirectory: string, work: string, identity: WalIdentity) {
   await copyFolderWithHoles(join(dataDirectory, 'wal'), join(work, 'wal'), { durable: false })
   const wal = await createFileWal(join(work, 'wal'), { identity })
-  return { wal, contents: await wal.open() }
+  const contents = await wal.open()
+  const hasLostRecords = contents.groups.some((group) => contents.group(group).recovery?.reason === 'headersLost')
+  return { wal, contents, hasLostRecords }
 }

@@ -140,9 +140,12 @@ async function openNode(
   const work = await mkdtemp(join(scratch, 'node-'))
   const found = await trailsIn(folder)
   const openEntries = async () => {
-    const { wal, contents } = await openCopiedWal(folder, work, { ...(await readIdentity(folder)), cluster })
+    const { wal, contents, hasLostRecords } = await openCopiedWal(folder, work, {
+      ...(await readIdentity(folder)),
+      cluster,
+    })
     defer(() => wal.close())
-    if (contents.groups.some((group) => contents.group(group).recovery?.reason === 'headersLost')) {
+    if (hasLostRecords) {
       onGap(`The write-ahead log of ${name} has lost records, so its newest writes may be missing.`)
     }
     return heldEntries(wal, contents)

@@ -82,7 +82,11 @@ export async function prepareRestore(
   // A rescue has applied the entries of its nodes, unless it ends earlier.
   const replayed = rebuilt.rescued?.plan.logs.map(({ origin, time }) => ({ origin, logTime: time + 1 })) ?? []
   const folders = [...others, ...options.sources.map(({ folder }) => folder)]
-  const crashed = await findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch, options.warn)
+  const unsearched: string[] = []
+  const crashed = await findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch, (why) =>
+    unsearched.push(why),
+  )
+  for (const why of unsearched) options.warn(why)
   if (crashed !== undefined)
     options.warn(
       `The write-ahead log in ${crashed} has an erasure that no trail has yet, so its data may return. Restore with that folder as a further source, or repeat the last erasures before clients connect.`,
@@ -92,7 +96,7 @@ export async function prepareRestore(
     rebuilt.rescued?.plan.logs.filter(({ serves, lost }) => serves && lost > 0).map(({ time }) => time) ?? []
   const searchedUntil = Math.min(found.searchedUntil, ...cutAt)
   const unknown = new Set(await unknownTo(options, rebuilt, old, found))
-  if (crashed !== undefined) unknown.add('erasures')
+  if (crashed !== undefined || unsearched.length > 0) unknown.add('erasures')
   const lost = { ...found, searchedUntil, mayHaveReturned: [...unknown] }
   const room = roomBeside(rebuilt.policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0)
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })

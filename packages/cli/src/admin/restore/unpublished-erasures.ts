@@ -18,7 +18,7 @@ type Ends = readonly { readonly origin: string; readonly logTime: number }[]
 /**
  * @param sources - folders of nodes. Other paths are skipped.
  * @param ends - the logs that were searched for erasures.
- * @param warn - names each log that cannot be read.
+ * @param warn - names each log that cannot be read, or whose damage may hide an erasure.
  * @returns the data directory of a stopped node that has an erasure beyond those ends.
  */
 export async function findUnpublishedErasure(
@@ -31,7 +31,9 @@ export async function findUnpublishedErasure(
     if (!existsSync(join(node, 'wal'))) continue
     const work = await mkdtemp(join(scratch, 'cipherlog-wal-'))
     try {
-      if (!(await isRunning(node)) && (await hasErasureBeyond(node, ends, work))) return node
+      const found = (await isRunning(node)) ? undefined : await searchBeyond(node, ends, work)
+      if (found === 'erasure') return node
+      if (found === 'damage') warn(`The write-ahead log in ${node} has damaged entries, which may be erasures.`)
     } catch (error) {
       // The disk may be damaged, which is why there is a restore. An acknowledged entry is on other nodes too.
       warn(
@@ -50,8 +52,9 @@ const isRunning = (node: string): Promise<boolean> =>
     (error: unknown) => errorCode(error) === 'ERR_DATA_DIR_LOCKED',
   )
 
-async function hasErasureBeyond(node: string, ends: Ends, work: string): Promise<boolean> {
-  const { wal, contents } = await openCopiedWal(node, work, await readIdentity(node))
+async function searchBeyond(node: string, ends: Ends, work: string): Promise<'erasure' | 'damage' | undefined> {
+  const { wal, contents, hasLostRecords } = await openCopiedWal(node, work, await readIdentity(node))
+  let isDamaged = hasLostRecords
   try {
     for (const [group, { refs, payload }] of heldEntries(wal, contents)) {
       const searched = ends.filter(({ origin, logTime }) => origin.split('/').at(-2) === group && logTime > 0)
@@ -61,12 +64,14 @@ async function hasErasureBeyond(node: string, ends: Ends, work: string): Promise
       const lastMark = refs.findLastIndex(({ kind, time }) => kind === entryKinds.mark && time <= until)
       for (const { kind, index, time } of refs.slice(lastMark + 1)) {
         if (kind !== entryKinds.commandBundle || time < until) continue
-        const proposal = proposalOf(kind, await payload(index))
+        const bytes = await payload(index)
+        isDamaged ||= bytes === undefined
+        const proposal = proposalOf(kind, bytes)
         const bundle = proposal && unlessInvalid(() => bundleIn(proposal.signed))
-        if (bundle?.heads.some(({ op }) => op === 'erase') === true) return true
+        if (bundle?.heads.some(({ op }) => op === 'erase') === true) return 'erasure'
       }
     }
-    return false
+    return isDamaged ? 'damage' : undefined
   } finally {
     await wal.close()
   }
