@@ -20,7 +20,7 @@ export async function recordRepeated(
 
 /**
  * Leaves out the erasures that a backup has already applied, although they were found at a position that it lacks. The other
- * repetitions are replaced by their originals.
+ * repetitions are replaced by their originals. A recorded original with a position counts as found, because its nodes may be gone.
  * @param rootPrefix - the origin of the root log without its generation.
  */
 export async function withoutApplied(
@@ -42,9 +42,14 @@ export async function withoutApplied(
       if (original.position !== undefined && !isAfterBackup({ position }, endOf)) applied.add(lineOf(original))
     }
   }
-  return found
-    .flatMap((each) => originals.get(lineOf(each)) ?? each)
-    .filter((each) => isAfterBackup(each, endOf) && !applied.has(lineOf(each)))
+  const known = found.flatMap((each) => originals.get(lineOf(each)) ?? each)
+  const lines = new Set(known.map(lineOf))
+  for (const original of [...originals.values()].flat()) {
+    if (original.position === undefined || lines.has(lineOf(original))) continue
+    lines.add(lineOf(original))
+    known.push(original)
+  }
+  return known.filter((each) => isAfterBackup(each, endOf) && !applied.has(lineOf(each)))
 }
 
 const lineOf = (erasure: Erasure): string => formatErasures([erasure])
