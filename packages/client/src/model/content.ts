@@ -127,7 +127,8 @@ export function decodeContent(content: Uint8Array): Content {
 export function decodeAnyContent(content: Uint8Array): Content {
   let decoded: unknown
   try {
-    decoded = decode(plainBytes(content), {
+    // cbor2 returns views of its input, which may lie in a buffer that the next value overwrites.
+    decoded = decode(plainBytes(content).slice(), {
       cde: true,
       // cbor2 counts two for each level, and one for a tag. The array of name and value is one level.
       maxDepth: 2 * (depthMax + 1) + 1,

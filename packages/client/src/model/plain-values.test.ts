@@ -73,6 +73,15 @@ test('the fast path gives the bytes and the refusals of cbor2, under old and new
   fc.assert(fc.property(value, fc.constantFrom(2, 5), expectSameEncoding), { seed, numRuns: 3000 })
 })
 
+test('neither decoder returns a view of a short content, which the next value overwrites', () => {
+  for (const decode of [decodeContent, decodeAnyContent]) {
+    const content = encodeContent('n', { bytes: Uint8Array.of(1, 2) }, 5)
+    const decoded = decode(content)
+    content.fill(0)
+    expect(decoded.value).toEqual({ bytes: Uint8Array.of(1, 2) })
+  }
+})
+
 test('the fast path reads what cbor2 reads, also from altered encodings', () => {
   const edit = fc.tuple(fc.nat(), fc.nat(1), fc.uint8Array({ maxLength: 2 }))
   fc.assert(
