@@ -2,7 +2,7 @@
 // count for nothing.
 import { describe, expect, it } from 'vitest'
 import { confStateOf } from './membership.ts'
-import { a, b, c, defaults, refsOf, TestNode } from './raft.fixture.ts'
+import { a, b, c, defaults, refsOf, snapshotOf, TestNode } from './raft.fixture.ts'
 import { Raft } from './raft.ts'
 
 const solo = { voters: [a] }
@@ -69,6 +69,16 @@ describe('a message waits for the disk', () => {
       { to: b, term: 2, lastLogIndex: 2 },
       { to: c, term: 2, lastLogIndex: 2 },
     ])
+  })
+
+  it('entries that a snapshot replaces during their write are acknowledged only with that snapshot', () => {
+    const node = new TestNode({ term: 1 })
+    node.receive({ type: 'append', from: b, prevLogIndex: 0, prevLogTerm: 0, leaderCommit: 0, entries: refsOf([1]) })
+    node.receive({ type: 'snapshot', from: b, meta: snapshotOf(5, 1, confStateOf([a, b, c])) })
+    node.step({ type: 'appended', ioId: 1 })
+    expect(node.sent('appendResp')).toEqual([])
+    node.persist()
+    expect(node.sent('appendResp')).toMatchObject([{ accepted: true, index: 5 }])
   })
 
   it('an accepted append is acknowledged once its entries are durable', () => {

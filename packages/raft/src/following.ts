@@ -108,6 +108,8 @@ export class Following {
     core.proposals.overwritten(core.log.firstIndex)
     // The new log keeps only the committed entries among those on disk and in pending writes.
     core.writes.truncateFrom(core.commit + 1)
+    // Unlike a conflict, a snapshot can replace entries that were accepted in this term. Its own acknowledgement covers them.
+    core.writes.withdrawFrom(core.commit + 1)
     core.log.restore(meta)
     core.reconfiguration.restore(meta.confState, meta.index)
     core.out.install(meta)

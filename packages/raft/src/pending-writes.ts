@@ -20,7 +20,7 @@ interface Write {
   /** The snapshot that this write installs. */
   readonly snapshot: SnapshotMeta | undefined
   /** Messages that depend on this write or an earlier one. */
-  readonly held: HeldMessage[]
+  held: HeldMessage[]
 }
 
 /** Result of a finished write: messages to send, and the newest snapshot that is now installed. */
@@ -71,6 +71,13 @@ export class PendingWrites {
   truncateFrom(index: number): void {
     this.#durableIndex = Math.min(this.#durableIndex, index - 1)
     for (const write of this.#writes) write.lastIndex = Math.min(write.lastIndex, index - 1)
+  }
+
+  /** Drops the waiting acknowledgements of entries from `index` on. */
+  withdrawFrom(index: number): void {
+    for (const write of this.#writes) {
+      write.held = write.held.filter((message) => message.type !== 'appendResp' || message.index < index)
+    }
   }
 
   /** Records that write `ioId` and all earlier ones are durable. Ids that were seen before are ignored. */
