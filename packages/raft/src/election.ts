@@ -222,13 +222,16 @@ export class Election {
   }
 
   /**
-   * As in raft-rs: a longer log outweighs a lower priority, an equally long one does not. A campaign at the leader's
-   * request is always accepted.
+   * Priority decides only between equal logs, and only if this replica could win instead. Otherwise it and the candidate
+   * could refuse each other forever. A campaign at the leader's request is always accepted.
    */
   #defersTo(message: PreVoteMessage | VoteMessage): boolean {
-    const { log, config } = this.#core
+    const { log, config, commit } = this.#core
     if (message.type === 'vote' && message.transfer === true) return true
-    return message.lastLogIndex > log.lastIndex || config.priority <= (message.priority ?? 0)
+    const hasSameLog = message.lastLogIndex === log.lastIndex && message.lastLogTerm === log.lastTerm
+    // Until it knows that a change of membership is committed, this replica may need voters that are gone.
+    const couldWin = hasSameLog && this.#promotable() && log.nextChange(commit) === undefined
+    return !couldWin || config.priority <= (message.priority ?? 0)
   }
 
   #request(term: number) {

@@ -1,7 +1,7 @@
 // Transferring leadership (Raft §3.10), stepping down, forgetting a leader.
 import { describe, expect, it } from 'vitest'
 import { confStateOf } from './membership.ts'
-import { a, b, c, d, TestNode } from './raft.fixture.ts'
+import { a, b, c, changeRef, d, TestNode } from './raft.fixture.ts'
 
 function leader(config = {}): TestNode {
   const node = new TestNode({ config: { checkQuorum: true, preVote: true, ...config } })
@@ -163,6 +163,20 @@ describe('priority in elections (raft-rs)', () => {
     node.receive({ ...request, ...fields })
     node.persist()
     expect(node.sent('voteResp')).toMatchObject([{ granted }])
+  })
+
+  it.each([
+    ['has a longer log of an older term', { log: [1, 1] }],
+    ['does not know that it is a voter', { log: [2], confState: { ...confStateOf([b, c]), learners: [a] } }],
+    [
+      'does not know whether a voter was removed',
+      { refs: [changeRef(2, 1, { transition: 'auto', changes: [{ type: 'remove', peer: c }] })] },
+    ],
+  ])('blocks no election if the preferred replica %s', (_, start) => {
+    const node = new TestNode({ config, ...start })
+    node.receive({ ...request, term: 3, lastLogTerm: 2 })
+    node.persist()
+    expect(node.sent('voteResp')).toMatchObject([{ granted: true }])
   })
 
   it('is included in vote requests', () => {

@@ -91,8 +91,8 @@ export interface RaftConfig {
    */
   readonly maxProbeBytes?: number
   /**
-   * Preference for leadership, from 0. A replica refuses its vote to one of lower priority whose log is not longer.
-   * Default: 0.
+   * Preference for leadership, from 0. A replica refuses its vote to one of lower priority whose log is not newer,
+   * if it could be elected itself. Default: 0.
    */
   readonly priority?: number
   /**
