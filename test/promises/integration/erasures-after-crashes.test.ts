@@ -32,8 +32,8 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
     idleMarkMs = 60_000
     await cluster.start(1)
     await log.kv('people').erase('ada')
-    // Damage to the last entry would look like a torn write.
-    await log.kv('people').put('cy', 'secret')
+    // A long flush waits for all earlier headers. Until then, the doublewrite file would repair damage to the erasure.
+    await log.kv('people').put('cy', 'x'.repeat(40_000))
     await cluster.kill(1)
   }
   await expect(cipherlog(`erase --export ${beside('list')}`)).rejects.toThrow('only in the write-ahead log')
