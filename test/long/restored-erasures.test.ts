@@ -1,5 +1,5 @@
 /** A restore from a backup that is older than an erasure does not bring the contents back, if anybody knows of it. */
-import { readFile, rename, rm } from 'node:fs/promises'
+import { glob, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
@@ -34,6 +34,10 @@ async function valuesNow(use: (log: Cipherlog) => Promise<void> = async () => {}
   } finally {
     await log.close()
   }
+}
+
+async function forgetRepeated(): Promise<void> {
+  for await (const path of glob(join(cluster.directory, 'repeated-erasures.*'))) await rm(path)
 }
 
 test('exactly the data that was erased after the backup stays erased after a restore', async () => {
@@ -78,12 +82,20 @@ test('exactly the data that was erased after the backup stays erased after a res
   expect((await cipherlog('down')).code).toBe(0)
   for (const name of ['nodes', 'nodes.0'])
     await rename(join(cluster.directory, name), join(cluster.directory, `lost-${name}`))
+  await forgetRepeated()
   const told = await cipherlog('restore', backup, '--nodes', '1', '--erasures', list)
   expect([told.code, told.err]).toEqual([0, expect.not.stringContaining('No node here can say')])
   expect(await valuesNow()).toEqual(left)
-  expect((await cipherlog('down')).code).toBe(0)
-  await rm(join(cluster.directory, 'nodes'), { recursive: true })
-  const blind = await cipherlog('restore', backup, '--nodes', '1')
-  expect([blind.code, blind.err]).toEqual([0, expect.stringContaining('No node here can say')])
-  expect(await valuesNow()).toEqual(['lives in London', 'was here', 'stays', 'written after her erasure'])
+
+  const restoreBlindly = async (): Promise<unknown[]> => {
+    expect((await cipherlog('down')).code).toBe(0)
+    await rm(join(cluster.directory, 'nodes'), { recursive: true })
+    const blind = await cipherlog('restore', backup, '--nodes', '1')
+    expect([blind.code, blind.err]).toEqual([0, expect.stringContaining('No node here can say')])
+    return valuesNow()
+  }
+  // The cluster directory has a record of the erasures that earlier restores have repeated.
+  expect(await restoreBlindly()).toEqual(left)
+  await forgetRepeated()
+  expect(await restoreBlindly()).toEqual(['lives in London', 'was here', 'stays', 'written after her erasure'])
 })
