@@ -22,6 +22,7 @@ export const fastPathList: readonly FastPath[] = [
   { name: 'native-sha256', ...inBoth('crypto/src/hash/sha256-node.ts', './twins/native-sha256.ts') },
   { name: 'node-tables', setting: 'CIPHERLOG_TUNING_SIGNATURE_TABLE_BYTES_MAX=0' },
   { name: 'cached-reads', inNodes: ['storage/src/disk/cached-reads.ts', './twins/cached-reads.ts'] },
+  { name: 'compiled-records', ...inBoth('core/src/compiled-record.ts', './twins/compiled-records.ts') },
   {
     name: 'head-templates',
     isForPutsOnly: true,
