@@ -191,6 +191,11 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'revokeKey', namespace: 'people', meanwhile: 'read' },
     put('veteran', 'people'),
   ),
+  'a repeated revocation of a key fails if the killed one arrives late': onOneNode({
+    op: 'revokeKey',
+    namespace: 'people',
+    killedAfter: 14,
+  }),
   'a second signing request destroys the secret of the first': onOneNode(
     { op: 'request', namespace: 'people', times: 2, submits: 1 },
     put('fresh', 'people'),

@@ -132,6 +132,21 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
   expect(await (await connect({ prover })).counter('revenue').read({ cell: 'today' })).toMatchObject({ value: 17n })
 })
 
+test('two readers can destroy a version at the same time, and both lose its secret', async () => {
+  const { operator, keyring, testLog } = await rules3()
+  const readers = [keyring, new Keyring()]
+  const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers })
+  await operator.rotateKey({ keyset, readers, graceMs: 0 })
+  await operator.retireKeyVersion(keyset, 1)
+  const haveSecret = () => readers.map((each) => each.keyVersion(testLog.trustPolicy.cluster, keyset, 1) !== undefined)
+  expect(haveSecret()).toEqual([true, true])
+  const events = await Promise.all(
+    readers.map((each) => operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [each] })),
+  )
+  expect(events.filter((event) => event !== undefined)).toHaveLength(1)
+  expect(haveSecret()).toEqual([false, false])
+})
+
 test('a version can be retired by a handle that has not yet seen its successor', async () => {
   const { operator, keyring, keyset, testLog, connect } = await rules3()
   const late = new Operator(await connect(), { signers: [testLog.genesis.operator] })

@@ -2,10 +2,10 @@
  * The life cycle of key versions: rotates those that are due, and destroys old ones (docs/reference/protocol.md "Key
  * versions").
  */
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import type { KeysetEntry } from '@cipherlog/registry'
+import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../verify/key-ages.ts'
 import type { Keyring } from '../keys/keyring.ts'
@@ -47,12 +47,19 @@ export async function destroyKeyVersion(
   { keyset, keyEpoch, readers }: Parameters<Operator['destroyKeyVersion']>[0],
 ): Promise<AppliedEvent | undefined> {
   const { log } = events
-  const { registry } = await log.view.refresh()
-  const isDestroyed = registry.keyset(keyset)?.versions.get(keyEpoch)?.end === keyEnds.destroyed
+  const isDestroyedIn = ({ registry }: { readonly registry: Registry }): boolean =>
+    registry.keyset(keyset)?.versions.get(keyEpoch)?.end === keyEnds.destroyed
+  const isDestroyed = isDestroyedIn(await log.view.refresh())
   if (!isDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers)
   const event = isDestroyed
     ? undefined
-    : await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed })
+    : await operator
+        .submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed })
+        .catch(async (error: unknown) => {
+          // Another reader, or an interrupted run, may have been faster.
+          if (errorCode(error) === 'ERR_REGISTRY_KEY_STATE' && isDestroyedIn(await log.view.refresh())) return undefined
+          throw error
+        })
   // A drafted event has no leaf. Its request may never be sent, so the secret stays until the call is repeated.
   if (Number.isNaN(event?.leaf)) {
     const message =

@@ -29,9 +29,10 @@ export async function removeClient(
   { onGroup, takeKeys: takes = true }: RemoveClientOptions,
 ): Promise<RemovedClient> {
   const revoke = () =>
-    events.submit({ type: 'revokeClient', client, reason }, { onGroup }).catch((error: unknown) => {
-      // Another operator was faster.
-      if (errorCode(error) === 'ERR_REGISTRY_REVOKED') return undefined
+    events.submit({ type: 'revokeClient', client, reason }, { onGroup }).catch(async (error: unknown) => {
+      if (errorCode(error) !== 'ERR_REGISTRY_REVOKED') throw error
+      // Another operator may have been faster, but a refusal is only the claim of one replica.
+      if (await events.log.view.find(({ registry }) => registry.client(client)?.revoked)) return undefined
       throw error
     })
   const event = (await findClient(events, client)).revoked === undefined ? await revoke() : undefined

@@ -1,5 +1,5 @@
 /** Changes of access through the library. A client's keyring decides whether it can still decrypt, and not a result. */
-import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, RefusedError, toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -135,6 +135,16 @@ test('revokeClient() says that the keys stay, and removeClient() takes them, how
     const { event, rotated } = await operator.removeClient(client, 'left')
     expect([event, rotated.length, await opened()]).toEqual([undefined, count, []])
   }
+})
+
+test('removeClient() fails if a replica only claims that the client is revoked already', async () => {
+  const { connect, testLog, client } = await scene([{ namespaces: 'pay', operations: ['put'] }])
+  const propose = () => Promise.reject(new RefusedError('ERR_REGISTRY_REVOKED', 'The client is revoked already.'))
+  const log = await connect({ dial: (...address) => ({ ...testLog.dial(...address), propose }) })
+  const operator = new Operator(log, { signers: [testLog.genesis.operator] })
+  await expect(operator.removeClient(client, 'left', { takeKeys: false })).rejects.toMatchObject({
+    code: 'ERR_REGISTRY_REVOKED',
+  })
 })
 
 test('an event that was built by hand warns of the key that it leaves, and a lasting difference is emitted once', async () => {
