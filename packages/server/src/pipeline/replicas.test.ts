@@ -1,9 +1,10 @@
 import { decode, equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
-import { confirmation, group0, policyChain, signedConfirmation, type TrustPolicy } from '@cipherlog/format'
+import { confirmation, group0, policyChain, signedConfirmation, verdicts, type TrustPolicy } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
+import { keyEvent } from '@cipherlog/testkit/paper-cluster'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { appliedOf, ledgerOptions, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { RaftCluster, type RaftNode } from './consensus/raft-cluster.fixture.ts'
@@ -101,6 +102,48 @@ describe('three replicas on Raft', () => {
     }
     for (const { faults } of benches.values()) expect(faults).toEqual([])
   }
+
+  describe('under a leader that applies later than its followers', () => {
+    const addClient = (name: string) => cluster.addClient(name, [{ namespaces: '*', operations: ['put'] }])
+
+    /** Holds the leader before a batch record, as a slow sum does, until the followers have published that record. */
+    async function holdLeader() {
+      const writer = await setUp()
+      await until(() => leader().ledger.openLeaves === 0, 'the batch is closed')
+      const { ledger } = leader()
+      const { promise: released, resolve: release } = Promise.withResolvers<void>()
+      const close = ledger.close.bind(ledger)
+      vi.spyOn(ledger, 'close').mockImplementation(async (...args) => {
+        if (ledger.openLeaves > 0) await released
+        return close(...args)
+      })
+      const treeSize = appliedOf(await propose(writer.bundle(writer.put('a')))).leaf + 2
+      const follower = [...benches.values()].find((bench) => bench !== leader())!
+      await allPublished(treeSize, [follower])
+      return { release, follower, seen: { treeSize, rootHash: await rootOf(follower, treeSize) } }
+    }
+
+    it('a key event may name the checkpoint of the followers, but no false one', async () => {
+      const { release, seen } = await holdLeader()
+      const eventAt = (rootHash: Uint8Array) =>
+        keyEvent(cluster.fixture.event(addClient('carol'), { seen: { ...seen, rootHash }, keep: false }))
+      const refusal = propose(eventAt(opaque('a fork', 32))).catch(errorCode)
+      const answer = propose(eventAt(seen.rootHash))
+      release()
+      expect(appliedOf(await answer).leaf).toBe(seen.treeSize)
+      expect(await refusal).toBe('ERR_REGISTRY_SEEN')
+    })
+
+    it('a session and a key event may follow an event that only the followers have applied', async () => {
+      const { release, follower, seen } = await holdLeader()
+      const first = propose(cluster.event(addClient('carol')))
+      await until(() => follower.ledger.treeSize > seen.treeSize, 'the follower knows the client')
+      const later = [new Writer(cluster, 'carol').open(), cluster.event(addClient('dave'))].map(propose)
+      release()
+      const answers = await Promise.all([first, ...later])
+      expect(answers.map((answer) => appliedOf(answer).verdicts)).toEqual([[], [verdicts.applied], []])
+    })
+  })
 
   describe('under a leader that lies about the read index', () => {
     const query = { namespace: 'orders', keys: [opaque('key a', 33)], nonce: new Uint8Array(16) }
