@@ -3,7 +3,15 @@
  *
  * Invariant: the sender of a call with a deadline sends nothing after that call has ended.
  */
-import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex, type Warning } from '@cipherlog/core'
+import {
+  CipherlogError,
+  equalBytes,
+  errorCode,
+  ProposalOutcomeUnknownError,
+  toHex,
+  VerificationError,
+  type Warning,
+} from '@cipherlog/core'
 import { entryKinds, roles, type KeyOperation } from '@cipherlog/format'
 import {
   buildKeyEvent,
@@ -38,6 +46,16 @@ import { EventDraft } from './signing-requests.ts'
  * names for 30 days.
  */
 const draftMs = 7 * 86_400_000
+
+/** The events that can end a right or a key, which a group that lacks them still accepts. */
+const restrictions: readonly KeyOperation['type'][] = [
+  'revokeClient',
+  'setGrants',
+  'changeClientKey',
+  'activateKeyVersion',
+  'compromiseKeyVersion',
+  'endKeyVersion',
+]
 
 /** The signed bytes of an operator's log entry, and its kind. */
 interface SignedEntry {
@@ -168,19 +186,42 @@ export class EventSender {
     const { published = true, inGroups = true, onGroup } = options
     const { view } = this.log
     const { event, digest } = decodeKeyEvent(signed)
-    const { leaf } = await this.#send({ kind: entryKinds.keyEvent, signed })
+    const { leaf, signedAnswer } = await this.#send({ kind: entryKinds.keyEvent, signed })
     this.report?.noteEvent(event.operation)
     const applied = { number: event.number, leaf, digest }
     if (!published) return applied
-    await view.past(leaf)
+    const proven = (await view.past(leaf)).registry.eventDigest(event.number)
+    if (proven === undefined || !equalBytes(proven, digest)) {
+      throw new VerificationError(
+        'ERR_VERIFY_APPLIED',
+        `A replica signed that key event ${event.number} is at leaf ${leaf}, but the log lacks it. Keep its answer as evidence, and send the event through another leader.`,
+        { details: { answer: signedAnswer } },
+      )
+    }
     onProven?.()
     if (!inGroups) return applied
-    const openGroups: string[] = []
-    for await (const group of groupsSynced(this.log, applied, { signal: this.#ended })) {
-      onGroup?.(group)
-      if (!group.follows) openGroups.push(group.group)
-    }
+    const openGroups = await this.#openGroups(event.number, onGroup, restrictions.includes(event.operation.type))
     return openGroups.length === 0 ? applied : { ...applied, openGroups }
+  }
+
+  /** For a call that finds its restriction on the root log already: waits until the groups have every proven event. */
+  async confirmInGroups(onGroup?: WaitOptions['onGroup']): Promise<void> {
+    if (!this.isDraft) await this.#openGroups(this.registry.head.number, onGroup, true)
+  }
+
+  /** Waits for the groups to sync an event, and returns those that have not done so in time. */
+  async #openGroups(number: number, onGroup: WaitOptions['onGroup'], isRestriction: boolean): Promise<string[]> {
+    const open: string[] = []
+    for await (const group of groupsSynced(this.log, { number }, { signal: this.#ended })) {
+      onGroup?.(group)
+      if (!group.follows) open.push(group.group)
+    }
+    if (open.length > 0 && isRestriction && onGroup === undefined) {
+      const seconds = (this.registry.groups?.registryAgeMsMax ?? 0) / 1000
+      const message = `These groups have not confirmed the change, and may accept the old keys and rights for up to ${seconds} s: ${open.toSorted().join(', ')}. Check that their nodes run and reach the root log.`
+      this.warn({ code: 'groups-unconfirmed', severity: 'warning', message })
+    }
+    return open
   }
 
   /** Proposes signed events one after the other. */

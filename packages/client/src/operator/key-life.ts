@@ -2,16 +2,17 @@
  * The life cycle of key versions: rotates those that are due, and destroys old ones (docs/reference/protocol.md "Key
  * versions").
  */
-import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import type { KeysetEntry, Registry } from '@cipherlog/registry'
+import type { KeysetEntry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../verify/key-ages.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { isSecretOf } from '../keys/version-secret.ts'
 import { envelopesNeeding } from '../values/rewrap.ts'
 import type { EventSender } from './event-sender.ts'
+import { isInEffect, submitOnce } from './final-events.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { localReaders } from './reader-keys.ts'
 
@@ -42,26 +43,16 @@ export async function rotateDueKeys(
 
 /** {@link Operator.destroyKeyVersion} describes it. */
 export async function destroyKeyVersion(
-  operator: Operator,
   events: EventSender,
   { keyset, keyEpoch, readers }: Parameters<Operator['destroyKeyVersion']>[0],
 ): Promise<AppliedEvent | undefined> {
   const { log } = events
-  const isDestroyedIn = ({ registry }: { readonly registry: Registry }): boolean =>
-    registry.keyset(keyset)?.versions.get(keyEpoch)?.end === keyEnds.destroyed
-  const isDestroyed = isDestroyedIn(await log.view.refresh())
-  if (!isDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers)
-  const event = isDestroyed
-    ? undefined
-    : await operator
-        .submit({ type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed })
-        .catch(async (error: unknown) => {
-          // Another reader, or an interrupted run, may have been faster.
-          if (errorCode(error) === 'ERR_REGISTRY_KEY_STATE' && isDestroyedIn(await log.view.refresh())) return undefined
-          throw error
-        })
-  // A drafted event has no leaf. Its request may never be sent, so the secret stays until the call is repeated.
-  if (Number.isNaN(event?.leaf)) {
+  const operation = { type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed } as const
+  const wasDestroyed = isInEffect(operation, (await log.view.refresh()).registry)
+  if (!wasDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers)
+  const event = await submitOnce(events, operation)
+  // The request of a draft may never be sent, so the secret stays until the call is repeated.
+  if (events.isDraft && !wasDestroyed) {
     const message =
       'The secret stays in this keyring. Destroy the version again, without a request, once this one is submitted.'
     events.warn({ code: 'secret-not-destroyed', severity: 'warning', message })

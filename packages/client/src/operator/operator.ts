@@ -47,6 +47,7 @@ import {
 } from './calls/definition-fields.ts'
 import { addClients, type AddClientsOptions, type ListedClient, type RegisteredClient } from './client-list.ts'
 import { EventSender } from './event-sender.ts'
+import { submitOnce, type FinalOperation } from './final-events.ts'
 import type { GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import type { IndexAdmin, IndexReport, IndexWorkOptions, NewIndex } from './indexes.ts'
@@ -100,6 +101,14 @@ export class Operator {
    */
   static asOneCall<T>(operator: Operator, keyringName: string, work: (operator: Operator) => Promise<T>): Promise<T> {
     return operator.#calls.together(keyringName, work)
+  }
+
+  /**
+   * For the command line: submits an event unless its change is in effect already.
+   * @internal
+   */
+  static submitOnce(operator: Operator, operation: FinalOperation): Promise<AppliedEvent | undefined> {
+    return operator.#calls.run([operation.type], {}, (_, events) => submitOnce(events, operation))
   }
 
   get #calls(): Calls {
@@ -442,8 +451,8 @@ export class Operator {
       readonly readers: readonly Keyring[]
     },
   ): Promise<AppliedEvent | undefined> {
-    return this.#calls.run(['destroyKeyVersion', [options, fieldsOf.destroyKeyVersion]], options, (operator, events) =>
-      destroyKeyVersion(operator, events, options),
+    return this.#calls.run(['destroyKeyVersion', [options, fieldsOf.destroyKeyVersion]], options, (_, events) =>
+      destroyKeyVersion(events, options),
     )
   }
 

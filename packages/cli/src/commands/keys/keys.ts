@@ -1,7 +1,7 @@
 /** `cipherlog keys`: creates, lists and rotates keysets, and moves data to their active versions. */
 import type { Rewrapped } from '@cipherlog/client'
 import type { KeyUse } from '@cipherlog/client/operator'
-import { equalBytes, errorCode, toHex } from '@cipherlog/core'
+import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, suites, type KeyState, type Suite } from '@cipherlog/format'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../context.ts'
@@ -74,12 +74,9 @@ export function addKeys(program: CliCommand): void {
     .handle(async (context, name: string, epoch: number, { reason }: { reason: string }) => {
       const [keyset, { event, entry }] = await changeKeyset(context, name, async (operator, keyset, { view }) => {
         const entry = view.current.registry.keyset(keyset)!
-        const revocationIn = ({ registry }: typeof view.current) =>
-          registry.keyset(keyset)?.versions.get(epoch)?.compromised
-        if (revocationIn(view.current) !== undefined) return { event: undefined, entry }
-        const event = await operator.compromiseKeyVersion(keyset, epoch, reason).catch(async (error: unknown) => {
-          // Another operator, or an interrupted run, may have been faster.
-          if (errorCode(error) === 'ERR_REGISTRY_KEY_STATE' && (await view.find(revocationIn))) return undefined
+        const { Operator } = await import('@cipherlog/client/operator')
+        const operation = { type: 'compromiseKeyVersion', keyset, keyEpoch: epoch, reason } as const
+        const event = await Operator.submitOnce(operator, operation).catch((error: unknown) => {
           throw asUnknownVersion(error, entry, name, epoch)
         })
         return { event, entry }

@@ -1,8 +1,9 @@
 /** Revokes clients and removes readers. The registry alone says what is left to do, so a repeated removal finishes the job. */
-import { errorCode, toHex } from '@cipherlog/core'
+import { toHex } from '@cipherlog/core'
 import { trusteesOf, type Registry } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
 import type { EventSender } from '../event-sender.ts'
+import { submitOnce } from '../final-events.ts'
 import { isKit, namespacesOf } from '../kit/coverage.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import type { RemovedReader } from '../readers.ts'
@@ -28,14 +29,8 @@ export async function removeClient(
   reason: string,
   { onGroup, takeKeys: takes = true }: RemoveClientOptions,
 ): Promise<RemovedClient> {
-  const revoke = () =>
-    events.submit({ type: 'revokeClient', client, reason }, { onGroup }).catch(async (error: unknown) => {
-      if (errorCode(error) !== 'ERR_REGISTRY_REVOKED') throw error
-      // Another operator may have been faster, but a refusal is only the claim of one replica.
-      if (await events.log.view.find(({ registry }) => registry.client(client)?.revoked)) return undefined
-      throw error
-    })
-  const event = (await findClient(events, client)).revoked === undefined ? await revoke() : undefined
+  await findClient(events, client)
+  const event = await submitOnce(events, { type: 'revokeClient', client, reason }, onGroup)
   events.checkAccessAtEnd()
   warnOfOtherKeys(events, client)
   const keysets = takes ? openedBy(events.log, client, events.registry) : []
@@ -82,7 +77,9 @@ export async function removeReader(
       message: `The client ${nameOfClient(entry)} may still read ${open.map(({ namespaces }) => namespaces).join(', ')}, so it gets the key of each new namespace there. End that with setGrants() or removeClient().`,
     })
   }
-  return takeKeys(operator, events, { client, keysets: openedBy(log, client, registry), graceMs })
+  const keysets = openedBy(log, client, registry)
+  if (keysets.length === 0) await events.confirmInGroups()
+  return takeKeys(operator, events, { client, keysets, graceMs })
 }
 
 /** The keys of which a client is a trustee, with their polls. */
