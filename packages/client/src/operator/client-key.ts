@@ -52,7 +52,7 @@ export function changeClientKey(
 ): Promise<AppliedEvent | undefined> {
   return withDeadline(log.clock, options, async (deadline) => {
     // An `Operator` would bring all its code into every browser's bundle.
-    const events = new EventSender(log, [])
+    const events = new EventSender(log, [], warn)
     const event = await inTurn(log, async () => {
       deadline?.signal.throwIfAborted()
       const operation = await nextClientKey(log)
@@ -63,6 +63,7 @@ export function changeClientKey(
     })
     await checkMayWrite(log.identity!, log.view)
     await log.keyring.save()
+    if (event === undefined) await events.confirmInGroups()
     warn({
       code: 'only-copy',
       severity: 'warning',

@@ -70,6 +70,7 @@ export class EventSender {
   /** In the sender of one call: collects its warnings. */
   report: Report | undefined
   readonly #signers: readonly OperatorSigner[]
+  readonly #onWarning: ((warning: Warning) => void) | undefined
   /** In the sender of one call: aborts when the call has ended. */
   #ended: AbortSignal | undefined
   /** In the sender of one call: the last entry that was sent and not refused. */
@@ -77,7 +78,9 @@ export class EventSender {
   /** In the sender of a draft: collects the events instead of sending them. */
   #draft: EventDraft | undefined
 
-  constructor(log: Cipherlog, signers: readonly OperatorSigner[]) {
+  /** @param onWarning - gets the warnings of a sender without a report. */
+  constructor(log: Cipherlog, signers: readonly OperatorSigner[], onWarning?: (warning: Warning) => void) {
+    this.#onWarning = onWarning
     this.log = log
     this.#signers = signers
   }
@@ -91,7 +94,8 @@ export class EventSender {
   }
 
   warn(...warnings: readonly Warning[]): void {
-    this.report?.add(...warnings)
+    if (this.report !== undefined) this.report.add(...warnings)
+    else for (const warning of warnings) this.#onWarning?.(warning)
   }
 
   /** For a call that may find nothing left to send. A draft has changed nothing, so its submission is checked instead. */
@@ -161,7 +165,13 @@ export class EventSender {
   /** As {@link Operator.propose}. */
   async propose(signed: Uint8Array, options: Omit<WaitOptions, keyof CallOptions>): Promise<AppliedEvent> {
     await this.#check(signed)
-    return this.#propose(signed, options)
+    const { registry } = this.log.view.current
+    const { event, digest } = decodeKeyEvent(signed)
+    // The log answers a repeated event with the digest of its first copy, which other operators may have signed.
+    return this.#propose(
+      hasEvent(registry, event.number, digest) ? registry.signedEvent(event.number) : signed,
+      options,
+    )
   }
 
   /** Submits events that follow {@link registry} and each other. Only the last one waits for a checkpoint and the groups. */
@@ -190,11 +200,10 @@ export class EventSender {
     this.report?.noteEvent(event.operation)
     const applied = { number: event.number, leaf, digest }
     if (!published) return applied
-    const proven = (await view.past(leaf)).registry.eventDigest(event.number)
-    if (proven === undefined || !equalBytes(proven, digest)) {
+    if (!hasEvent((await view.past(leaf)).registry, event.number, digest)) {
       throw new VerificationError(
         'ERR_VERIFY_APPLIED',
-        `A replica signed that key event ${event.number} is at leaf ${leaf}, but the log lacks it. Keep its answer as evidence, and send the event through another leader.`,
+        `A replica signed that key event ${event.number} is at leaf ${leaf}, but the log lacks it. Keep its answer as evidence, and repeat the change under another leader.`,
         { details: { answer: signedAnswer } },
       )
     }
@@ -204,9 +213,9 @@ export class EventSender {
     return openGroups.length === 0 ? applied : { ...applied, openGroups }
   }
 
-  /** For a call that finds its restriction on the root log already: waits until the groups have every proven event. */
-  async confirmInGroups(onGroup?: WaitOptions['onGroup']): Promise<void> {
-    if (!this.isDraft) await this.#openGroups(this.registry.head.number, onGroup, true)
+  /** For a call that finds its restriction on the root log already: waits until the groups have that event, by default the newest. */
+  async confirmInGroups(number = this.registry.head.number, onGroup?: WaitOptions['onGroup']): Promise<void> {
+    if (!this.isDraft) await this.#openGroups(number, onGroup, true)
   }
 
   /** Waits for the groups to sync an event, and returns those that have not done so in time. */
@@ -324,4 +333,9 @@ export class EventSender {
     }
     return signers
   }
+}
+
+function hasEvent(registry: Registry, number: number, digest: Uint8Array): boolean {
+  const known = registry.eventDigest(number)
+  return known !== undefined && equalBytes(known, digest)
 }

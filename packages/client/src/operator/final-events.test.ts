@@ -2,6 +2,7 @@ import { encode, toHex, type TimedClock, type Warning } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, signedApplied, suites } from '@cipherlog/format'
+import { signKeyEvent } from '@cipherlog/registry'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
@@ -44,8 +45,8 @@ describe.each<[string, (operator: Operator) => Promise<unknown>]>([
     'the destruction of a key version',
     (operator) => operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [world.keyring] }),
   ],
-])('%s', (_, change) => {
-  test('warns of a group that lacks it, also when it is repeated', async () => {
+])('%s', (name, change) => {
+  test('warns of a group that lacks it, and a repeated revocation does so again', async () => {
     await world.operator.enableGroups()
     const group = world.testLog.groups[0]!
     const id = toHex(group.ledger.group)
@@ -54,8 +55,10 @@ describe.each<[string, (operator: Operator) => Promise<unknown>]>([
     expect(await change(operator)).toMatchObject({ openGroups: [id] })
     expect(unconfirmed()).toHaveLength(1)
     expect(await change(operator)).toBeUndefined()
-    expect(unconfirmed()[0]?.message).toContain(id)
+    expect(unconfirmed()).toMatchObject(name.includes('revocation') ? [{ message: expect.stringContaining(id) }] : [])
     await group.follow()
+    // The group lacks only this later event.
+    await world.operator.submit({ type: 'setKeyRules', keyset }, { inGroups: false })
     expect(await change(await operatorWith({}))).toBeUndefined()
     expect(unconfirmed()).toEqual([])
   })
@@ -72,4 +75,18 @@ describe.each<[string, (operator: Operator) => Promise<unknown>]>([
     await expect(change(operator)).rejects.toMatchObject({ code: 'ERR_VERIFY_APPLIED' })
     expect(keyring.keyVersion(testLog.trustPolicy.cluster, keyset, 1)).toBeDefined()
   })
+})
+
+test('changeKey() warns of a group that still has the old key', async () => {
+  await world.operator.enableGroups()
+  await (await world.connect({ clock: fastClock() })).changeKey({ onWarning: (each) => void warnings.push(each) })
+  expect(warnings.map(({ code }) => code)).toContain('groups-unconfirmed')
+})
+
+test('an event that is repeated with other signatures gets its first answer', async () => {
+  const { operator, testLog, identity } = world
+  const event = await operator.build({ type: 'revokeClient', client: identity.client, reason: 'left' })
+  const first = await operator.propose(signKeyEvent(event, [testLog.genesis.operator]))
+  const other = { index: 1, secretKey: identity.secretKey }
+  expect(await operator.propose(signKeyEvent(event, [other]))).toEqual(first)
 })

@@ -1,4 +1,4 @@
-/** Events that the log accepts only once. A repeated call sends nothing, but waits for the groups as the first one does. */
+/** Events that the log accepts only once. A repeated call sends nothing, but a repeated revocation still waits for the groups. */
 import { errorCode } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
@@ -6,14 +6,21 @@ import type { Registry } from '@cipherlog/registry'
 import type { AppliedEvent, WaitOptions } from './calls/call-types.ts'
 import type { EventSender } from './event-sender.ts'
 
+type Revocation = Extract<KeyOperation, { type: 'revokeClient' | 'compromiseKeyVersion' }>
+
 export type FinalOperation =
-  | Extract<KeyOperation, { type: 'revokeClient' | 'compromiseKeyVersion' }>
+  | Revocation
   | (Extract<KeyOperation, { type: 'endKeyVersion' }> & { readonly to: typeof keyEnds.destroyed })
 
 export function isInEffect(operation: FinalOperation, registry: Registry): boolean {
-  if (operation.type === 'revokeClient') return registry.client(operation.client)?.revoked !== undefined
-  const version = registry.keyset(operation.keyset)?.versions.get(operation.keyEpoch)
-  return operation.type === 'endKeyVersion' ? version?.end === keyEnds.destroyed : version?.compromised !== undefined
+  if (operation.type !== 'endKeyVersion') return revocationIn(operation, registry) !== undefined
+  return registry.keyset(operation.keyset)?.versions.get(operation.keyEpoch)?.end === keyEnds.destroyed
+}
+
+/** The number of the event that has made a revocation. */
+function revocationIn(operation: Revocation, registry: Registry): number | undefined {
+  if (operation.type === 'revokeClient') return registry.client(operation.client)?.revoked?.number
+  return registry.keyset(operation.keyset)?.versions.get(operation.keyEpoch)?.compromised?.number
 }
 
 /** @returns undefined if another operator, or an interrupted call, has made the change. */
@@ -31,6 +38,8 @@ export async function submitOnce(
       if (!(await events.log.view.find(({ registry }) => isInEffect(operation, registry) || undefined))) throw error
     }
   }
-  await events.confirmInGroups(onGroup)
+  // Only a version that takes no more writes can be destroyed.
+  if (operation.type !== 'endKeyVersion')
+    await events.confirmInGroups(revocationIn(operation, events.registry), onGroup)
   return undefined
 }

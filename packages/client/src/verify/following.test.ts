@@ -1,8 +1,10 @@
-import { toHex } from '@cipherlog/core'
-import { routingKeyOf } from '@cipherlog/registry'
-import { beforeEach, expect, test } from 'vitest'
+import { systemRandom, toHex } from '@cipherlog/core'
+import { generateSigningKey } from '@cipherlog/crypto/signature'
+import { roles } from '@cipherlog/format'
+import { possessionOf, routingKeyOf } from '@cipherlog/registry'
+import { beforeEach, expect, test, vi } from 'vitest'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
-import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 import { groupsSynced, type FollowingGroup } from './following.ts'
 
@@ -74,3 +76,19 @@ test('if a group ended before it synced, its successors are asked', async () => 
 })
 
 test('a cluster with one log has no groups to wait for', async () => expect(await revoke()).toEqual([]))
+
+test('a new client can write to a group that learns of it a moment later', async () => {
+  const { testLog, operator, keyring } = world
+  await operator.enableGroups()
+  const group = testLog.groups[0]!
+  const { secretKey, publicKey } = generateSigningKey(systemRandom)
+  const client = systemRandom.bytes(16)
+  const possession = possessionOf(secretKey, roles.client, testLog.trustPolicy.cluster)
+  await operator.submit({ type: 'addClient', client, publicKey, possession, grants: [everything] }, { inGroups: false })
+  const log = await testLog.connect({ keyring, identity: { client, secretKey } })
+  const plan = vi.spyOn(group.ledger, 'plan')
+  const put = log.kv('orders').put('a', 1)
+  await expect.poll(() => plan.mock.results[0]?.value).toMatchObject({ error: { code: 'ERR_CLIENT_UNKNOWN' } })
+  await group.follow()
+  expect(await put).toMatchObject({ verdict: 'applied' })
+})

@@ -134,6 +134,17 @@ describe('three replicas on Raft', () => {
       expect(await refusal).toBe('ERR_REGISTRY_SEEN')
     })
 
+    it('only a few proposals of strangers wait, and they keep no client out', async () => {
+      const { release } = await holdLeader()
+      const stranger = new Writer(cluster, 'nobody')
+      const refusals = Array.from({ length: 65 }, () => propose(stranger.open()).catch(errorCode))
+      expect(await refusals.pop()).toBe('ERR_BUSY')
+      const answer = propose(new Writer(cluster, 'bob').open())
+      release()
+      expect(new Set(await Promise.all(refusals))).toEqual(new Set(['ERR_CLIENT_UNKNOWN']))
+      expect(appliedOf(await answer).verdicts).toEqual([verdicts.applied])
+    })
+
     it('a session and a key event may follow an event that only the followers have applied', async () => {
       const { release, follower, seen } = await holdLeader()
       const first = propose(cluster.event(addClient('carol')))

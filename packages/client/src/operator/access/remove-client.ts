@@ -60,6 +60,8 @@ export async function removeReader(
   client: Uint8Array,
   graceMs: number | undefined,
 ): Promise<RemovedReader> {
+  // No event follows if there is nothing to take, so a replica that lags could hide a key. This asks each of them.
+  await events.log.view.find(() => undefined)
   const entry = await findClient(events, client)
   if (isKit(entry)) {
     throw new RangeError('every key version includes a recovery kit until it is revoked; revoke the kit first')

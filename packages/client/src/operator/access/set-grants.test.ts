@@ -147,6 +147,23 @@ test('removeClient() fails if a replica only claims that the client is revoked a
   })
 })
 
+test('removeReader() takes a key that one replica has not published', async () => {
+  const { connect, testLog, operator, client, opened, pay, keyring, own, cluster } = await scene([])
+  const old = await (await connect()).replicas.read((connection) => connection.checkpoint())
+  let lagging: unknown
+  const log = await connect({
+    dial: (...address) => {
+      lagging ??= address[0]
+      return { ...testLog.dial(...address), ...(address[0] === lagging && { checkpoint: () => Promise.resolve(old) }) }
+    },
+  })
+  const reader = await memberOf(own, cluster, log.random)
+  await operator.rotateKey({ keyset: pay, readers: [keyring], members: (staying) => [...staying, reader], graceMs: 0 })
+  expect(await opened()).toEqual(['pay'])
+  await new Operator(log, { signers: [testLog.genesis.operator] }).removeReader(client)
+  expect(await opened()).toEqual([])
+})
+
 test('an event that was built by hand warns of the key that it leaves, and a lasting difference is emitted once', async () => {
   const { operatorWith, keyring, client, emitted } = await scene(reading('pay'))
   const operator = await operatorWith(keyring)

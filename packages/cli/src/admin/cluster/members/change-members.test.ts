@@ -27,6 +27,18 @@ describe('listCosigner()', () => {
     await expect(listCosigner(log, added, undefined)).resolves.toBeUndefined()
   })
 
+  it('waits until an interrupted removal is published', async () => {
+    const after = { members: [first], quorum: 1 }
+    const unpublished = {
+      registry: { cosignerSets: [{ set: view.laterEvents.cosignerSet }] },
+      laterEvents: { cosignerSet: after },
+    }
+    const views = [unpublished, unpublished, { registry: { cosignerSets: [{ set: after }] }, laterEvents: {} }]
+    const refresh = () => Promise.resolve(views.shift())
+    await listCosigner({ view: { refresh } } as unknown as Cipherlog, undefined, member.peerId)
+    expect(views).toEqual([])
+  })
+
   it('names the replica that must join before the cosigner set can change again', async () => {
     const error = { code: 'ERR_NOT_PUBLISHED', details: { coming: [address.peerId] } }
     await expect(listCosigner(log, undefined, member.peerId)).rejects.toMatchObject(error)

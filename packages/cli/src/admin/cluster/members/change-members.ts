@@ -74,12 +74,27 @@ export async function listCosigner(
     return !isReplaced && (instead === undefined || !equalBytes(peerId, instead))
   })
   const listed = added === undefined || kept.some(({ peerId }) => equalBytes(peerId, added.member.peerId))
-  if (listed && kept.length === present.length) return
+  if (listed && kept.length === present.length) {
+    if (added === undefined && instead !== undefined && pending !== undefined)
+      await untilUnlisted(log, instead, pending)
+    return
+  }
   if (pending !== undefined) throw unfinished(registry.cosignerSets.at(-1)!.set, pending)
   await new Operator(log).cosignerSet({
     members: listed ? kept : [...kept, added.member],
     ...(added === undefined ? {} : { answerPossession: () => added.answerPossession, published: false }),
   })
+}
+
+/** Until a removal is published, only one replica says that it is on the log, and the removed one may still have to sign. */
+async function untilUnlisted({ view }: Cipherlog, peerId: Uint8Array, pending: CosignerSet): Promise<void> {
+  const deadline = performance.now() + answerMsMax
+  for (;;) {
+    const { set } = (await view.refresh()).registry.cosignerSets.at(-1)!
+    if (!set.members.some((member) => equalBytes(member.peerId, peerId))) return
+    if (performance.now() > deadline) throw unfinished(set, pending)
+    await sleep(systemClock, pollMs)
+  }
 }
 
 /**
@@ -130,10 +145,13 @@ async function votingPeers(admin: ClusterAdmin, status: ClusterStatus): Promise<
 function unfinished(before: CosignerSet, pending: CosignerSet): CipherlogError {
   const known = new Set(before.members.map(({ peerId }) => toHex(peerId)))
   const coming = pending.members.map(({ peerId }) => toHex(peerId)).filter((peerId) => !known.has(peerId))
-  const who = coming.length === 0 ? 'its replicas' : coming.join(', ')
+  const remedy =
+    coming.length === 0
+      ? 'Start the replicas that are missing, and try again.'
+      : `Finish adding ${coming.join(', ')} first, by repeating the command that began the change.`
   return new CipherlogError(
     'ERR_NOT_PUBLISHED',
-    `The last change of cosigners is still waiting for signatures. Finish adding ${who} first, by repeating the command that began the change.`,
+    `The last change of cosigners is still waiting for signatures. ${remedy}`,
     { details: { coming } },
   )
 }
