@@ -82,4 +82,13 @@ test('a group moves to a node that only follows the root log, and no acknowledge
   const data = (node: number): string => join(directory, 'nodes', String(node), 'data')
   const trail = join(data(4), 'groups', group, 'trail')
   expect(await cipherlog('audit', 'verify', join(data(1), 'trail'), '--group', trail)).toMatchObject({ valid: true })
+
+  // With a voter down, either change would leave the cosigners without a quorum.
+  for (const node of ['1', '2']) await cipherlog('down', '--node', node)
+  for (const change of ['promote 1', 'demote 3']) {
+    const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+    await run(['--dir', directory, 'cluster', 'nodes', ...change.split(' ')], io)
+    expect(io.err()).toContain('ERR_MEMBERSHIP_QUORUM')
+  }
+  expect((await log.view.refresh()).laterEvents.cosignerSet).toBeUndefined()
 })

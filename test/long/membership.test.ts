@@ -113,6 +113,10 @@ test('replicas join, are replaced after losing their disk, and leave, while the 
 
   // A damaged disk, and what its check advises.
   await json('down', '--node', '1')
+  // Meanwhile no other replica can leave, and the attempt must not stop the checkpoints that a key event needs.
+  for (const force of [[], ['--force']])
+    expect((await cipherlog('cluster', 'remove', '3', ...force)).err).toContain('ERR_MEMBERSHIP_QUORUM')
+  await json('namespaces', 'create', 'invoices', '--machine', 'kv')
   const state = join(nodeDirectory(1), 'data', 'state')
   for (const path of await readdir(state, { recursive: true })) {
     if (basename(path).startsWith('MANIFEST')) await writeFile(join(state, path), 'nothing')

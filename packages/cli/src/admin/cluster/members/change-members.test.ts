@@ -3,7 +3,15 @@ import { Operator, type AppliedEvent } from '@cipherlog/client/operator'
 import { CipherlogError, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, it, test, vi } from 'vitest'
 import type { ClusterAdmin } from './admin.ts'
-import { bringIn, isUnlisted, listCosigner, promote, requireReplaceable, type NewMember } from './change-members.ts'
+import {
+  bringIn,
+  isUnlisted,
+  listCosigner,
+  promote,
+  requireQuorumWithout,
+  requireReplaceable,
+  type NewMember,
+} from './change-members.ts'
 
 const address = { peerId: '0a'.repeat(16), peers: '127.0.0.1:7444', api: 'https://127.0.0.1:7443' }
 const key = new Uint8Array(32)
@@ -133,12 +141,12 @@ test('isUnlisted() distinguishes a removed replica from one that has yet to join
   expect(unlisted(of({ cosignerSet: setOf(stays, comes) }))).toEqual([false, true, false])
 })
 
-describe('requireReplaceable()', () => {
+describe('the quorum without a replica', () => {
   beforeEach(() => vi.useFakeTimers())
   afterEach(() => vi.useRealTimers())
 
   /** Replaces `a`, which leads, while only some of the others answer. */
-  async function replaceA(voters: string, answering: string, { inDoubt = '', pending = false } = {}) {
+  async function replaceA(voters: string, answering: string, { inDoubt = '', pending = false, removes = false } = {}) {
     const view = {
       registry: { cosignerSets: [{ set: { members: [] } }] },
       laterEvents: pending ? { cosignerSet: { members: [member] } } : {},
@@ -155,7 +163,7 @@ describe('requireReplaceable()', () => {
       return Promise.resolve(answering.includes(peerId) ? { peerId, inDoubt: inDoubt.includes(peerId) } : undefined)
     }
     const admin = { status: () => Promise.resolve(status), statusAt } as unknown as ClusterAdmin
-    const outcome = requireReplaceable(log, admin, 'a').then(
+    const outcome = (removes ? requireQuorumWithout(admin, 'a', 'removed') : requireReplaceable(log, admin, 'a')).then(
       () => 'done',
       (error: unknown) => errorCode(error),
     )
@@ -176,6 +184,16 @@ describe('requireReplaceable()', () => {
       expect(await replaceA(voters, answering)).toBe('ERR_MEMBERSHIP_QUORUM')
     }
     expect(await replaceA('abc', 'bc', { inDoubt: 'c' })).toBe('ERR_MEMBERSHIP_QUORUM')
+  })
+
+  it.each([
+    ['ab', 'b', 'done'],
+    ['abc', 'b', 'ERR_MEMBERSHIP_QUORUM'],
+    ['abcd', 'bc', 'done'],
+    ['abcde', 'bc', 'ERR_MEMBERSHIP_QUORUM'],
+    ['abcde', 'bcd', 'done'],
+  ])('a removal from %s, while %s answer, gives %s', async (voters, answering, outcome) => {
+    expect(await replaceA(voters, answering, { removes: true })).toBe(outcome)
   })
 
   it('refuses while an earlier change of cosigners is unfinished', async () => {

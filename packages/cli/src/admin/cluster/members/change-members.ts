@@ -106,11 +106,20 @@ export async function requireReplaceable(log: Cipherlog, admin: ClusterAdmin, pe
   if (laterEvents.cosignerSet !== undefined) {
     throw unfinished(registry.cosignerSets.at(-1)!.set, laterEvents.cosignerSet)
   }
-  await requireQuorumWithout(admin, peerId)
+  await requireQuorumWithout(admin, peerId, 'replaced')
 }
 
-/** The next incarnation becomes a voter only with a majority of today's voters, and this replica is not among them. */
-async function requireQuorumWithout(admin: ClusterAdmin, peerId: string): Promise<void> {
+/**
+ * Checks that the other voters are a quorum. The leader checks that too, but only after the cosigner set has changed, and a
+ * set without a quorum stops all checkpoints.
+ * @param fate - a replaced voter still counts for the majority, because today's voters must admit its successor.
+ * @throws CipherlogError `ERR_MEMBERSHIP_QUORUM`
+ */
+export async function requireQuorumWithout(
+  admin: ClusterAdmin,
+  peerId: string,
+  fate: 'replaced' | 'removed',
+): Promise<void> {
   const deadline = performance.now() + answerMsMax
   for (;;) {
     const status = await admin.status()
@@ -118,7 +127,8 @@ async function requireQuorumWithout(admin: ClusterAdmin, peerId: string): Promis
     const { voters, votersOutgoing } = status.configuration
     const short = [voters, votersOutgoing].find((group) => {
       const others = group.filter((voter) => voter !== peerId && voting.has(voter))
-      return group.length > 0 && others.length * 2 <= group.length
+      const counted = group.filter((voter) => voter !== peerId || fate === 'replaced')
+      return counted.length > 0 && others.length * 2 <= counted.length
     })
     if (short === undefined) return
     if (performance.now() > deadline) {

@@ -10,6 +10,7 @@ import type { ClusterAdmin } from './admin.ts'
 import {
   listCosigner,
   promote,
+  requireQuorumWithout,
   waitUntilCaughtUp,
   waitUntilPublished,
   type NewMember,
@@ -34,7 +35,7 @@ async function listedNode(log: Cipherlog, admin: ClusterAdmin, peerId: string): 
   )
 }
 
-/** Makes a node that follows the root log a cosigner and voter. @throws CipherlogError `ERR_MEMBERSHIP_INVALID` */
+/** Makes a node that follows the root log a cosigner and voter. @throws CipherlogError `ERR_MEMBERSHIP_*` */
 export async function promoteNode(
   log: Cipherlog,
   admin: ClusterAdmin,
@@ -47,6 +48,10 @@ export async function promoteNode(
     const message = `The root log has ${cosignersMax} signers, and no more are possible; first demote one with \`cipherlog cluster nodes demote\`.`
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
+  if ((await admin.statusAt(node.address.peers)) === undefined) {
+    const message = `${peerId} does not answer, and checkpoints may need its signature; start it first. Nothing was changed.`
+    throw new CipherlogError('ERR_MEMBERSHIP_QUORUM', message, { details: { peerId, missing: [peerId] } })
+  }
   // Checkpoints may soon need its signature, so it must have the log before.
   await waitUntilCaughtUp(admin, peerId, progress)
   progress('list')
@@ -55,7 +60,7 @@ export async function promoteNode(
   await waitUntilPublished(log, admin, node.address, progress)
 }
 
-/** Makes a cosigner and voter a node that follows the root log. @throws CipherlogError `ERR_MEMBERSHIP_INVALID` */
+/** Makes a cosigner and voter a node that follows the root log. @throws CipherlogError `ERR_MEMBERSHIP_*` */
 export async function demoteNode(
   log: Cipherlog,
   admin: ClusterAdmin,
@@ -68,6 +73,7 @@ export async function demoteNode(
     const message = 'The last voter of the root log cannot become a learner; promote another node first.'
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
+  if (configuration.voters.includes(peerId)) await requireQuorumWithout(admin, peerId, 'removed')
   const { registry } = log.view.current
   // From now on only the list of nodes names it.
   if (!registry.nodes().some((node) => equalBytes(node.member.peerId, member.peerId))) {

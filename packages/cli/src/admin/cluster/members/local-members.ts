@@ -31,6 +31,7 @@ import {
   letProgramsLearnMembers,
   listCosigner,
   removeMember,
+  requireQuorumWithout,
   requireReplaceable,
   requireWithoutGroups,
   retireNode,
@@ -305,6 +306,7 @@ export async function removeReplica(
     const message = 'The last replica cannot be removed, because the log would be lost; `cipherlog down` stops it.'
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
+  if (configuration.voters.includes(peerId)) await requireQuorumWithout(admin, peerId, 'removed')
   const address = peers.find((peer) => peer.peerId === peerId)?.api
   if (!force) await requireWithoutGroups(log, peerId)
   const waitsForGroups = !force && log.view.logs.areMany
