@@ -61,7 +61,7 @@ export function addKeys(program: CliCommand): void {
       const until =
         graceMs === 0
           ? 'The old one ends at once.'
-          : `Writes under the old one are accepted for another ${formatDuration(graceMs)}.`
+          : `Writes under the old one are accepted for another ${formatDuration(graceMs)}, unless it is revoked.`
       context.output.result({ keyset, keyEpoch, graceMs, ...event }, `Version ${keyEpoch} is active. ${until}`)
     })
 

@@ -114,10 +114,17 @@ export function addOperators(program: CliCommand): void {
     .argument('<file...>', 'the request, with all copies that operators have signed')
     .handle(async (context, files: readonly string[]) => {
       const requests = await Promise.all(files.map((file) => readText(file)))
-      const events = await changeAccess(context, (operator) => operator.submitSigned(requests))
+      const { before, events } = await changeAccess(context, async (operator, { view }) => ({
+        before: view.current.registry.head.number,
+        events: await operator.submitSigned(requests),
+      }))
       const [last] = events.slice(-1)
       const count = events.length === 1 ? '1 event' : `${events.length} events`
-      context.output.result({ events }, `Done: ${count}, effective from leaf ${last!.leaf} on.`)
+      const text =
+        last!.number > before
+          ? `Done: ${count}, effective from leaf ${last!.leaf} on.`
+          : `Nothing was changed: the request was applied earlier, at leaf ${last!.leaf}. Later events may have undone it.`
+      context.output.result({ events }, text)
     })
 }
 
