@@ -319,7 +319,8 @@ describe('a move behind a slow line', () => {
     const leader = await many!.group()
     const { ownSnapshots, ledger } = leader
     const { digest } = ownSnapshots.fetches.of(fourth.id)!
-    // The fourth node gives up a fetch that gets no chunks, and begins the newest snapshot. This peer does not.
+    // The fourth node would give up a fetch that gets no chunks, and begin a newer snapshot, which would be kept instead.
+    await fourth.stop()
     ownSnapshots.receive(toHex(idOf('r9')), { type: 'chunkRequest', group: ledger.group, digest, chunk: 0 })
     const writeUpTo = async (treeSize: number): Promise<void> => {
       while (ledger.treeSize < treeSize) await many!.write(alice, `leaf ${ledger.treeSize}`)
