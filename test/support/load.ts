@@ -2,6 +2,7 @@
  * Clients that use a cluster during faults, and record each call with its times and result. In the end this history
  * must be linearizable, and every acknowledged line must be in the log exactly once.
  */
+import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readTrustPolicy } from '@cipherlog/cli/cluster'
 import * as present from '@cipherlog/client'
@@ -61,6 +62,7 @@ export class Load {
   readonly #history = new Map<string, RegisterOperation[]>(registers.map((name) => [name, []]))
   readonly #appends: { readonly value: string; known: boolean; readonly calledAt: number; returnedAt: number }[] = []
   #running = true
+  #lastRefusal: unknown
   #failure: Error | undefined
   readonly #lanes: Promise<void>[]
 
@@ -143,6 +145,7 @@ export class Load {
     try {
       return await call()
     } catch (error) {
+      this.#lastRefusal = error
       // Checks the code, because an error of an older SDK is not an instance of the present class.
       if (!passing.has((error as { code?: string }).code ?? '')) {
         this.#failure ??= error instanceof Error ? error : new Error(String(error))
@@ -160,9 +163,19 @@ export class Load {
     const deadline = Date.now() + 30_000
     while (this.acknowledged < until) {
       if (this.#failure !== undefined) throw this.#failure
-      if (Date.now() > deadline) throw new Error(`the cluster acknowledged only ${count - until + this.acknowledged}`)
+      if (Date.now() > deadline) throw await this.#stalled(count - until + this.acknowledged)
       await sleep(10)
     }
+  }
+
+  /** The folder of the cluster goes with the test, so the error must carry the evidence. */
+  async #stalled(acknowledged: number): Promise<Error> {
+    const lines = [`the cluster acknowledged only ${acknowledged}`, `the last refusal: ${String(this.#lastRefusal)}`]
+    for (const { number, logFile } of this.#cluster.nodes) {
+      const text = await readFile(logFile, 'utf8').catch(String)
+      lines.push(`node ${number}:`, ...text.trimEnd().split('\n').slice(-20))
+    }
+    return new Error(lines.join('\n'))
   }
 
   /** Ends the load, reads everything once more, and checks the history. The cluster must be able to answer. */
