@@ -10,6 +10,7 @@ import {
   promote,
   requireQuorumWithout,
   requireReplaceable,
+  requireRunning,
   type NewMember,
 } from './change-members.ts'
 
@@ -53,6 +54,12 @@ describe('listCosigner()', () => {
     const other = { ...added, member: { ...member, peerId: fromHex('0c'.repeat(16)) } }
     await expect(listCosigner(log, other, undefined)).rejects.toMatchObject(error)
   })
+})
+
+test('requireRunning() waits for a node that is starting, and takes no other node for it', async () => {
+  const answers = [undefined, { peerId: '0b'.repeat(16) }, address]
+  await requireRunning({ statusAt: () => Promise.resolve(answers.shift()) } as unknown as ClusterAdmin, address)
+  expect(answers).toEqual([])
 })
 
 describe('of one node, the newest incarnation replaces every earlier one', () => {

@@ -12,7 +12,17 @@
  */
 import { listNodes, Operator } from '@cipherlog/client/operator'
 import type { Cipherlog } from '@cipherlog/client'
-import { CipherlogError, equalBytes, errorCode, fromHex, readU32, sleep, systemClock, toHex } from '@cipherlog/core'
+import {
+  CipherlogError,
+  equalBytes,
+  errorCode,
+  fromHex,
+  pollUntil,
+  readU32,
+  sleep,
+  systemClock,
+  toHex,
+} from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import type { NodeEntry } from '@cipherlog/registry'
 import type { ClusterAdmin, ClusterStatus } from './admin.ts'
@@ -88,13 +98,22 @@ export async function listCosigner(
 
 /** Until a removal is published, only one replica says that it is on the log, and the removed one may still have to sign. */
 async function untilUnlisted({ view }: Cipherlog, peerId: Uint8Array, pending: CosignerSet): Promise<void> {
-  const deadline = performance.now() + answerMsMax
-  for (;;) {
+  const isPublished = await pollUntil(systemClock, { msMax: answerMsMax, pollMs }, async () => {
     const { set } = (await view.refresh()).registry.cosignerSets.at(-1)!
-    if (!set.members.some((member) => equalBytes(member.peerId, peerId))) return
-    if (performance.now() > deadline) throw unfinished(set, pending)
-    await sleep(systemClock, pollMs)
-  }
+    return !set.members.some((member) => equalBytes(member.peerId, peerId))
+  })
+  if (!isPublished) throw unfinished(view.current.registry.cosignerSets.at(-1)!.set, pending)
+}
+
+/**
+ * Checks that a future cosigner runs. A node that has just started gets a few seconds to answer.
+ * @throws CipherlogError `ERR_MEMBERSHIP_QUORUM`
+ */
+export async function requireRunning(admin: ClusterAdmin, { peerId, peers }: NodeAddress): Promise<void> {
+  const answers = async () => (await admin.statusAt(peers))?.peerId === peerId
+  if (await pollUntil(systemClock, { msMax: answerMsMax, pollMs }, answers)) return
+  const message = `${peerId} does not answer, and checkpoints may need its signature; start it first. Nothing was changed.`
+  throw new CipherlogError('ERR_MEMBERSHIP_QUORUM', message, { details: { peerId, missing: [peerId] } })
 }
 
 /**

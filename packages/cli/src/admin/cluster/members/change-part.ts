@@ -11,6 +11,7 @@ import {
   listCosigner,
   promote,
   requireQuorumWithout,
+  requireRunning,
   waitUntilCaughtUp,
   waitUntilPublished,
   type NewMember,
@@ -48,10 +49,7 @@ export async function promoteNode(
     const message = `The root log has ${cosignersMax} signers, and no more are possible; first demote one with \`cipherlog cluster nodes demote\`.`
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
-  if ((await admin.statusAt(node.address.peers)) === undefined) {
-    const message = `${peerId} does not answer, and checkpoints may need its signature; start it first. Nothing was changed.`
-    throw new CipherlogError('ERR_MEMBERSHIP_QUORUM', message, { details: { peerId, missing: [peerId] } })
-  }
+  await requireRunning(admin, node.address)
   // Checkpoints may soon need its signature, so it must have the log before.
   await waitUntilCaughtUp(admin, peerId, progress)
   progress('list')
