@@ -7,6 +7,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
+import { nextClientKey } from './client-key.ts'
 import { Operator } from './operator.ts'
 
 let world: TestWorld
@@ -80,6 +81,23 @@ describe.each<[string, (operator: Operator) => Promise<unknown>]>([
 test('changeKey() warns of a group that still has the old key', async () => {
   await world.operator.enableGroups()
   await (await world.connect({ clock: fastClock() })).changeKey({ onWarning: (each) => void warnings.push(each) })
+  expect(warnings.map(({ code }) => code)).toContain('groups-unconfirmed')
+})
+
+test('changeKey() also warns of that group if it only finishes an earlier change', async () => {
+  await world.operator.enableGroups()
+  const log = await world.connect({ clock: fastClock() })
+  await world.operator.submit((await nextClientKey(log))!, { inGroups: false })
+  expect(await log.changeKey({ onWarning: (each) => void warnings.push(each) })).toBeUndefined()
+  expect(warnings.map(({ code }) => code)).toContain('groups-unconfirmed')
+})
+
+test('removeReader() warns of a group that lags, even if no key is left to take', async () => {
+  const { client } = await world.operator.addClient({ grants: [], keyring: world.keyring })
+  await world.operator.enableGroups()
+  await world.operator.submit({ type: 'setKeyRules', keyset }, { inGroups: false })
+  const operator = await operatorWith({ clock: fastClock() })
+  expect(await operator.removeReader(client)).toMatchObject({ rotated: [] })
   expect(warnings.map(({ code }) => code)).toContain('groups-unconfirmed')
 })
 
