@@ -152,12 +152,12 @@ describe('SnapshotFetcher', () => {
       digest,
       configuration: { ...configuration, voters: ['me', ...others] },
     })
-    /** Ticks until it has the snapshot. */
-    async function ticksUntil(fetched: Promise<boolean>): Promise<number> {
+    /** Ticks until the fetch ends. */
+    async function ticksUntil(fetched: Promise<boolean>, isFetched = true): Promise<number> {
       let ticks = 0
       const tick = fetcher.tick.bind(fetcher)
       fetcher.tick = () => (ticks++, tick())
-      expect(await outcome(fetched)).toBe(true)
+      expect(await outcome(fetched)).toBe(isFetched)
       return ticks
     }
 
@@ -182,6 +182,35 @@ describe('SnapshotFetcher', () => {
         expect(store.list().map(({ digest }) => digest)).toEqual([again.get('a')!.digest])
       },
     )
+
+    it.each(['manifest', 'chunks'])('soon gives up a snapshot whose %s its only source has removed', async (part) => {
+      const made = await peers({ a: 0 })
+      spoil = (_from, reply, body) =>
+        reply.type === 'chunk' && (part === 'manifest' || reply.chunk !== undefined) ? new Uint8Array(0) : body
+      expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'), false)).toBeLessThan(150)
+    })
+
+    it('waits for a slow source, although another has removed the snapshot', async () => {
+      const made = await peers({ a: 0, b: 0 })
+      let lost = 0
+      spoil = (from, reply, body) => {
+        if (reply.type !== 'chunk') return body
+        return from === 'a' ? new Uint8Array(0) : lost++ < 3 ? undefined : body
+      }
+      expect(await outcome(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'))).toBe(true)
+    })
+
+    it('accepts an unconfirmed snapshot that is taken again after the delay', async () => {
+      const made = await peers({ a: 0 })
+      let again: ReturnType<typeof peers> | undefined
+      spoil = (_from, reply, body) => {
+        if (reply.type !== 'chunk' || !equalBytes(reply.digest, made.get('a')!.digest)) return body
+        again ??= peers({ a: 1 })
+        return undefined
+      }
+      expect(await outcome(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'))).toBe(true)
+      expect(store.list()).toMatchObject([{ digest: (await again)!.get('a')!.digest }])
+    })
 
     it('keeps the latest of several snapshots at the same log index', async () => {
       await snapshotIn(store, 0)

@@ -84,6 +84,8 @@ interface Fetch {
   readonly useless: Set<string>
   /** Those of them that were only too slow to send the manifest. */
   readonly late: Set<string>
+  /** Peers whose last reply was that they do not have the chosen snapshot. */
+  readonly lacking: Set<string>
   /** Requested chunks, with the peer and the number of ticks since the request. */
   readonly requests: Map<number, { readonly to: string; ticks: number }>
   /** The requested manifest, with the peer and the number of ticks since the request. */
@@ -135,6 +137,7 @@ export class SnapshotFetcher {
       download: undefined,
       useless: new Set(),
       late: new Set(),
+      lacking: new Set(),
       requests: new Map(),
       manifest: undefined,
       idleTicks: 0,
@@ -157,7 +160,8 @@ export class SnapshotFetcher {
     const { bytesPerSecond, tickMs, isReceiving } = this.#options
     this.#allowance = Math.min(bytesPerSecond, this.#allowance + (bytesPerSecond * tickMs) / 1000)
     fetch.queryTicks++
-    if (++fetch.ticks === unopposedTicks) this.#chooseUnopposed(fetch)
+    if (++fetch.ticks >= unopposedTicks) this.#chooseUnopposed(fetch)
+    if (this.#hasNoSource(fetch)) return this.#end(fetch, false, 'no connected peer has it any more')
     // The offer may have come with much else, and the first answer waits behind that.
     const awaited = [fetch.from, ...[...fetch.requests.values()].map(({ to }) => to)]
     const [idleBefore, tick] = [fetch.idleTicks, Math.min(...awaited.map((peer) => tickOfWaiting(peer, isReceiving)))]
@@ -199,11 +203,14 @@ export class SnapshotFetcher {
       if (earlier !== undefined && fetch.download === undefined && fetch.working === 0) {
         fetch.chosen = fetch.manifest = undefined
         fetch.useless.clear()
+        fetch.lacking.clear()
       }
       fetch.answers.set(from, header.digest)
       fetch.idleTicks = 0
       this.#choose(fetch)
     } else if (fetch.chosen !== undefined && equalBytes(header.digest, fetch.chosen)) {
+      if (body.length === 0) fetch.lacking.add(from)
+      else fetch.lacking.delete(from)
       if (header.chunk === undefined) this.#manifestCame(fetch, from, body)
       else this.#chunkCame(fetch, from, header.chunk, body)
     }
@@ -288,11 +295,25 @@ export class SnapshotFetcher {
       .filter((peers) => peers.length > 0)
   }
 
+  /** The connected peers that have named the chosen snapshot. */
+  #holders({ answers, chosen }: Fetch): string[] {
+    return [...answers].flatMap(([peer, digest]) =>
+      equalBytes(digest, chosen!) && this.#options.connected(peer) ? [peer] : [],
+    )
+  }
+
+  /**
+   * An erasure removes a snapshot even while it is being fetched. This fetch would then block the offer of the newer one,
+   * although the group may need this replica for its quorum. The short delay lets peers name a snapshot that they took again.
+   */
+  #hasNoSource(fetch: Fetch): boolean {
+    if (fetch.lacking.size === 0 || fetch.working > 0 || fetch.idleTicks < 2 * retryTicks) return false
+    return this.#holders(fetch).every((peer) => fetch.lacking.has(peer))
+  }
+
   /** The next peer that has the snapshot. */
   #source(fetch: Fetch): string | undefined {
-    const sources = [...fetch.answers].flatMap(([peer, digest]) =>
-      equalBytes(digest, fetch.chosen!) && !fetch.useless.has(peer) && this.#options.connected(peer) ? [peer] : [],
-    )
+    const sources = this.#holders(fetch).filter((peer) => !fetch.useless.has(peer))
     return sources[fetch.asked++ % Math.max(1, sources.length)]
   }
 
