@@ -43,7 +43,11 @@ export class CatchUp {
   problems(): readonly Problem[] {
     const { selfId, isFollowing } = this.#options
     if (this.#phase === 'done' || isFollowing() !== true) return []
-    const says = 'this replica has started, and is catching up with its leader'
-    return [{ code: 'catching-up', severity: 'info', subject: `replica ${selfId}`, says, isUnready: true }]
+    return [catchingUp(selfId, 'has started, and is catching up with its leader')]
   }
+}
+
+export function catchingUp(selfId: string, activity: string): Problem {
+  const says = `this replica ${activity}`
+  return { code: 'catching-up', severity: 'info', subject: `replica ${selfId}`, says, isUnready: true }
 }

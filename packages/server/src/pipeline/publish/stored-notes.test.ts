@@ -1,8 +1,9 @@
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import type { Problem } from '../../problem.ts'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 
-test('a replica whose checkpoint has rotted while it lagged installs a snapshot', async () => {
+test('a replica whose checkpoint has rotted while it lagged installs a snapshot, and reports no fault', async () => {
   const many = await ManyLogs.start(['r1', 'r2', 'r3'], [2], 4)
   onTestFinished(() => many.stop())
   const [others, third] = [many.nodes.slice(0, 2), many.nodes[2]!]
@@ -19,6 +20,13 @@ test('a replica whose checkpoint has rotted while it lagged installs a snapshot'
   }
   // Another letter in the last signature keeps the note well formed.
   third.rootTrailDisk.damage('checkpoint', (bytes) => bytes.with(-20, bytes.at(-20) === 65 ? 66 : 65))
+  const { root } = third.groups
+  const close = root.trail.close.bind(root.trail)
+  let whileInstalling: readonly Problem[] = []
+  vi.spyOn(root.trail, 'close').mockImplementationOnce(() => {
+    whileInstalling = root.problems()
+    return close()
+  })
   third.missesRootLog = false
   const { publishedSize } = others[0]!.groups.root.replica
   await until(
@@ -26,4 +34,6 @@ test('a replica whose checkpoint has rotted while it lagged installs a snapshot'
     'it catches up',
   )
   expect(many.faults).toEqual([])
+  expect(whileInstalling).toMatchObject([{ code: 'catching-up', severity: 'info', isUnready: true }])
+  await until(() => root.problems().length === 0, 'it is ready')
 })
