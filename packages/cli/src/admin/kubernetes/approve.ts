@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { listNodes, Operator } from '@cipherlog/client/operator'
 import { readProfile } from '@cipherlog/client/profile'
-import { CipherlogError, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { cosignersMax } from '@cipherlog/format'
 import { clusterFiles } from '../cluster/layout.ts'
 import type { ClusterAdmin } from '../cluster/members/admin.ts'
 import { isForGroupsOnly, isUnlisted, requireReplaceable, type Progress } from '../cluster/members/change-members.ts'
 import { forcedWarning, requireGroupsWithout, settleGroups } from '../cluster/members/group-safety.ts'
-import { greet } from '../cluster/members/host-members.ts'
+import { comesUp } from '../cluster/members/greet.ts'
 import { addRemote, listedMembers, othersOf, replaceRemote } from '../cluster/members/local-members.ts'
 import { parseMember } from '../cluster/members/member-file.ts'
 import { apiUrl, writeHostFolder } from '../cluster/node-files.ts'
@@ -23,7 +23,6 @@ import { absentPods } from './bootstrap.ts'
 import { startLimits, type Pods } from './pods.ts'
 import { apiPort, hostOf, peersOf, peersPort } from '../cluster/helm/release.ts'
 import { changesFor, type Change, type ClusterView, type ListedNode, type Request } from './requests.ts'
-import { tunnelOf } from '../cluster/helm/tunnel.ts'
 import { copyModules } from '../cluster/members/restored-log.ts'
 
 export interface ApproveOptions extends Consent {
@@ -136,17 +135,7 @@ async function add(session: Session, change: Change, { force = false }: ApproveO
 /** Once a node is listed, new checkpoints may need it. So it must run before, with the key that was shown. */
 async function untilRunning({ directory, output }: Context, { pod, member }: Change, peers: string): Promise<void> {
   output.progress(`Waiting for the node in pod ${pod.name} …`)
-  const tunnel = await tunnelOf(directory)
-  const isRunning = await pollUntil(systemClock, startLimits, async () => {
-    try {
-      await greet(member, peers, tunnel)
-      return true
-    } catch (error) {
-      if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-      return false
-    }
-  })
-  if (isRunning) return
+  if (await comesUp(directory, member, peers, startLimits)) return
   const message = `The node in pod ${pod.name} does not answer; check \`kubectl logs ${pod.name}\`, and repeat this command.`
   throw new CipherlogError('ERR_TIMEOUT', message, { details: { pod: pod.name } })
 }

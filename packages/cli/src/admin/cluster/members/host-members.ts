@@ -7,18 +7,13 @@ import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { CipherlogError, fromHex, systemRandom, toHex } from '@cipherlog/core'
-import {
-  connectCluster,
-  describeMember,
-  generateNodeKeys,
-  parseAddress,
-  type ClusterClientOptions,
-} from '@cipherlog/server'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { describeMember, generateNodeKeys } from '@cipherlog/server'
 import { readBytes, renameDurably, replaceContent } from '../../../files.ts'
 import type { ClusterAdmin } from './admin.ts'
 import { isEarlier, requireReplaceable, type NewMember, type Progress } from './change-members.ts'
 import { endpointsOn } from '../create-cluster.ts'
+import { greet } from './greet.ts'
 import { requireGroupsWithout } from './group-safety.ts'
 import { clusterFiles } from '../layout.ts'
 import { addRemote, othersOf, replaceRemote, type AddedNode } from './local-members.ts'
@@ -98,18 +93,6 @@ export async function bringInFromHost(
 function portOf({ replicas }: Cipherlog): number {
   const { port } = new URL(replicas.addresses[0]!)
   return port === '' ? 443 : Number(port)
-}
-
-/** Resolves if a replica runs at `peers` and has this TLS key. Throws as `connectCluster`. */
-export async function greet(
-  { tlsKey }: NewMember['member'],
-  peers: string,
-  tunnel?: ClusterClientOptions['tunnel'],
-): Promise<void> {
-  // The replica does not know these keys, but it presents its own before it checks them.
-  const keys = { peerId: systemRandom.bytes(16), tls: systemRandom.bytes(32) }
-  const client = await connectCluster({ address: parseAddress(peers)!, keys, accept: [tlsKey], tunnel })
-  client.close()
 }
 
 /** Once a replica is listed, new checkpoints may need it. So it must run before. */

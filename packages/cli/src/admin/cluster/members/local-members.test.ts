@@ -1,13 +1,16 @@
+import { once } from 'node:events'
 import { access, mkdtemp, rm } from 'node:fs/promises'
+import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { toHex } from '@cipherlog/core'
+import { systemClock, toHex } from '@cipherlog/core'
 import { generateNodeKeys } from '@cipherlog/server'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import type { ClusterAdmin } from './admin.ts'
+import type { NewMember } from './change-members.ts'
 import { listNodes } from '../layout.ts'
-import { addLocal, removeReplica } from './local-members.ts'
+import { addLocal, addRemote, removeReplica, replaceRemote } from './local-members.ts'
 import { writeNodeFiles } from '../node-files.ts'
 
 test("removeReplica() moves the node's files aside so that commands ignore them, and refuses to remove the last replica", async () => {
@@ -47,4 +50,23 @@ test('addLocal() refuses to create a local node that replicas on other hosts cou
     code: 'ERR_DIRECTORY',
     message: expect.stringContaining('b at [fd00::2]:7544') as string,
   })
+})
+
+test('a replica on another host is not listed while it does not answer', async () => {
+  await using server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  let now = 0
+  const monotonic = vi.spyOn(systemClock, 'monotonic').mockImplementation(() => (now += 400_000))
+  onTestFinished(() => monotonic.mockRestore())
+  const { peerId } = generateNodeKeys()
+  const address = { peerId: toHex(peerId), peers: `127.0.0.1:${(server.address() as AddressInfo).port}` }
+  const added = { member: { peerId, tlsKey: new Uint8Array(32) }, address } as NewMember
+  const view = { registry: { cosignerSets: [{ set: { members: [] } }], nodes: () => [] }, laterEvents: {} }
+  const log = { view: { refresh: () => Promise.resolve(view) } } as unknown as Cipherlog
+  const admin = { status: () => Promise.resolve({ peers: [] }) } as unknown as ClusterAdmin
+  const progress = vi.fn()
+  const timeout = { code: 'ERR_TIMEOUT' }
+  await expect(addRemote('nowhere', log, admin, added, progress)).rejects.toMatchObject(timeout)
+  await expect(replaceRemote('nowhere', log, admin, '0b', added, progress, true)).rejects.toMatchObject(timeout)
+  expect(progress).not.toHaveBeenCalled()
 })

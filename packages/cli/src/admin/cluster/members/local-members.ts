@@ -38,6 +38,7 @@ import {
   type NewMember,
   type Progress,
 } from './change-members.ts'
+import { comesUp } from './greet.ts'
 import { forcedWarning, requireGroupsWithout, settleGroups, type GroupSession } from './group-safety.ts'
 import { listNodes, nodeFiles, type NodeFiles } from '../layout.ts'
 import {
@@ -258,7 +259,7 @@ export async function addRemote(
   force = false,
 ): Promise<AddedNode> {
   const { address } = added
-  const votes = await bringIn(log, admin, added, { start: () => Promise.resolve(), progress })
+  const votes = await bringIn(log, admin, added, { start: () => untilStarted(directory, added), progress })
   if (votes) await changeEndpoints(directory, (endpoints) => [...new Set([...endpoints, address.api])])
   return settled({ log, admin, progress }, { ...address, votes }, force)
 }
@@ -276,11 +277,22 @@ export async function replaceRemote(
   const before = (await admin.status()).peers.find(({ peerId }) => peerId === instead)?.api
   // Once the old node is off the lists, the change can only go forward.
   if (!force && !isUnlisted(log, fromHex(instead))) await requireGroupsWithout({ log, admin, progress }, instead)
-  const votes = await bringIn(log, admin, added, { instead, start: () => Promise.resolve(), progress })
+  const votes = await bringIn(log, admin, added, {
+    instead,
+    start: () => untilStarted(directory, added),
+    progress,
+  })
   await changeEndpoints(directory, (endpoints) => [
     ...new Set([...endpoints.filter((url) => url !== before), ...(votes ? [address.api] : [])]),
   ])
   return settled({ log, admin, progress }, { ...address, votes }, force)
+}
+
+/** Somebody else starts a replica on another host, perhaps only after this command has begun. */
+async function untilStarted(directory: string, { member, address }: NewMember): Promise<void> {
+  if (await comesUp(directory, member, address.peers, { msMax: 600_000, pollMs: 500 })) return
+  const message = `The new replica does not answer at ${address.peers}; start it, and repeat this command.`
+  throw new CipherlogError('ERR_TIMEOUT', message, { details: { peerId: address.peerId } })
 }
 
 /** Waits until the groups have their members and history again. */
@@ -312,6 +324,8 @@ export async function removeReplica(
   const waitsForGroups = !force && log.view.logs.areMany
   if (!force) await requireGroupsWithout({ log, admin, progress }, peerId)
   if (!force) await letProgramsLearnMembers(log, peerId)
+  // Another voter may have failed during those waits.
+  if (configuration.voters.includes(peerId)) await requireQuorumWithout(admin, peerId, 'removed')
   // In this order. Otherwise a checkpoint could for a while need the signature of a removed replica.
   progress('unlist')
   await retireNode(log, fromHex(peerId))
