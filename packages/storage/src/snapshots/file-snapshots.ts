@@ -77,7 +77,7 @@ async function openSnapshots(disk: Disk): Promise<SnapshotStore> {
   const damaged: string[] = []
   await guarded(async () => {
     for (const { name, isDirectory } of await disk.list('')) {
-      if (!isDirectory || name === incoming) continue
+      if (!isDirectory || (name === incoming && (await readManifest(disk, name)) !== undefined)) continue
       if (wholeName.test(name)) {
         const found = await readWhole(disk, name)
         if (found !== undefined) {

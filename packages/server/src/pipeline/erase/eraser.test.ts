@@ -1,7 +1,13 @@
-import { CipherlogError, encode, silentLogger, sleep, systemClock, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, silentLogger, sleep, systemClock, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, group0, suites } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
-import { createMemoryDisk, createMemoryWal, replaceFile, type MemoryDisk } from '@cipherlog/storage'
+import {
+  createMemoryDisk,
+  createMemoryWal,
+  openMemorySnapshots,
+  replaceFile,
+  type MemoryDisk,
+} from '@cipherlog/storage'
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, it } from 'vitest'
@@ -103,6 +109,54 @@ it("no byte of an erased body or wrap stays on a replica's disk, and everything 
   await second.stop()
 })
 
+/** A replica whose snapshot holds `body` under the name `a`. */
+async function withSnapshotOf(body: Uint8Array) {
+  const cluster = await TestCluster.build(['r1'], 'values', 3)
+  const disks = new Disks(cluster)
+  const running = await disks.start()
+  const { member, propose } = running
+  for (const event of cluster.setup) await propose(event)
+  await propose(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }])))
+  const [alice, dpo] = [new Writer(cluster.fixture), new Writer(cluster.fixture, 'dpo')]
+  for (const writer of [alice, dpo]) await propose(writer.open())
+  const envelope = alice.envelope()
+  await propose(alice.bundle([envelope]))
+  await propose(alice.bundle([alice.put('a', envelope.id, {}, body)]))
+  await member.ownSnapshots.request(true)
+  await until(() => member.replicator.status().snapshotIndex > 0, 'it has a snapshot')
+  await running.stop()
+  const store = await openMemorySnapshots(disks.member.snapshots)
+  return { disks, dpo, store, snapshot: store.list()[0]! }
+}
+
+it.each(['intact', 'damaged'])('an erasure reaches an abandoned download whose manifest is %s', async (manifest) => {
+  const body = opaque('old', 700)
+  const { disks, dpo, store, snapshot } = await withSnapshotOf(body)
+  const download = await store.download(snapshot.digest, snapshot.manifestBytes)
+  await download.put(0, await store.readChunk(snapshot.digest, 0))
+  await store.close()
+  if (manifest === 'damaged') disks.member.snapshots.damage('incoming/manifest', (bytes) => bytes.subarray(1))
+
+  const running = await disks.start()
+  await running.propose(dpo.bundle([dpo.command({ ...head, key: opaque('key a', 33) }, {})]))
+  await until(() => running.member.erasures().statement !== undefined, 'it is done')
+  expect(await disks.holding(body)).toEqual([])
+  await running.stop()
+})
+
+it('a snapshot that proves damaged when a peer asks for it is taken again', async () => {
+  const { disks, snapshot } = await withSnapshotOf(opaque('old', 700))
+  const { digest } = snapshot
+  const path = `${toHex(digest)}/stream`
+  const intact = (await disks.member.snapshots.readFile(path))!.slice()
+  const running = await disks.start()
+  disks.member.snapshots.damage(path, (bytes) => bytes.with(9, bytes[9]! ^ 1))
+  running.member.ownSnapshots.receive(toHex(idOf('r2')), { type: 'chunkRequest', group: group0, digest, chunk: 0 })
+  // The log is idle, so the new snapshot equals the old one.
+  await expect.poll(() => disks.member.snapshots.readFile(path)).toEqual(intact)
+  await running.stop()
+})
+
 it('a backfill that a lost leaf holds up still takes the older leaves, and an erasure reaches them', async () => {
   const cluster = await TestCluster.build(['r1'], 'values', 3)
   const disks = new Disks(cluster)
@@ -148,6 +202,7 @@ it('a log that has handed its data over outlasts snapshots that come and go whil
         yield [Uint8Array.of(1), Uint8Array.of(1)]
       },
     },
+    dropFetched: async () => true,
     dropLog: async () => true,
     marker: inMemoryMarker(),
     logger: silentLogger,
@@ -172,6 +227,7 @@ it('a log that has handed its data over replaces a damaged newest snapshot, beca
       },
     },
     wantSnapshot: async () => listed.unshift(next),
+    dropFetched: async () => true,
     dropLog: async () => true,
     marker: inMemoryMarker(),
     logger: silentLogger,
@@ -187,6 +243,7 @@ it('a log that has handed its data over answers all peers that ask while it work
     applied: () => ({ state: { iterate: () => [], purge: async () => true } }),
     publishedSize: () => 400,
     snapshots: { list: () => listed, pairs: () => [] },
+    dropFetched: async () => true,
     dropLog: async () => ++tries > 1,
   } as unknown as EraserOptions)
   expect(await Promise.all([10, 10, 10, 10].map((leaf) => eraser.forget(leaf)))).toEqual([false, true, true, true])

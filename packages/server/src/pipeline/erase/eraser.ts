@@ -4,7 +4,7 @@
  *
  * 1. The bodies in the trail of the log, and in those of its predecessors, are overwritten. This begins once a
  *    published checkpoint covers the erasure, so that a copy of the trail shows why a body is missing.
- * 2. A snapshot is taken, and the older ones are removed.
+ * 2. A snapshot is taken, and the older ones are removed, including those that were fetched only in part.
  * 3. The write-ahead log before the snapshot is removed.
  * 4. The state store rewrites the files that held wrapped keys and prepared bundles.
  * 5. Other replicas and nodes that have the predecessors do the same (earlier-logs.ts).
@@ -67,6 +67,8 @@ export interface EraserOptions {
   readonly index?: TrailIndex | undefined
   readonly publishedSize: () => number
   readonly snapshots: Pick<SnapshotStore, 'list' | 'remove' | 'pairs'>
+  /** Removes what fetches of snapshots up to an entry have left. Resolves with false if that is not possible now. */
+  readonly dropFetched: (index: number) => Promise<boolean>
   /** Asks every replica to take a snapshot. */
   readonly wantSnapshot: () => Promise<unknown>
   /**
@@ -198,7 +200,7 @@ export class Eraser {
    * @returns the newest snapshot; undefined if a step has to wait.
    */
   async #clear(lacks: (snapshot: StoredSnapshot) => boolean): Promise<StoredSnapshot['manifest'] | undefined> {
-    const { applied, publishedSize, snapshots, wantSnapshot, dropLog } = this.#options
+    const { applied, publishedSize, snapshots, wantSnapshot, dropFetched, dropLog } = this.#options
     this.#step = 'snapshot'
     // The log may already begin after an older snapshot, so the replica could not start without the newest.
     const [snapshot] = snapshots.list()
@@ -209,12 +211,15 @@ export class Eraser {
     const { manifest } = snapshot
     // A restart needs a snapshot that the state on the disk has reached. A published tree is on the disk.
     if (manifest.treeSize > publishedSize()) return undefined
-    for (const each of snapshots.list()) if (!lacks(each)) await snapshots.remove(each.digest)
+    const outdated = snapshots.list().filter((each) => !lacks(each))
+    // A running fetch may need the space that the other steps free, so it delays only the result.
+    const areFetchedGone = await dropFetched(manifest.index)
+    for (const { digest } of outdated) await snapshots.remove(digest)
     this.#step = 'log'
     if (!(await dropLog(manifest.index))) return undefined
     this.#step = 'state'
     for (const prefix of [envelopePrefix, preparedPrefix]) if (!(await applied().state.purge(prefix))) return undefined
-    return manifest
+    return areFetchedGone ? manifest : undefined
   }
 
   /**

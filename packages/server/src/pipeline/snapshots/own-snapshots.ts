@@ -134,7 +134,7 @@ export class OwnSnapshots {
   #indexWithoutExpired: number | undefined
   #requestedAt = -Infinity
   #restsUntil = -Infinity
-  /** Whether the newest snapshot has bodies that the trail has dropped. */
+  /** Whether the newest snapshot must be replaced. */
   #isOutdated = false
   /** Set while the newest snapshot that fell due did not fit. */
   #postponed: { readonly until: number; readonly waitMs: number; readonly freeBytes: number } | undefined
@@ -153,7 +153,14 @@ export class OwnSnapshots {
     const { applied, stores, send, logger, onFatal } = options
     const { ledger } = applied()
     this.#persistedIndex = ledger.appliedIndex
-    this.#server = new SnapshotServer({ group: ledger.group, snapshots: stores.snapshots, send, logger, onFatal })
+    this.#server = new SnapshotServer({
+      group: ledger.group,
+      snapshots: stores.snapshots,
+      send,
+      logger,
+      onDamaged: () => this.renew(),
+      onFatal,
+    })
     this.fetches = new PeerFetches(stores.snapshots, options.clock)
     this.#queue = new SnapshotQueue({
       write: (due) => this.#write(due),
@@ -195,7 +202,7 @@ export class OwnSnapshots {
     if (isEdge && this.#failed !== undefined) this.#failed = { ...this.#failed, until: -Infinity }
   }
 
-  /** Takes a snapshot soon, because the newest one holds bodies that were dropped from the trail. */
+  /** Takes a snapshot soon, because the newest one is damaged, or holds bodies that were dropped from the trail. */
   renew(): void {
     this.#isOutdated = true
   }

@@ -80,6 +80,7 @@ describe('SnapshotFetcher', () => {
             if (bytes !== undefined) setImmediate(() => fetcher.receive(name, reply, bytes))
           },
           logger: silentLogger,
+          onDamaged: () => {},
           onFatal: (error) => faults.push(error),
         }),
       )
@@ -198,6 +199,19 @@ describe('SnapshotFetcher', () => {
         return from === 'a' ? new Uint8Array(0) : lost++ < 3 ? undefined : body
       }
       expect(await outcome(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'))).toBe(true)
+    })
+
+    it('keeps its download while the last source reconnects', async () => {
+      const made = await peers({ a: 0, b: 0 })
+      const away = servers.get('b')!
+      let refusals = 0
+      spoil = (from, reply, body) => {
+        if (from === 'b' || reply.type !== 'chunk' || reply.chunk === undefined) return body
+        if (++refusals < 5) servers.delete('b')
+        else servers.set('b', away)
+        return new Uint8Array(0)
+      }
+      expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'))).toBeGreaterThan(40)
     })
 
     it('accepts an unconfirmed snapshot that is taken again after the delay', async () => {

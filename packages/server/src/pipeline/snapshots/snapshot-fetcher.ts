@@ -153,6 +153,10 @@ export class SnapshotFetcher {
     return promise
   }
 
+  get isFetching(): boolean {
+    return this.#fetch !== undefined
+  }
+
   tick(): void {
     if (this.#restTicks > 0) this.#restTicks--
     const fetch = this.#fetch
@@ -161,7 +165,7 @@ export class SnapshotFetcher {
     this.#allowance = Math.min(bytesPerSecond, this.#allowance + (bytesPerSecond * tickMs) / 1000)
     fetch.queryTicks++
     if (++fetch.ticks >= unopposedTicks) this.#chooseUnopposed(fetch)
-    if (this.#hasNoSource(fetch)) return this.#end(fetch, false, 'no connected peer has it any more')
+    if (this.#hasNoSource(fetch)) return this.#end(fetch, false, 'its sources have removed it')
     // The offer may have come with much else, and the first answer waits behind that.
     const awaited = [fetch.from, ...[...fetch.requests.values()].map(({ to }) => to)]
     const [idleBefore, tick] = [fetch.idleTicks, Math.min(...awaited.map((peer) => tickOfWaiting(peer, isReceiving)))]
@@ -295,25 +299,26 @@ export class SnapshotFetcher {
       .filter((peers) => peers.length > 0)
   }
 
-  /** The connected peers that have named the chosen snapshot. */
+  /** The peers that have named the chosen snapshot. */
   #holders({ answers, chosen }: Fetch): string[] {
-    return [...answers].flatMap(([peer, digest]) =>
-      equalBytes(digest, chosen!) && this.#options.connected(peer) ? [peer] : [],
-    )
+    return [...answers].flatMap(([peer, digest]) => (equalBytes(digest, chosen!) ? [peer] : []))
   }
 
   /**
    * An erasure removes a snapshot even while it is being fetched. This fetch would then block the offer of the newer one,
-   * although the group may need this replica for its quorum. The short delay lets peers name a snapshot that they took again.
+   * although the group may need this replica for its quorum.
    */
   #hasNoSource(fetch: Fetch): boolean {
+    // A peer that has taken the snapshot again names its new digest after the next query.
     if (fetch.lacking.size === 0 || fetch.working > 0 || fetch.idleTicks < 2 * retryTicks) return false
-    return this.#holders(fetch).every((peer) => fetch.lacking.has(peer))
+    // A download that has begun is worth the wait for a peer that reconnects.
+    const isAwaited = (peer: string): boolean => fetch.download !== undefined || this.#options.connected(peer)
+    return this.#holders(fetch).every((peer) => fetch.lacking.has(peer) || !isAwaited(peer))
   }
 
   /** The next peer that has the snapshot. */
   #source(fetch: Fetch): string | undefined {
-    const sources = this.#holders(fetch).filter((peer) => !fetch.useless.has(peer))
+    const sources = this.#holders(fetch).filter((peer) => !fetch.useless.has(peer) && this.#options.connected(peer))
     return sources[fetch.asked++ % Math.max(1, sources.length)]
   }
 

@@ -56,6 +56,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
   #beginning: Promise<void> | undefined
   #stopped = false
   #isReplacing = false
+  #isDiscarding = false
 
   constructor(options: SnapshotInstallerOptions) {
     this.#options = options
@@ -88,7 +89,25 @@ export class SnapshotInstaller implements SnapshotReceiver {
   }
 
   fetch(offer: OfferedSnapshot, from: string): Promise<boolean> {
-    return this.#fetcher.fetch(offer, from)
+    return this.#isDiscarding ? Promise.resolve(false) : this.#fetcher.fetch(offer, from)
+  }
+
+  /**
+   * Removes the chunks and the prepared state of an abandoned fetch, which remain if the replica has caught up from a log instead.
+   * @param index - an applied entry. A fetch of a later one may still be resumed.
+   * @returns false while a fetch is running.
+   */
+  async discardUpTo(index: number): Promise<boolean> {
+    if (this.#fetcher.isFetching) return false
+    this.#isDiscarding = true
+    try {
+      if (this.#prepared !== undefined && this.#prepared.snapshot.manifest.index <= index) await this.#forgetPrepared()
+      const download = await this.#options.stores.snapshots.resume()
+      if (download !== undefined && download.manifest.index <= index) await download.discard()
+      return true
+    } finally {
+      this.#isDiscarding = false
+    }
   }
 
   install(offer: SnapshotOffer): Promise<void> {
@@ -106,7 +125,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
    */
   async installInRecovery({ index, digest, confState }: PeerSnapshotMeta, from: string): Promise<boolean> {
     const offer = { index, digest, configuration: fromStoredConfState(confState) }
-    if (!(await this.#fetcher.fetch(offer, from)) || this.#stopped) return false
+    if (!(await this.fetch(offer, from)) || this.#stopped) return false
     if (index <= this.#options.applied().ledger.appliedIndex) {
       await this.#forgetPrepared()
     } else {

@@ -16,6 +16,8 @@ export interface SnapshotServerOptions {
   readonly snapshots: Pick<SnapshotStore, 'list' | 'find' | 'readChunk' | 'remove'>
   readonly send: (to: string, reply: SnapshotReply, body: readonly Uint8Array[]) => void
   readonly logger: Logger
+  /** Called after a damaged snapshot was removed. */
+  readonly onDamaged: () => void
   /** Called if the disk failed as a whole, and not only for one snapshot. */
   readonly onFatal: (error: unknown) => void
 }
@@ -52,7 +54,7 @@ export class SnapshotServer {
   }
 
   async #readChunk(from: string, request: SnapshotRequest & { type: 'chunkRequest' }, chunk: number): Promise<void> {
-    const { snapshots, logger, onFatal } = this.#options
+    const { snapshots, logger, onDamaged, onFatal } = this.#options
     const reading = this.#reading.get(from) ?? 0
     if (reading >= readsPerPeerMax) return
     this.#reading.set(from, reading + 1)
@@ -62,7 +64,7 @@ export class SnapshotServer {
       const code = errorCode(error)
       if (code === 'ERR_SNAPSHOT_DAMAGED') {
         logger.warn({ err: error, digest: toHex(request.digest) }, 'a snapshot on this disk is damaged: it is removed')
-        snapshots.remove(request.digest).catch(onFatal)
+        snapshots.remove(request.digest).then(onDamaged, onFatal)
       } else if (code !== 'ERR_SNAPSHOT_UNKNOWN' && code !== 'ERR_STORAGE_CLOSED') {
         onFatal(error)
         return
