@@ -8,7 +8,8 @@ import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
-import { listGroups, type NodeInfo } from '@cipherlog/client/operator'
+import { listGroups, Operator, type NodeInfo } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
 import { afterEach, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 
@@ -91,4 +92,28 @@ test('a group moves to a node that only follows the root log, and no acknowledge
     expect(io.err()).toContain('ERR_MEMBERSHIP_QUORUM')
   }
   expect((await log.view.refresh()).laterEvents.cosignerSet).toBeUndefined()
+})
+
+test('an interrupted demotion does not let the next one take the quorum from the cosigners', async () => {
+  folder = await mkdtemp(join(tmpdir(), 'cipherlog-group-nodes-'))
+  const directory = join(folder, 'cluster')
+  await cipherlog('up', '-n', '4', '--base-port', '0', '--detach')
+  await cipherlog('cluster', 'groups', 'on', '--yes')
+  log = await connectAs(await readProfile(directory), passphrase, { memory: inMemory() })
+  // The first half of a demotion leaves node 3 a voter that no longer signs.
+  const { members } = log.view.signers
+  const third = members[2]!
+  const operator = new Operator(log)
+  await operator.setZone(third.peerId, 'north')
+  await operator.cosignerSet({ members: members.filter((member) => member !== third) })
+  await cipherlog('down', '--node', '4')
+  for (const change of ['nodes demote 2', 'remove 2 --force']) {
+    const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+    await run(['--dir', directory, 'cluster', ...change.split(' ')], io)
+    expect(io.err()).toMatch(/ERR_MEMBERSHIP_QUORUM.*the cosigners/s)
+  }
+  await cipherlog('cluster', 'nodes', 'demote', '3')
+  const { leader } = await cipherlog<{ leader: unknown }>('cluster', 'status')
+  expect(leader).toMatchObject({ configuration: { learners: [toHex(third.peerId)] } })
+  await cipherlog('cluster', 'replace', '4')
 })

@@ -153,24 +153,31 @@ describe('the quorum without a replica', () => {
   afterEach(() => vi.useRealTimers())
 
   /** Replaces `a`, which leads, while only some of the others answer. */
-  async function replaceA(voters: string, answering: string, { inDoubt = '', pending = false, removes = false } = {}) {
+  async function replaceA(
+    voters: string,
+    answering: string,
+    { inDoubt = '', pending = false, removes = false, cosigners = voters } = {},
+  ) {
+    const idsOf = (letters: string) => [...letters].map((letter) => `0${letter}`)
+    const members = idsOf(cosigners).map((id) => ({ peerId: fromHex(id) }))
     const view = {
-      registry: { cosignerSets: [{ set: { members: [] } }] },
+      registry: { cosignerSets: [{ set: { members, quorum: Math.floor(members.length / 2) + 1 } }] },
       laterEvents: pending ? { cosignerSet: { members: [member] } } : {},
     }
     const log = { view: { refresh: () => Promise.resolve(view) } } as unknown as Cipherlog
     const status = {
-      peerId: 'a',
+      peerId: '0a',
       inDoubt: false,
-      configuration: { voters: [...voters], learners: [], votersOutgoing: [] },
-      peers: [...voters].map((peerId) => ({ peerId, peers: `at ${peerId}` })),
+      configuration: { voters: idsOf(voters), learners: [], votersOutgoing: [] },
+      peers: idsOf('abcde').map((peerId) => ({ peerId, peers: peerId })),
     }
-    const statusAt = (peers: string) => {
-      const peerId = peers.at(-1)!
-      return Promise.resolve(answering.includes(peerId) ? { peerId, inDoubt: inDoubt.includes(peerId) } : undefined)
-    }
+    const statusAt = (peerId: string) =>
+      Promise.resolve(
+        idsOf(answering).includes(peerId) ? { peerId, inDoubt: idsOf(inDoubt).includes(peerId) } : undefined,
+      )
     const admin = { status: () => Promise.resolve(status), statusAt } as unknown as ClusterAdmin
-    const outcome = (removes ? requireQuorumWithout(admin, 'a', 'removed') : requireReplaceable(log, admin, 'a')).then(
+    const check = removes ? requireQuorumWithout(log, admin, '0a', 'removed') : requireReplaceable(log, admin, '0a')
+    const outcome = check.then(
       () => 'done',
       (error: unknown) => errorCode(error),
     )
@@ -202,6 +209,19 @@ describe('the quorum without a replica', () => {
   ])('a removal from %s, while %s answer, gives %s', async (voters, answering, outcome) => {
     expect(await replaceA(voters, answering, { removes: true })).toBe(outcome)
   })
+
+  it.each([
+    ['abcd', 'abd', 'bc', true, 'ERR_MEMBERSHIP_QUORUM'],
+    ['abcd', 'bcd', 'bc', true, 'done'],
+    ['bcd', 'abd', 'bc', true, 'ERR_MEMBERSHIP_QUORUM'],
+    ['abcde', 'abde', 'bcd', false, 'ERR_MEMBERSHIP_QUORUM'],
+    ['abcde', 'abcd', 'bcd', false, 'done'],
+  ])(
+    'counts voters %s and cosigners %s apart while %s answer',
+    async (voters, cosigners, answering, removes, outcome) => {
+      expect(await replaceA(voters, answering, { cosigners, removes })).toBe(outcome)
+    },
+  )
 
   it('refuses while an earlier change of cosigners is unfinished', async () => {
     expect(await replaceA('abc', 'bc', { pending: true })).toBe('ERR_NOT_PUBLISHED')

@@ -24,7 +24,7 @@ import {
   toHex,
 } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
-import type { NodeEntry } from '@cipherlog/registry'
+import { majorityOf, type NodeEntry } from '@cipherlog/registry'
 import type { ClusterAdmin, ClusterStatus } from './admin.ts'
 import type { NodeAddress } from '../node-files.ts'
 import { ensureSnapshot } from './restored-log.ts'
@@ -125,16 +125,17 @@ export async function requireReplaceable(log: Cipherlog, admin: ClusterAdmin, pe
   if (laterEvents.cosignerSet !== undefined) {
     throw unfinished(registry.cosignerSets.at(-1)!.set, laterEvents.cosignerSet)
   }
-  await requireQuorumWithout(admin, peerId, 'replaced')
+  await requireQuorumWithout(log, admin, peerId, 'replaced')
 }
 
 /**
- * Checks that the other voters are a quorum. The leader checks that too, but only after the cosigner set has changed, and a
- * set without a quorum stops all checkpoints.
- * @param fate - a replaced voter still counts for the majority, because today's voters must admit its successor.
+ * Checks that the other voters, and the other cosigners, are a quorum. The two lists differ after an interrupted change. The
+ * leader checks only after the cosigner set has changed, and a set without a quorum stops all checkpoints.
+ * @param fate - a replaced member still counts for the quorum, because today's members must admit its successor.
  * @throws CipherlogError `ERR_MEMBERSHIP_QUORUM`
  */
 export async function requireQuorumWithout(
+  log: Cipherlog,
   admin: ClusterAdmin,
   peerId: string,
   fate: 'replaced' | 'removed',
@@ -142,18 +143,22 @@ export async function requireQuorumWithout(
   const deadline = performance.now() + answerMsMax
   for (;;) {
     const status = await admin.status()
-    const voting = await votingPeers(admin, status)
+    const running = await votingPeers(admin, status)
     const { voters, votersOutgoing } = status.configuration
-    const short = [voters, votersOutgoing].find((group) => {
-      const others = group.filter((voter) => voter !== peerId && voting.has(voter))
-      const counted = group.filter((voter) => voter !== peerId || fate === 'replaced')
-      return counted.length > 0 && others.length * 2 <= counted.length
+    const { set } = (await log.view.refresh()).registry.cosignerSets.at(-1)!
+    const short = [
+      ...[voters, votersOutgoing].map((ids) => ({ name: 'voters', ids, quorum: majorityOf(ids.length) })),
+      { name: 'cosigners', ids: set.members.map((member) => toHex(member.peerId)), quorum: set.quorum },
+    ].find(({ ids, quorum }) => {
+      const others = ids.filter((id) => id !== peerId && running.has(id)).length
+      if (fate === 'replaced') return ids.length > 0 && others < quorum
+      return ids.includes(peerId) && others < majorityOf(ids.length - 1)
     })
     if (short === undefined) return
     if (performance.now() > deadline) {
-      const missing = short.filter((voter) => voter !== peerId && !voting.has(voter))
+      const missing = short.ids.filter((id) => id !== peerId && !running.has(id))
       const hint = missing.length === 0 ? 'add a replica first' : `bring back ${missing.join(', ')} first`
-      const message = `Without ${peerId} the voters that answer are no quorum, and the cluster would stop: ${hint}. Nothing was changed.`
+      const message = `Without ${peerId} the ${short.name} that answer are no quorum, and the cluster would stop: ${hint}. Nothing was changed.`
       throw new CipherlogError('ERR_MEMBERSHIP_QUORUM', message, { details: { peerId, missing } })
     }
     await sleep(systemClock, pollMs)

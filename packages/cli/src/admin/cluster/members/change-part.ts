@@ -71,7 +71,7 @@ export async function demoteNode(
     const message = 'The last voter of the root log cannot become a learner; promote another node first.'
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
-  if (configuration.voters.includes(peerId)) await requireQuorumWithout(admin, peerId, 'removed')
+  await requireQuorumWithout(log, admin, peerId, 'removed')
   const { registry } = log.view.current
   // From now on only the list of nodes names it.
   if (!registry.nodes().some((node) => equalBytes(node.member.peerId, member.peerId))) {

@@ -318,14 +318,14 @@ export async function removeReplica(
     const message = 'The last replica cannot be removed, because the log would be lost; `cipherlog down` stops it.'
     throw new CipherlogError('ERR_MEMBERSHIP_INVALID', message, { details: { peerId } })
   }
-  if (configuration.voters.includes(peerId)) await requireQuorumWithout(admin, peerId, 'removed')
+  await requireQuorumWithout(log, admin, peerId, 'removed')
   const address = peers.find((peer) => peer.peerId === peerId)?.api
   if (!force) await requireWithoutGroups(log, peerId)
   const waitsForGroups = !force && log.view.logs.areMany
   if (!force) await requireGroupsWithout({ log, admin, progress }, peerId)
   if (!force) await letProgramsLearnMembers(log, peerId)
-  // Another voter may have failed during those waits.
-  if (configuration.voters.includes(peerId)) await requireQuorumWithout(admin, peerId, 'removed')
+  // Another member may have failed during those waits.
+  await requireQuorumWithout(log, admin, peerId, 'removed')
   // In this order. Otherwise a checkpoint could for a while need the signature of a removed replica.
   progress('unlist')
   await retireNode(log, fromHex(peerId))
