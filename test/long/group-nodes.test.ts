@@ -9,8 +9,8 @@ import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { listGroups, Operator, type NodeInfo } from '@cipherlog/client/operator'
-import { toHex } from '@cipherlog/core'
-import { afterEach, expect, test } from 'vitest'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { afterEach, expect, test, vi } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 
 const passphrase = 'of the tests'
@@ -115,5 +115,12 @@ test('an interrupted demotion does not let the next one take the quorum from the
   await cipherlog('cluster', 'nodes', 'demote', '3')
   const { leader } = await cipherlog<{ leader: unknown }>('cluster', 'status')
   expect(leader).toMatchObject({ configuration: { learners: [toHex(third.peerId)] } })
-  await cipherlog('cluster', 'replace', '4')
+
+  // The lost node can still be replaced, and `add` says so if it only finishes that.
+  vi.spyOn(Operator.prototype, 'cosignerSet').mockRejectedValueOnce(new CipherlogError('ERR_ABORTED', 'Interrupted.'))
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  await run(['--dir', directory, 'cluster', 'replace', '4'], io)
+  expect(io.err()).toContain('Interrupted')
+  const { warnings } = await cipherlog<{ warnings: string[] }>('cluster', 'add')
+  expect(warnings.join()).toContain('interrupted replacement of node 4')
 })

@@ -63,7 +63,7 @@ export function addCluster(program: CliCommand): void {
       const added = await changeCluster(context, async (log, admin, progress) => {
         const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
-          context.output.progress(`Waiting for the new replica at ${elsewhere.address.peers} …`)
+          context.output.note(`Waiting for the new replica at ${elsewhere.address.peers} …`)
           return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
         }
         return addLocal(context.directory, log, admin, progress, {
@@ -86,7 +86,7 @@ export function addCluster(program: CliCommand): void {
         const { replaceLocal, replaceRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
-          context.output.progress(`Waiting for the new replica at ${elsewhere.address.peers} …`)
+          context.output.note(`Waiting for the new replica at ${elsewhere.address.peers} …`)
           return replaceRemote(context.directory, log, admin, instead, elsewhere, progress, options.force)
         }
         const files = await nodeHere(context, replica)

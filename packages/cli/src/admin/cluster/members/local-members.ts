@@ -193,7 +193,12 @@ export async function addLocal(
   const unfinished = [...others, ...nodes.filter(isJoining)].find(({ keys }) => !isUnlisted(log, keys.peerId))
   if (unfinished?.isDataLost === true)
     return replaceLocal(unfinished.files, directory, log, admin, progress, undefined, options.force)
-  if (unfinished !== undefined) return joinLocal(unfinished, directory, log, admin, progress, options)
+  if (unfinished !== undefined) {
+    const node = await joinLocal(unfinished, directory, log, admin, progress, options)
+    if (![...voters, ...learners].some((peerId) => isEarlier(fromHex(peerId), unfinished.keys.peerId))) return node
+    const warning = `This has finished the interrupted replacement of node ${unfinished.files.number}, so the cluster has not grown. To add a node, run the command again.`
+    return { ...node, warnings: [...(node.warnings ?? []), warning] }
+  }
   if (voters.length >= cosignersMax && log.view.current.registry.groups === undefined) {
     throw new CipherlogError(
       'ERR_DIRECTORY',
