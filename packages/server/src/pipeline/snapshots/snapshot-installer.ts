@@ -98,7 +98,8 @@ export class SnapshotInstaller implements SnapshotReceiver {
    * @returns false while a fetch is running.
    */
   async discardUpTo(index: number): Promise<boolean> {
-    if (this.#fetcher.isFetching) return false
+    // A fetch that was stopped may still be writing.
+    if (this.#stopped || this.#fetcher.isFetching) return false
     this.#isDiscarding = true
     try {
       if (this.#prepared !== undefined && this.#prepared.snapshot.manifest.index <= index) await this.#forgetPrepared()
