@@ -67,7 +67,7 @@ import { placementChoiceOf } from './placement-choice.ts'
 import { nodeClock } from './clock.ts'
 
 /** The version of this software. */
-export const nodeVersion: string = '0.5.0'
+export const nodeVersion: string = '0.6.0'
 
 /** Verified proofs remembered between admission and apply. */
 const verifiedProofsMax = 4096
