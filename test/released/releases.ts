@@ -25,6 +25,7 @@ export const releases: readonly Release[] = [
   { name: 'e01aaf8d', version: '0.2.0' },
   { name: 'a354453f', version: '0.3.0' },
   { name: '153edda4', version: '0.4.0', commit: '153edda4a073f16a963623c31742dde6ea2dd808' },
+  { name: '88f56cd7', version: '0.5.0', commit: '88f56cd76103f4605290c4210d66b61d4c6c472a' },
 ].map((release) => ({ ...release, directory: join(import.meta.dirname, release.name) }))
 
 /** It has rules 2 and one log. What follows describes its data; later releases read theirs with programs of their own. */
