@@ -31,6 +31,7 @@ import { groups } from './groups/groups.ts'
 import { history } from './history/history.ts'
 import { load } from './load.ts'
 import { proposals } from './local/proposals.ts'
+import { queries } from './local/queries.ts'
 import { views } from './local/views.ts'
 import { describeMachine } from './machine.ts'
 import { memory } from './memory/memory.ts'
@@ -89,6 +90,7 @@ const benches: readonly Bench[] = [
   idle,
   transactions,
   views,
+  queries,
   proposals,
   profile,
   stagesBench,

@@ -85,6 +85,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['snapshot', 1],
     ['groups', 5, '--release', 'e01aaf8d'],
     ['views', 3, '--release', 'a354453f'],
+    ['queries', 1],
     ['proposals', 1],
     ['year', 1],
     ['new-values', 1],

@@ -11,9 +11,12 @@ import { writeEverywhere } from './writes.ts'
 
 const namespaces = [...kvNamespaces, ...logNamespaces]
 const columns = { n: 'integer', team: 'text', share: { type: 'real', field: 'n' } } as const
+/** A time that lies n minutes after a fixed one. Its zone depends on n, so the texts have another order than the times. */
+const timeOfN = "strftime('%Y-%m-%dT%H:%M', 2e9 + 60 * n + 3600 * (n % 3), 'unixepoch') || '+0' || (n % 3)"
 const declared = {
   columns: Object.fromEntries(namespaces.map((name) => [name, columns])),
   search: Object.fromEntries(namespaces.map((name) => [name, ['team']])),
+  schema: namespaces.map((name) => `create index ${name}_by_time on ${name} (${timeOfN});`).join(''),
   // Many values of the model have none of these fields.
   onWarning() {},
 }
@@ -26,6 +29,7 @@ const everyRow = [
 type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & {
   partition: string | null
   team: string | null
+  n: number | null
 }
 
 const fileOf = ({ folder }: Scene): string => join(folder, 'view.db')
@@ -152,6 +156,12 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
         .map(({ position }) => position)
         .sort()
     assert.deepEqual(positionsOf(found), positionsOf(red), `a search in ${namespace}`)
+    const byTime = rows
+      .filter((row) => row.namespace === namespace && row.n !== null && isKept(row))
+      .map(({ n }) => n!)
+      .sort((a, b) => a - b)
+    const paged = (await pageByTime(view, namespace)).filter(isKept).map(({ n }) => n)
+    assert.deepEqual(paged, byTime, `the pages of ${namespace} by time`)
     const partition = red[0]?.partition ?? 'nobody'
     const own = await view.search<Row>(namespace, 'red', { partition, linearizable: false })
     assert.deepEqual(
@@ -159,6 +169,19 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
       positionsOf(red.filter((row) => row.partition === partition)),
       `a search in ${partition}`,
     )
+  }
+}
+
+async function pageByTime(view: SqlView, namespace: string): Promise<Row[]> {
+  const text = `select *, ${timeOfN} at from ${namespace}
+    where (at, position) > (?, ?) and time >= date('2020-01-08', '-7 days') order by at, position limit 7`
+  const rows: (Row & { at: string })[] = []
+  for (;;) {
+    const { at = new Date(0), position = '' } = rows.at(-1) ?? {}
+    const page = await view.query<(typeof rows)[number]>(text, [at, position], { linearizable: false })
+    if (page.length === 0) return rows
+    assert.ok(!rows.some((row) => row.position === page[0]!.position), `a page of ${namespace} repeats a row`)
+    rows.push(...page)
   }
 }
 

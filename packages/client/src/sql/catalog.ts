@@ -1,23 +1,34 @@
 /** Describes the tables and views that a query names. A catalog holds for one schema. All names are in lower case. */
 import type { DatabaseSync } from 'node:sqlite'
 import { foldCase, type Column, type DeclaredColumns } from './columns.ts'
-import { factsOf, type Facts, type Form } from './parameters/forms.ts'
+import type { Form } from './parameters/forms.ts'
+import { quoted } from './query.ts'
 import { tokensOf, unquoted } from './tokens.ts'
 import type { TextIndexes } from './words.ts'
 
 interface Description {
-  readonly columns: readonly { readonly name: string; readonly facts: Facts; readonly isHidden: boolean }[]
+  readonly columns: readonly {
+    readonly name: string
+    readonly form: Form
+    readonly isHidden: boolean
+    readonly collation: string | undefined
+  }[]
+  /** Undefined for the tables and functions of SQLite itself. */
+  readonly schema: string | undefined
+  /** It is neither a view, nor a virtual table, nor a part of one, so it can have triggers. */
+  readonly isOrdinary: boolean
   readonly viewSql: string | undefined
 }
 
 interface SchemaObject {
+  readonly schema: string
   readonly type: string
   readonly name: string
   readonly sql: string
 }
 
 /** The names of the objects that a view makes for a namespace. */
-const ownName = /^(?:search|_keys|_gone|_delete|_index|_unindex) (.+)/
+const ownName = /^(?:search|_keys|_gone|_delete|_index|_unindex|_note_\w+) (.+)/
 
 export class Catalog {
   readonly #db: DatabaseSync
@@ -26,7 +37,7 @@ export class Catalog {
 
   constructor(db: DatabaseSync) {
     const objectsIn = (schema: string) =>
-      `select type, lower(name) name, sql from ${schema}.sqlite_schema where type != 'index'`
+      `select '${schema}' schema, type, lower(name) name, sql from ${schema}.sqlite_schema where type != 'index'`
     this.#db = db
     this.#objects = db.prepare(`${objectsIn('temp')} union all ${objectsIn('main')}`).all() as unknown as SchemaObject[]
   }
@@ -37,6 +48,9 @@ export class Catalog {
     const object = this.#find(table)
     const own = [...declared].find(([namespace]) => foldCase(namespace) === table)?.[1]
     const isVirtual = object?.sql.startsWith('CREATE VIRTUAL') ?? true
+    const listed = this.#db.prepare('select type from temp.pragma_table_list(?) where schema = ?')
+    const isOrdinary = !table.startsWith('sqlite_') && listed.get(table, object?.schema ?? '')?.['type'] === 'table'
+    const hasCollations = isOrdinary && /\bcollate\b/i.test(object!.sql)
     const stored = this.#db.prepare('select lower(name) name, type, hidden from temp.pragma_table_xinfo(?)').all(table)
     const columns = (stored as { name: string; type: string; hidden: number }[]).map(({ name, type, hidden }) => {
       // A trigger may have copied times into a table of the application, whatever the type of their column.
@@ -45,9 +59,15 @@ export class Catalog {
         : isVirtual && (hidden === 1 || !object)
           ? 'text'
           : 'unknown'
-      return { name, facts: factsOf((own && formOfOwn(name, own)) ?? other), isHidden: hidden === 1 }
+      const collation = hasCollations ? this.#collationOf(table, name) : undefined
+      return { name, form: (own && formOfOwn(name, own)) ?? other, isHidden: hidden === 1, collation }
     })
-    const description = { columns, viewSql: object?.type === 'view' ? object.sql : undefined }
+    const description = {
+      columns,
+      schema: object?.schema,
+      isOrdinary,
+      viewSql: object?.type === 'view' ? object.sql : undefined,
+    }
     if (columns.length > 0) this.#descriptions.set(table, description)
     return description
   }
@@ -74,6 +94,13 @@ export class Catalog {
       ofSearch: indexes.some(({ name }) => ownName.test(name)),
       ofSchema: indexes.some(({ name }) => !ownName.test(name)),
     }
+  }
+
+  /** No pragma names the collation of a column, but a compound takes that of its first select. */
+  #collationOf(table: string, column: string): string | undefined {
+    const rows = `select ${quoted(column)} x from ${quoted(table)} where false union all select 'a'`
+    const found = this.#db.prepare(`select x = 'A' nocase, x = 'a ' rtrim from (${rows})`).get()!
+    return Object.keys(found).find((name) => found[name] === 1)
   }
 
   #find(table: string): SchemaObject | undefined {

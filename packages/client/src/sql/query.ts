@@ -26,6 +26,8 @@ export interface CheckedQuery {
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
 
+export const quotedText = (text: string): string => `'${text.replaceAll("'", "''")}'`
+
 /** No namespace has a space in its name. */
 export const textIndexNameOf = (namespace: string): string => quoted(`search ${namespace}`)
 

@@ -1,0 +1,139 @@
+/**
+ * A plan while it is being made: the edits of the statement, its warnings and refusals, and the assumptions on which they rest.
+ *
+ * Invariant: the planner learns of parameters and stored values only through this class, which records each answer. So a plan is
+ * right for every later call that gives the same answers.
+ */
+import { quotedText, type CheckedQuery } from '../query.ts'
+import type { SqlValue } from '../sql-view.ts'
+import { convert, convertedSql, type Conversion } from './conversions.ts'
+import { factsOf, formOf, isJsonWithTimes, isSpelling, withLookup, type Facts, type Source } from './forms.ts'
+import type { Indexes } from './indexes.ts'
+import type { Use } from './join-keys.ts'
+import { convertedParameter, numberedNames, renamed, Rewrite, type Layer } from './rewrite.ts'
+import type { Spellings } from './spellings.ts'
+import type { Expression } from './syntax.ts'
+
+export interface Operand {
+  readonly facts: Facts
+  readonly node: Expression
+  /** The relations whose columns it names outside of subqueries. */
+  readonly uses: readonly Use[]
+  /** The operands and conditions of a call, or the expression for which an alias stands. */
+  readonly parts?: readonly Operand[]
+  /** The value is one of these, and converting each of them converts the value. */
+  readonly choices?: readonly Operand[] | undefined
+  /** It is a column for which a subquery converts values. */
+  readonly isConverted?: boolean | undefined
+  /** If the node is a subquery: which of its columns this is, and the expressions that replace all of them. */
+  readonly column?: { readonly index: number; readonly results: string[] }
+}
+
+/** The query is refused if it meets a value for which `applies` holds. */
+export interface Refusal {
+  readonly message: string
+  readonly applies: (value: NonNullable<SqlValue>) => boolean
+}
+
+export const warnings = {
+  'time-without-zone':
+    'A query compares a time without a zone with times that have one. A parameter then counts as UTC, and a time in the text of the query is compared as text. Add the zone, or declare a text column for local times.',
+  'time-not-compared':
+    'A query compares a time with a number, with other text, or with spellings that the view cannot convert there. Check the parameters, or declare a column of the type date.',
+}
+export type WarningCode = keyof typeof warnings
+
+export const aboutParameter = (index: number, reason: string): string => `parameter ${index + 1} of the query ${reason}`
+
+export class Draft {
+  readonly rewrite: Rewrite
+  readonly indexes: Indexes
+  readonly warnings = new Set<WarningCode>()
+  /** For each operand that has any. */
+  readonly refusals: Refusal[][] = []
+  readonly assumptions: ((query: CheckedQuery) => boolean)[] = []
+  readonly #refused = new Map<Operand, Refusal[]>()
+  readonly #query: CheckedQuery
+  readonly #spellings: Spellings
+
+  constructor(query: CheckedQuery, spellings: Spellings, indexes: Indexes) {
+    this.rewrite = new Rewrite(query.text)
+    this.indexes = indexes
+    this.#query = query
+    this.#spellings = spellings
+  }
+
+  ask<T>(parameter: number, question: (value: SqlValue) => T): T {
+    return this.#assume(({ values }) => question(values[parameter]!))
+  }
+
+  /** Undefined unless the operand is a literal or a parameter. */
+  askConstant<T>({ node }: Operand, question: (value: SqlValue) => T): T | undefined {
+    if (node.kind === 'parameter') return this.ask(node.index, question)
+    return node.kind === 'literal' ? question(node.value) : undefined
+  }
+
+  isDate(parameter: number | undefined): boolean {
+    return parameter !== undefined && this.#assume(({ dates }) => dates.has(parameter))
+  }
+
+  parameter(index: number): Facts {
+    const form = this.ask(index, formOf)
+    const hasTime = form === undefined ? this.ask(index, isJsonWithTimes) : isSpelling(form)
+    return { ...factsOf(form, hasTime ? index : undefined), parameters: new Set([index]), isUtc: this.isDate(index) }
+  }
+
+  /** The facts of values whose forms the stored rows show. */
+  stored(kind: 'text' | 'field' | 'unknown', source: Source): Facts {
+    const key = JSON.stringify([source.table, source.through, source.sql])
+    return { ...withLookup(factsOf(kind), key, () => this.#assume(() => this.#spellings.of(key, source))), source }
+  }
+
+  convert(operand: Operand, conversion: Conversion | undefined, layer: Layer = 'conversion'): void {
+    const { node, facts } = operand
+    // `x is true` would become another operator.
+    if (conversion === undefined || (node.kind === 'column' && ['true', 'false'].includes(node.name))) return
+    if (node.kind === 'parameter') return this.rewrite.edit(node, layer, (text) => convertedParameter(text, conversion))
+    if (node.kind === 'literal' && node.value !== null) {
+      const value = convert(node.value, conversion)
+      const text = typeof value === 'string' ? quotedText(value) : String(value)
+      if (typeof node.value === 'string' || value === node.value)
+        return this.rewrite.edit(node, layer, value === node.value ? undefined : () => ` ${text} `)
+    }
+    this.wrap(operand, layer, (text) => this.convertedSql(text, facts, conversion))
+  }
+
+  /** It also makes sure that the indexes of the expression still serve. */
+  convertedSql(sql: string, { source, collation }: Facts, conversion: Conversion | undefined): string {
+    if (conversion === 'instant' && source !== undefined) this.indexes.addTwins(source)
+    return convertedSql(sql, conversion, collation)
+  }
+
+  /** The refusal waits until the query reaches the operand, because a branch that is never taken does no harm. */
+  refuse(operand: Operand, message: string, applies: Refusal['applies'] = () => true): void {
+    const refusals = this.#refused.get(operand) ?? []
+    if (refusals.push({ message, applies }) > 1) return
+    this.#refused.set(operand, refusals)
+    const index = this.refusals.push(refusals) - 1
+    this.wrap(operand, 'check', (text) => ` _checked(${text}, ${index}) `)
+  }
+
+  wrap({ node, column }: Operand, layer: Layer, change: (text: string) => string): void {
+    if (node.kind !== 'query') return this.rewrite.edit(node, layer, change)
+    const { index, results } = column!
+    results[index] = change(results[index]!)
+    this.rewrite.edit(node, 'conversion', (text) =>
+      renamed(
+        node.isTable ? `select * from ${text}` : text.slice(1, -1),
+        numberedNames(results.length),
+        results.join(),
+      ),
+    )
+  }
+
+  #assume<T>(question: (query: CheckedQuery) => T): T {
+    const answer = question(this.#query)
+    this.assumptions.push((query) => question(query) === answer)
+    return answer
+  }
+}

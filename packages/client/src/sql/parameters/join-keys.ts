@@ -1,0 +1,177 @@
+/**
+ * Moves conversions out of joins. SQLite would run one for each pair of rows, so a relation becomes a subquery with a further
+ * column for each converted expression. That subquery has no indexes, so a relation stays as it is where an index limits the pairs.
+ */
+import { quoted } from '../query.ts'
+import type { Draft, Operand } from './draft.ts'
+import { examine } from './forms.ts'
+import { isPure, isStrict } from './functions.ts'
+import type { Span } from './syntax.ts'
+
+/** One table, view or subquery in a `from`. */
+export interface Use {
+  /** A subquery without an alias gets a name. */
+  readonly name: string
+  /** The relation with its alias. */
+  readonly span: Span
+  /** Higher for the relations that SQLite meets later. */
+  readonly rank: number
+  /** The columns that the query reads. */
+  readonly read: Set<string>
+  readonly from: From
+  /** No subquery can replace it, for example because the query names its rowid. */
+  isPinned: boolean
+}
+
+export interface From {
+  readonly uses: Use[]
+  where?: Operand | undefined
+  /** The rewritten select names the relation of each column, and lists the columns of each `*`. */
+  isSpelledOut: boolean
+}
+
+interface Comparison {
+  readonly operands: readonly Operand[]
+  readonly isEquality: boolean
+}
+
+export const usesOf = (operands: readonly Operand[]): Use[] => [...new Set(operands.flatMap(({ uses }) => uses))]
+
+export const hasConversion = (sql: string): boolean => / _(?:converted|nullif)\(/.test(sql)
+
+export class JoinKeys {
+  /** The relations that stay as they are only because SQLite should look their rows up in the twin of an index. */
+  readonly leftToTwins = new Set<Use>()
+  readonly #draft: Draft
+  readonly #reliesOnTwins: boolean
+  /** By their first operand, so that the last visit of a recursive table decides. */
+  readonly #comparisons = new Map<object, Comparison>()
+
+  constructor(draft: Draft, reliesOnTwins: boolean) {
+    this.#reliesOnTwins = reliesOnTwins
+    this.#draft = draft
+  }
+
+  note(operands: readonly Operand[], isEquality: boolean): void {
+    this.#comparisons.set(operands[0]!.node, { operands, isEquality })
+  }
+
+  /** Call it when all conversions are known. */
+  move(): void {
+    const { rewrite, indexes } = this.#draft
+    const comparisons = [...this.#comparisons.values()]
+    const joins = comparisons.filter(({ operands }) => usesOf(operands).length > 1)
+    const found = comparisons.flatMap(({ operands }) => {
+      const uses = usesOf(operands)
+      if (joins.length === 0 && uses.every(({ from }) => from.uses.length === 1)) return []
+      return operands.flatMap((each) => this.#convertedIn(each)).map((key) => ({ key, use: key.uses[0], uses }))
+    })
+    const widened = new Set<Use>()
+    for (const { key, use, uses } of found) {
+      if (use === undefined || !this.#isRepeated(use, uses, joins)) continue
+      const { source } = key.facts
+      const isLast = uses.every(({ rank }) => rank <= use.rank)
+      if (this.#reliesOnTwins && isLast && source && indexes.hasTwin(source)) this.leftToTwins.add(use)
+      else widened.add(use)
+    }
+    const textOf = (operand: Operand): string => {
+      this.#replaceAliases(operand)
+      return rewrite.render(operand.node, 'key')
+    }
+    for (const use of widened) {
+      const keys = found.filter((each) => each.use === use).map(({ key }) => [key, textOf(key)] as const)
+      const filters = filtersOf(use, use.from.where).map(textOf)
+      this.#widen(
+        use,
+        keys,
+        filters.filter((text) => !hasRefusal(text)),
+      )
+      this.leftToTwins.delete(use)
+    }
+    // In the condition of an outer join, SQLite computes even a constant for each pair, unless it is a subquery.
+    for (const { key, use } of found) if (use === undefined) rewrite.edit(key.node, 'key', (text) => `(select ${text})`)
+  }
+
+  /** The largest parts of an operand that have a conversion, and that one relation could compute. */
+  #convertedIn(operand: Operand): Operand[] {
+    const { node, uses, parts = [] } = operand
+    const text = this.#draft.rewrite.render(node, 'key')
+    if (!hasConversion(text) && !somePart(operand, (each) => each.isConverted === true)) return []
+    if (uses.length <= 1 && !hasRefusal(text) && !somePart(operand, isFixed)) return [operand]
+    return parts.flatMap((each) => this.#convertedIn(each))
+  }
+
+  /** Whether SQLite may compute a key many times for one row. @param uses - the relations of its comparison. */
+  #isRepeated(use: Use, uses: readonly Use[], joins: readonly Comparison[]): boolean {
+    const { indexes } = this.#draft
+    const partners = uses.filter((each) => each !== use)
+    const own = joins.filter(({ operands }) => usesOf(operands).includes(use))
+    const ties = own.filter(({ isEquality }) => isEquality).map(({ operands }) => operands)
+    const isUnique = ({ facts }: Operand): boolean => ['"id"', '"name"'].includes(facts.source?.sql ?? '')
+    if (partners.length > 0)
+      return !partners.every((other) => ties.some((tie) => tie.some(isUnique) && usesOf(tie).includes(other)))
+    const isLookedUp = ties
+      .flat()
+      .some((each) => isUnique(each) || (each.facts.source && indexes.has(each.facts.source)))
+    return !isLookedUp && (own.length > 0 || use.from.uses.length > 1)
+  }
+
+  #replaceAliases({ node, parts = [] }: Operand): void {
+    const { rewrite } = this.#draft
+    if (node.kind === 'column' && parts[0])
+      rewrite.edit(node, 'name', () => `(${rewrite.render(parts[0]!.node, 'key')})`)
+    for (const each of parts) this.#replaceAliases(each)
+  }
+
+  #widen(use: Use, keys: readonly (readonly [Operand, string])[], filters: readonly string[]): void {
+    const { rewrite } = this.#draft
+    const name = quoted(use.name)
+    const added = [...new Set(['1', ...keys.map(([, text]) => text)])]
+    const columnOf = (text: string): string => `"_key ${use.rank} ${added.indexOf(text)}"`
+    for (const [key, text] of keys) {
+      const column = ` ${name}.${columnOf(text)} `
+      rewrite.edit(key.node, 'key', () =>
+        hasDefault(key) ? ` iif(${name}.${columnOf('1')}, ${column}, ${text}) ` : column,
+      )
+    }
+    use.from.isSpelledOut = true
+    const results = [...[...use.read].map(quoted), ...added.map((text) => `${text} as ${columnOf(text)}`)]
+    // SQLite may merge any other subquery into the join, or run it again for each outer row.
+    rewrite.edit(use.span, 'relation', (relation) => {
+      const rows = `select ${results.join()} from ${relation} where ${['1', ...filters].join(' and ')}`
+      return ` (with "_keyed rows" as materialized (${rows}) select * from "_keyed rows") ${name} `
+    })
+  }
+}
+
+const hasRefusal = (sql: string): boolean => sql.includes(' _checked(')
+
+/** Where an outer join has no row, an expression such as `coalesce` still has a value. */
+const hasDefault = (operand: Operand): boolean =>
+  somePart(operand, ({ node }) => node.kind === 'call' && !isStrict(node))
+
+/**
+ * The parts of `where` that a relation can apply before the join, with its indexes. Each is false for a missing row, so that also
+ * holds in an outer join.
+ */
+function filtersOf(use: Use, condition: Operand | undefined): Operand[] {
+  if (condition?.node.kind !== 'call') return []
+  const { node, uses, parts = [] } = condition
+  if (node.word === 'and') return parts.flatMap((each) => filtersOf(use, each))
+  const isOwn = uses.length === 1 && uses[0] === use && !somePart(condition, isFixed)
+  return isOwn && /^[<=>]+$/.test(node.word ?? '') && !parts.some(hasDefault) ? [condition] : []
+}
+
+const somePart = (operand: Operand, holds: (part: Operand) => boolean): boolean =>
+  holds(operand) || (operand.parts ?? []).some((each) => somePart(each, holds))
+
+/** Whether a part must be computed where it stands. */
+function isFixed({ node, uses, parts, facts }: Operand): boolean {
+  if (node.kind === 'column') return parts === undefined && (uses.length === 0 || uses[0]!.isPinned)
+  if (node.kind !== 'call') return node.kind === 'query'
+  // An expression that fails on some rows must not run on those that the query leaves out.
+  return (
+    !isPure(node) ||
+    (node.name === 'json_extract' && facts.source?.isStrict === true && examine(facts).forms.has('unseen'))
+  )
+}

@@ -1,0 +1,234 @@
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { checkQuery } from '../query.ts'
+import type { SqlParameter, SqlValue } from '../sql-view.ts'
+import { dayMs, hourMs, openTrips, spell } from './view.fixture.ts'
+
+const start = Date.UTC(2033, 2, 9)
+const mixed = (ms: number, i: number): string => [spell.go, spell.tokyo, spell.postgres][i % 3]!(ms)
+const byAt = "create index by_at on trips (value->>'at')"
+
+/** Three trips at 6, 12 and 18 o'clock, which were written 1, 5 and 9 days ago. */
+function openThree() {
+  const view = openTrips({ out: 'date', back: 'date', seats: 'integer', label: 'text' })
+  for (const [i, out] of [6, 12, 18].map((hours) => start + hours * hourMs).entries()) {
+    const written = Date.now() - (1 + 4 * i) * dayMs
+    const texts = { at: spell.seconds(out), local: spell.tokyo(out), label: mixed(out, i), mixed: mixed(out, i) }
+    const others = { seats: 4, ms: out, gone: i === 0 ? -1 : spell.iso(out), recent: spell.tokyo(written) }
+    view.put(`t${i + 1}`, { out: new Date(out), back: new Date(out + i * 20 * 60_000), ...texts, ...others }, written)
+  }
+  return view
+}
+
+test.each<[string, SqlParameter[], number[], string?]>([
+  ["time >= date('now', '-7 days')", [], [1, 2]],
+  ["time >= datetime('now', ?)", ['-2 days'], [1]],
+  ['time + 2 * 86400000 > current_timestamp', [], [1]],
+  ["time >= '2020-01-01'", [], [1, 2, 3]],
+  ['date(time) >= ?', [new Date(Date.now() - 7 * dayMs)], [1, 2]],
+  ["time / 1000 > unixepoch('now', '-7 days')", [], [1, 2]],
+  ["value->>'recent' < datetime('now', '-23 hours')", [], [1, 2, 3]],
+  ['back > datetime(out, ?)', ['+30 minutes'], [3]],
+  ["out < datetime(?, 'unixepoch')", [start / 1000 + 13 * 3600], [1, 2]],
+  ["date(value->>'mixed') = '2033-03-09'", [], [1, 2, 3]],
+  ["value->>'at' between ? and ?", ['2033-03-09 00:00:00', '2033-03-09 24:00:00'], [1, 2, 3]],
+  ["value->>'at' between '2033-03-09T07' and ?", ['2033-03-09T13'], [2]],
+  ["value->>'at' < ?", ['2033-03-09T12:00:00.000001Z'], [1, 2]],
+  ['out < ?', ['2033-03-09T12:00:00.000001Z'], [1]],
+  ["value->>'at' like ?", ['2033-03-09 1%'], [2, 3]],
+  ['label < ?', ['2033-03-09T00:00Z'], [3]],
+  ["(? = 'all' or time > ?)", ['all', 'all'], [1, 2, 3]],
+  ['coalesce(expires, ?) > ?', ['never', start], [1, 2, 3]],
+  ["case ? when 'seats' then seats > ? else out > ? end", ['out', '2033-03-09', '2033-03-09'], [1, 2, 3]],
+  ['name = ? or date(out) = ?', ['t1', 't1'], [1], 'time-not-compared'],
+  ['date(out) = ? or seats = ?', ['2033-03-09', '2033-03-09'], [1, 2, 3], 'time-not-compared'],
+  ["value->>'gone' > ?", ['2033-03-09'], [2, 3], 'time-not-compared'],
+  ['? between out and back', ['2033-03-09T12:10:00'], [2], 'time-without-zone'],
+  ["value->>'local' < ?", ['2033-03-10'], [1, 2, 3], 'time-without-zone'],
+  ["value->>'local' < '2033-03-10'", [], [1, 2], 'time-without-zone'],
+  ["substr(value->>'local', 1, 10) = ?", ['2033-03-10'], [3]],
+])('%s finds its rows, and warns at most once', (condition, parameters, ids, warning) => {
+  using view = openThree()
+  for (let call = 0; call < 2; call++)
+    expect(view.cells(`select id from trips where ${condition} order by id`, ...parameters)).toEqual(ids)
+  expect(view.warnings).toEqual(warning === undefined ? [] : [warning])
+})
+
+test.each<[string, SqlParameter[]]>([
+  ['time < unixepoch(?) + 3600', [new Date(start)]],
+  ["time > strftime('%s', 'now')", []],
+  ["date(time, 'unixepoch') = date()", []],
+  ["value->>'at' > unixepoch()", []],
+  ["value->>'ms' > date('now')", []],
+  ["out > date('now') - 7", []],
+  [`out > ${start}`, []],
+])('%s cannot be right, and is refused', (condition, parameters) => {
+  using view = openThree()
+  expect(() => view.cells(`select id from trips where ${condition}`, ...parameters)).toThrow(TypeError)
+})
+
+test('results keep their spelling, their names and their row, and a text column keeps the order of text', () => {
+  using view = openThree()
+  const last = spell.postgres(start + 18 * hourMs)
+  expect(view.cells(`select "max(value->>'mixed')", id from (select max(value->>'mixed'), id from trips)`)).toEqual([
+    last,
+    3,
+  ])
+  expect(view.cells('select id from trips order by label')).toEqual([3, 1, 2])
+  expect(view.cells("select distinct value->>'mixed' from (select * from trips order by id desc limit 3)")[0]).toBe(
+    last,
+  )
+  expect(view.cells('select count(*) from (select label from trips union select ?)', '2033-03-09T06:00Z')).toEqual([4])
+})
+
+test('a column keeps its collation when a writer puts times into it', () => {
+  using view = openTrips(
+    {},
+    `create table titles (title collate nocase);
+    insert into titles values ('B'), ('a'), ('b'), ('2033-03-09T01:00Z'), ('2033-03-09T02:00+09')`,
+  )
+  expect(view.cells('select count(*) from titles group by title order by title')).toEqual([1, 1, 1, 2])
+})
+
+test('a field is sorted by time although its expression fails on a row that the query leaves out', () => {
+  using view = openTrips()
+  for (const [i, body] of [{ at: spell.iso(start + 1) }, { at: spell.tokyo(start) }].entries())
+    view.put(`t${i}`, { body: JSON.stringify(body) })
+  view.put('broken', { body: '{' })
+  expect(view.cells("select id from trips where id < 3 order by value->>'body'->>'at'")).toEqual([2, 1])
+})
+
+test('an answer depends only on the present rows, also after many writes and after a new load', () => {
+  using view = openTrips()
+  const found = () =>
+    view.cells("select name from trips where value->>'at' < '2033-03-09 12:00' order by value->>'at' limit 2")
+  view.put('local', { at: spell.tokyo(start + dayMs) })
+  expect(found()).toEqual([])
+  view.put('a', { at: spell.go(start + 500) })
+  view.remove('local')
+  expect(found()).toEqual(['a'])
+  for (let i = 0; i < 10_100; i++) view.put('a', { at: spell.go(start + 500) })
+  view.put('b', { at: spell.go(start) })
+  expect(found()).toEqual(['b', 'a'])
+  view.reset()
+  expect(found()).toEqual([])
+  view.put('c', { at: spell.iso(start) })
+  expect(found()).toEqual(['c'])
+})
+
+test('a visitor may repeat the running query, and no query reports a write', () => {
+  using view = openThree()
+  const [text, cells] = ["select id from trips order by value->>'mixed'", new Array<SqlValue>()]
+  view.database.select(checkQuery(text, [], view.columns), (row) => cells.push(...row, view.cells(text).length))
+  expect(cells).toEqual([1, 3, 2, 3, 3, 3])
+  const prepare = vi.spyOn(view.database, 'prepare')
+  view.cells("select _written('trips', null, 'x')")
+  prepare.mockClear()
+  view.cells(text)
+  expect(prepare).not.toHaveBeenCalled()
+})
+
+/** A view of 100 trips, which counts how often SQLite calls a conversion. */
+function openCounting(schema = '', spelling = mixed) {
+  let calls = 0
+  const spy = vi.spyOn(DatabaseSync.prototype, 'function')
+  const view = openTrips({ out: 'date' }, schema)
+  const [name, options, convert] = spy.mock.calls.find(([each]) => each === '_converted') as unknown as [
+    string,
+    object,
+    (a: unknown, b: unknown) => null,
+  ]
+  ;(spy.mock.contexts[0] as DatabaseSync).function(name, options, (a, b) => (calls++, convert(a, b)))
+  spy.mockRestore()
+  for (let i = 0, ms = start; i < 100; i++, ms += dayMs)
+    view.put(
+      `t${i}`,
+      { out: new Date(ms), at: spelling(ms, i), till: spelling(ms + 30 * hourMs, i + 1), next: `t${i + 1}` },
+      ms,
+    )
+  const conversionsOf = (text: string, ...parameters: SqlParameter[]): number => {
+    expect(view.cells(text, ...parameters)).not.toEqual([])
+    calls = 0
+    view.cells(text, ...parameters)
+    return calls
+  }
+  return { ...view, conversionsOf }
+}
+
+const days = "with recursive days(day) as (select ? union all select date(day, '+1 day') from days limit 100)"
+
+test.each([
+  `${days} select * from days left join (select strftime('%F', out) day, count(*) from trips group by 1) using (day)`,
+  `${days} select * from days left join trips on value->>'at' = day`,
+  `${days} select * from days left join trips on date(value->>'at') = day`,
+  `${days} select * from days left join (select date(value->>'at') d from trips) on d = day`,
+  `${days} select * from days left join trips on value->>'at' >= day and value->>'at' < date(day, '+1 day')`,
+  `${days} select * from trips left join days on value->>'at' between day and datetime(day, '+1 hour')`,
+  `${days} select * from days join trips on time >= day and time < date(day, '+1 day')`,
+  `${days} select (select count(*) from trips where value->>'at' < day) from days`,
+  `${days} select sum(value->>'at' < day) from days, trips`,
+  `${days} select day from days left join trips on value->>'till' > datetime('2033-04-01T00:00Z') and out < day`,
+  "select * from trips a join trips b on a.value->>'at' < coalesce(b.value->>'till', ?) and b.value->>'at' < a.value->>'till'",
+  "select a.id from trips a, trips b where max(a.value->>'at', b.value->>'at', ?) < min(a.value->>'till', b.value->>'till')",
+  "select a.value->>'at' x from trips a, trips b where x < b.value->>'till' and x > ?",
+])('%s converts each row, and not each pair', (text) => {
+  for (const schema of ['', byAt]) {
+    for (const spelling of [mixed, spell.python]) {
+      using view = openCounting(schema, spelling)
+      expect(view.conversionsOf(text, spell.iso(start)), `${schema} ${spelling.name}`).toBeLessThan(1000)
+    }
+  }
+})
+
+test.each([
+  "select name from trips where value->>'at' = ?",
+  "select name, value->>'at' at from trips where at > ? order by at limit 3",
+  "select max(value->>'at') from trips where value->>'at' < ?",
+  "select b.name from trips a join trips b on b.name = a.value->>'next' where a.value->>'at' = ? and b.value->>'at' < a.value->>'till'",
+])('an index serves %s, whatever the spellings', (text) => {
+  for (const spelling of [spell.day, spell.tokyo, mixed]) {
+    using view = openCounting(byAt, (ms, i) => spelling(ms % dayMs === 0 ? ms : ms + dayMs, i))
+    const time = new Date(start + 50 * dayMs)
+    expect(view.conversionsOf(text, time)).toBeLessThan(10)
+    const plan = view.cells(`explain query plan ${text}`, time).join()
+    expect(plan).toMatch(/SEARCH.*by_at/)
+    expect(plan).not.toMatch(/SCAN|TEMP B-TREE/)
+  }
+})
+
+test('a join from one row converts only that row, and finds its partners in the index', () => {
+  using view = openCounting(byAt)
+  const text = "select b.name from trips a join trips b on b.value->>'at' > a.value->>'till' where a.name = ?"
+  expect(view.conversionsOf(text, 't90')).toBeLessThan(10)
+})
+
+test('the twin of an index serves a later program, and keeps no erased time', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'view-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const times = Array.from({ length: 300 }, (_, i) => start + 1 + i * hourMs)
+  const text = "select name from trips order by value->>'at'"
+  // Only the twin has the times in this spelling.
+  const inFile = (): number[] => {
+    const bytes = readdirSync(folder)
+      .map((name) => readFileSync(join(folder, name), 'latin1'))
+      .join()
+    return times.filter((ms) => bytes.includes(spell.iso(ms)))
+  }
+  {
+    using view = openTrips({}, byAt, join(folder, 'a.db'))
+    for (const [i, ms] of times.entries()) view.put(`${ms}`, { at: mixed(ms, 1 + (i % 2)) })
+    view.cells(text)
+  }
+  expect(inFile()).toEqual(times)
+  using view = openTrips({}, byAt, join(folder, 'a.db'))
+  const kept = times.filter((_, i) => i % 3 === 0)
+  for (const ms of times) if (!kept.includes(ms)) view.remove(`${ms}`)
+  view.store.change((state) => (state.hasRemains = true))
+  view.store.removeRemains()
+  expect(inFile()).toEqual(kept)
+  expect(view.cells(text)).toEqual(kept.map(String))
+  expect(view.cells(`explain query plan ${text}`).join()).toContain('_times')
+})

@@ -1,0 +1,119 @@
+/**
+ * Turns queries into statements that compare times as instants (docs/internals/sql-parameters.md). A planner holds for one schema.
+ * Planning costs more than a lookup in an index, so a plan is kept, and serves again while its assumptions hold.
+ */
+import type { StatementSync } from 'node:sqlite'
+import { BoundedCache } from '@cipherlog/core'
+import { isBytes } from '../../model/realm.ts'
+import type { Catalog } from '../catalog.ts'
+import { columnTypes } from '../column-types.ts'
+import { isFaultOfSql, type Connection } from '../connection.ts'
+import type { CheckedQuery } from '../query.ts'
+import type { SqlValue } from '../sql-view.ts'
+import { tokensOf } from '../tokens.ts'
+import type { TextIndexes } from '../words.ts'
+import { convert } from './conversions.ts'
+import { aboutParameter, Draft } from './draft.ts'
+import { Flow } from './flow.ts'
+import { formOf, isJsonWithTimes } from './forms.ts'
+import { Indexes } from './indexes.ts'
+import { JoinKeys } from './join-keys.ts'
+import { parse } from './parser.ts'
+import type { Binding } from './rewrite.ts'
+import { Spellings } from './spellings.ts'
+import { NotUnderstood } from './syntax.ts'
+
+export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions'> {
+  readonly statement: StatementSync
+  readonly bindings: readonly Binding[]
+  /** The names of the results in the query as it was written. */
+  readonly columns: readonly string[]
+  /** The tables that the query reads, in lower case. Undefined if they are not known. */
+  readonly tables: ReadonlySet<string> | undefined
+  readonly textIndexes: TextIndexes
+}
+
+/** The parameters of one query can come in several spellings. */
+const plansPerQueryMax = 4
+
+/** A cache by the text of a query holds at most 256 texts, and fewer long ones. */
+export const cacheOfQueries = <V>(): BoundedCache<string, V> => new BoundedCache(256 * 1024)
+export const weightOf = (text: string): number => Math.max(1024, 4 * text.length)
+
+export const valuesFor = ({ bindings }: Plan, { values }: CheckedQuery): SqlValue[] =>
+  bindings.map(({ index, conversions }) =>
+    conversions.reduce((value, each) => convert(value, each), values[index] as SqlValue),
+  )
+
+export class Planner {
+  readonly catalog: Catalog
+  readonly spellings: Spellings
+  readonly #indexes: Indexes
+  readonly #connection: Connection
+  readonly #plans = cacheOfQueries<readonly Plan[]>()
+
+  constructor(connection: Connection, catalog: Catalog) {
+    this.#connection = connection
+    this.catalog = catalog
+    this.spellings = new Spellings(connection)
+    this.#indexes = new Indexes(connection)
+  }
+
+  /** As {@link Planner.plan}, but it may return the plan of an earlier call. */
+  reuse(query: CheckedQuery): Plan {
+    const earlier = this.#plans.get(query.text) ?? []
+    const kept = earlier.find(({ assumptions }) => assumptions.every((holds) => holds(query)))
+    if (kept !== undefined) return kept
+    const plan = this.plan(query)
+    this.#plans.set(query.text, [plan, ...earlier].slice(0, plansPerQueryMax), weightOf(query.text))
+    return plan
+  }
+
+  /** @throws TypeError if a parameter cannot be compared rightly; the errors of SQLite for a mistake in the query. */
+  plan(query: CheckedQuery, reliesOnTwins = true): Plan {
+    const original = this.#connection.prepare(query.text)
+    const columns = original.columns().map(({ name }) => name)
+    const finish = ({ rewrite, warnings, refusals, assumptions }: Draft, tables?: ReadonlySet<string>): Plan => {
+      const { text, bindings } = rewrite.finish()
+      const statement = text === query.text ? original : this.#connection.prepare(text)
+      statement.setReadBigInts(true)
+      statement.setReturnArrays(true)
+      const textIndexes = this.catalog.textIndexesAmong(tables)
+      return { statement, bindings, columns, tables, textIndexes, warnings, refusals, assumptions }
+    }
+    try {
+      const draft = new Draft(query, this.spellings, this.#indexes)
+      const joinKeys = new JoinKeys(draft, reliesOnTwins)
+      const flow = new Flow(draft, this.catalog, query.columns, joinKeys)
+      flow.statement(parse(query.text))
+      const plan = finish(draft, flow.tables)
+      const { size } = joinKeys.leftToTwins
+      return size === 0 || size <= this.#countLookupsInTwins(plan) ? plan : this.plan(query, false)
+    } catch (cause) {
+      // The conversions can take a statement past one of SQLite's limits.
+      if (!(cause instanceof NotUnderstood || isFaultOfSql(cause))) throw cause
+      const parameter = query.values.findIndex((value) => mayNeedConversion(value, query))
+      const reason = `may need a conversion, and the view cannot tell what it is compared with; reword the query (${cause.message})`
+      if (parameter !== -1) throw new TypeError(aboutParameter(parameter, reason), { cause })
+      const asWritten = new Draft(query, this.spellings, this.#indexes)
+      asWritten.warnings.add('time-not-compared')
+      asWritten.assumptions.push(() => false)
+      return finish(asWritten)
+    }
+  }
+
+  /** If another version of SQLite words its plans differently, joins become slower, but stay right. */
+  #countLookupsInTwins({ statement: { sourceSQL } }: Plan): number {
+    const { start } = tokensOf(sourceSQL).find(({ text }) => !/^(?:explain|query|plan)$/i.test(text))!
+    const steps = this.#connection.prepare(`explain query plan ${sourceSQL.slice(start)}`).all()
+    return steps.filter(({ detail }) => /^SEARCH .* INDEX _times .*<expr>/.test(detail as string)).length
+  }
+}
+
+function mayNeedConversion(value: SqlValue, { text, columns }: CheckedQuery): boolean {
+  if (typeof value !== 'string') return isBytes(value) && /->>|_extract/i.test(text)
+  if (formOf(value) !== undefined || isJsonWithTimes(value)) return true
+  return [...columns.values()]
+    .flat()
+    .some(({ type }) => (type === 'bytes' || type === 'boolean') && columnTypes[type].cellOf(value) !== undefined)
+}

@@ -1,0 +1,112 @@
+/**
+ * Finds the comparisons of times that no conversion can make right (docs/reference/sql.md#times). A query is refused only if it
+ * cannot be right. If a unit or zone would be a guess, it is answered with a warning.
+ */
+import { readTime } from '../../fields/times.ts'
+import { columnTypes } from '../column-types.ts'
+import { quoted } from '../query.ts'
+import type { SqlValue } from '../sql-view.ts'
+import { aboutParameter, type Draft, type Operand } from './draft.ts'
+import { examine, hasOnly, hasTimes, isNumeric, unite, type Facts } from './forms.ts'
+
+export const hasZone = (value: SqlValue): boolean => value !== null && columnTypes.date.cellOf(value) !== undefined
+
+const isTime = (value: SqlValue): boolean => typeof value === 'string' && readTime(value) !== undefined
+
+/** Seconds, milliseconds and Julian days of our time are all larger. Smaller numbers are usually stand-ins, such as -1. */
+const mayCountTime = (value: SqlValue): boolean => Number(value) >= 1e6
+
+const besideNumber = (parameter: number | undefined): string =>
+  parameter === undefined
+    ? "a time of the query meets a number whose unit is unknown; apply unixepoch() to the time, or datetime(seconds, 'unixepoch') to the number"
+    : aboutParameter(
+        parameter,
+        'is a time, but meets a number whose unit is unknown; pass a number, such as getTime(), or use unixepoch(?)',
+      )
+
+const besideEpoch =
+  "the query compares times with seconds, days or years; compare them with the parameter itself, or with a time such as datetime('now', '-7 days')"
+
+/** A `Date` has no spelling of its own. @throws TypeError */
+export function useAsText(draft: Draft, { parameters }: Facts): void {
+  const reason = 'is a Date, but is used as text; declare the column with the type date, or pass text'
+  for (const index of parameters) if (draft.isDate(index)) throw new TypeError(aboutParameter(index, reason))
+}
+
+/** SQLite calculates with the year of a text, which `? - born` may intend. */
+export function useAsNumbers(draft: Draft, operands: readonly Operand[]): void {
+  const meetsMilliseconds = operands.some(({ facts }) => facts.forms.has('milliseconds'))
+  for (const each of operands) {
+    const { timeParameter } = each.facts
+    if (!hasTimes(timeParameter === undefined ? each.facts : examine(each.facts))) continue
+    if (meetsMilliseconds || draft.isDate(timeParameter)) draft.refuse(each, besideNumber(timeParameter), isTime)
+    else draft.warnings.add('time-not-compared')
+  }
+}
+
+/** Examines the parameters and literals that meet times, but are no times with a zone. @throws TypeError */
+export function checkParameters(draft: Draft, operands: readonly Operand[], isOrdered: boolean): void {
+  const { forms } = unite(operands.map(({ facts }) => facts))
+  const isLogTime = forms.has('milliseconds')
+  const meetsTimes = forms.has('date') || operands.some(({ facts }) => facts.parameters.size === 0 && hasTimes(facts))
+  if (!meetsTimes && !isLogTime) return
+  const other = isLogTime ? 'a log time, so it must be milliseconds,' : 'a column of dates, so it must be'
+  const isBesideColumn = operands.slice(0, operands.length === 2 ? 2 : 1).some(isColumnOfTimes)
+  for (const each of operands) {
+    const isDirect = isBesideColumn && each.node.kind === 'parameter'
+    const fits = (value: SqlValue): boolean => {
+      if (value === null || hasZone(value) || (isLogTime && !Number.isNaN(Number(value)))) return true
+      if (isDirect) return false
+      if (typeof value !== 'string') return Number(value) <= 0
+      // A word can stand in for null. Among texts, a year, a month or a bound such as 9999-99-99 sorts rightly.
+      return (
+        isTime(value) || /^\D*$/.test(value) || (!isLogTime && /^(?:\d{1,4}$|\d{4}-(?:\d?$|\d\d)|[-09]+$)/.test(value))
+      )
+    }
+    if (each.node.kind === 'literal' && !fits(each.node.value)) draft.warnings.add('time-not-compared')
+    for (const index of each.facts.parameters) {
+      const message = aboutParameter(index, `is compared with ${other} ${columnTypes.date.takes}`)
+      if (draft.ask(index, fits)) {
+        if ((isLogTime || forms.has('date')) && draft.ask(index, (value) => isTime(value) && !hasZone(value)))
+          draft.warnings.add('time-without-zone')
+      } else if (isDirect && !isLogTime) throw new TypeError(message)
+      else if (isOrdered || draft.ask(index, isTime)) draft.refuse(each, message, (value) => isDirect || !fits(value))
+      else draft.warnings.add('time-not-compared')
+    }
+  }
+}
+
+/** SQLite puts every number below every text, so a comparison of the two never depends on their times. */
+export function checkNumbers(draft: Draft, operands: readonly Operand[], isOrdered: boolean): void {
+  const [first, ...others] = operands as [Operand, ...Operand[]]
+  // Beside a log time, every time has become milliseconds, and so any number but an epoch counts as those.
+  const hasUnit = operands.some(({ facts }) => facts.forms.has('milliseconds'))
+  for (const other of others) {
+    if (hasUnit && !hasOnly(first.facts, 'epoch') && !hasOnly(other.facts, 'epoch')) continue
+    checkNumber(draft, first, other, isOrdered)
+    checkNumber(draft, other, first, isOrdered)
+  }
+}
+
+function checkNumber(draft: Draft, number: Operand, time: Operand, isOrdered: boolean): void {
+  const [numbers, times] = [examine(number.facts), examine(time.facts)]
+  const { timeParameter } = times
+  const areAllTimes =
+    hasOnly(times, 'milliseconds', 'date') || (isOrdered && hasTimes(times) && !times.forms.has('number'))
+  if (hasOnly(numbers, 'epoch') && areAllTimes)
+    return draft.refuse(number, timeParameter === undefined ? besideEpoch : besideNumber(timeParameter))
+  if (!hasTimes(times)) return
+  const message = besideNumber(timeParameter)
+  if (isNumeric(numbers) && timeParameter !== undefined && (isOrdered || draft.isDate(timeParameter)))
+    return draft.refuse(number, message, (value) => Number(value) > 0)
+  const hasNumbers = isNumeric(numbers) || numbers.forms.has('number')
+  if (hasNumbers) draft.warnings.add('time-not-compared')
+  // One writer's record must not stop a query, so neither a number among stored times nor a time among stored numbers refuses it.
+  const isCertain = time.facts.lookups.size === 0 || timeParameter !== undefined
+  const isUnseen = numbers.forms.has('unseen') && timeParameter !== undefined && time.uses.length === 0
+  if (isOrdered && isCertain && (hasNumbers ? !hasTimes(numbers) : isUnseen)) draft.refuse(number, message, mayCountTime)
+}
+
+/** Whether the operand is a `date` column, `time` or `expires`, under its own name. */
+const isColumnOfTimes = ({ node, facts }: Operand): boolean =>
+  node.kind === 'column' && facts.source?.sql === quoted(node.name) && hasOnly(facts, 'date', 'milliseconds')
