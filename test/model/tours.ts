@@ -107,6 +107,8 @@ export const tour: readonly Step[] = [
   { op: 'resume', by },
   { op: 'catchUp', by },
   { op: 'consume', by, namespace: 'people', count: 3 },
+  { op: 'stopInHandler', by },
+  { op: 'stopInHandler', by, finishOnAbort: true },
   ...['ada', 'bob'].map((name) => ({ op: 'ticket', by, call: name === 'ada' ? 'raise' : 'close', name })),
   { op: 'tickets', by },
   { op: 'openPoll', by, trustees: ['me', 'ben'], waits: true },

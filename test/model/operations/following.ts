@@ -94,6 +94,25 @@ export const following = {
     },
   ),
 
+  /** A consumer is stopped within its second handler. The next start gets that entry again, unless `finishOnAbort` was set. */
+  stopInHandler: operation('alone', 2, { by, finishOnAbort: oneOf(undefined, true), proven }, async (scene, step) => {
+    for (let i = 0; i < 3; i++) await writes.append.run(scene, { by: 'veteran', namespace: 'events' } as never)
+    const [name, log, stop] = [`stopped-${scene.next()}`, await scene.handle(step.by), new AbortController()]
+    const { finishOnAbort, proven } = step
+    const options = { namespace: 'events', offsets: 'offsets', finishOnAbort, proven, timeoutMs: 120_000 }
+    const finished: WatchEntry[] = []
+    for await (const entry of log.consume(name, { ...options, signal: stop.signal })) {
+      if (finished.length === 1) stop.abort()
+      if (!stop.signal.aborted || finishOnAbort === true) finished.push(entry)
+    }
+    const commands = commandsOf(scene, 'events')
+    for await (const entry of log.consume(name, options)) {
+      finished.push(entry)
+      if (commands.every((each) => !isOwed(each) || finished.some(isAt(each)))) break
+    }
+    checkEntries(scene, finished, commands)
+  }),
+
   /** A standby gets nothing while the active consumer lives, and afterwards exactly the entries that this one has not finished. */
   standBy: operation(
     'alone',

@@ -2,7 +2,8 @@
  * A consumer: a reader of the log that continues where it stopped, after a restart and on another machine.
  *
  * Entries are delivered at least once. An entry counts as processed when the next one is requested, and the offset is
- * stored within a second. So after a crash, about a second's worth of entries is delivered again.
+ * stored within a second. So after a crash, about a second's worth of entries is delivered again. A handler that ends
+ * after a stop may have given up, so its entry counts only with `finishOnAbort`.
  */
 import type { OptionKinds } from '../model/arguments.ts'
 import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
@@ -29,6 +30,11 @@ export interface ConsumeOptions extends WatchOptions {
    * above the longest time for which a handler blocks its thread. Default and minimum: 6,000.
    */
   readonly takeoverMs?: number | undefined
+  /**
+   * If true, an entry counts as processed even if `signal` aborts during its handler. A handler that gives up must then throw or
+   * leave the loop, or its entry is lost. By default, the next start gets that entry again.
+   */
+  readonly finishOnAbort?: boolean | undefined
   /** @deprecated Use {@link ConsumeOptions.offsets}. */
   readonly places?: string | undefined
 }
@@ -38,6 +44,7 @@ export const consumeOptionKinds: OptionKinds<ConsumeOptions> = {
   offsets: ['string'],
   standby: ['boolean'],
   takeoverMs: ['number'],
+  finishOnAbort: ['boolean'],
   places: ['string'],
 }
 
@@ -97,8 +104,9 @@ export class Consumers {
     const deliveries = eachWithDeadline(context.clock, options, start, { endsQuietly: true, endMsMax })
     for await (const { entry, offset } of deliveries) {
       yield entry
-      offset.advance(entry.resume)
-      if (options.signal?.aborted === true) await this.#end([offset])
+      const isAborted = options.signal?.aborted === true
+      if (!isAborted || options.finishOnAbort === true) offset.advance(entry.resume)
+      if (isAborted) await this.#end([offset])
     }
   }
 }

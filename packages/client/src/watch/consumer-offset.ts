@@ -120,6 +120,8 @@ export class ConsumerOffset {
    * Records that everything up to a position is processed. It is stored within a second, even if no more entries come.
    */
   advance(after: string): void {
+    // The last save may still wait for an earlier one, and must not include an entry whose handler the end has cut short.
+    if (this.#hasEnded) return
     this.#start = { after, since: this.#start.since }
     this.#saveSoon(this.#savedAt + savedMsMax - this.#clock.monotonic())
   }

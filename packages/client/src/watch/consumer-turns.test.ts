@@ -171,13 +171,19 @@ test.each(['more entries', 'the end of its range'])(
   },
 )
 
-test('a stopped consumer keeps its name until its handler has finished, and the standby repeats nothing', async () => {
-  await append('awaits 30', 'last')
-  const owner = await start()
-  await start()
-  owner.stop()
-  await pass(20)
-  expect(begun).toEqual(['awaits 30'])
-  await pass(8)
-  expect([owner.outcome, begun]).toEqual(['ended', ['awaits 30', 'last']])
-})
+test.each([
+  [undefined, 'awaits 30'],
+  [true, 'last'],
+])(
+  'a stopped consumer keeps its name until its handler ends; with finishOnAbort %s, the standby gets `%s`',
+  async (finishOnAbort, next) => {
+    await append('first', 'awaits 30', 'last')
+    const owner = await start({ finishOnAbort })
+    await start()
+    owner.stop()
+    await pass(20)
+    expect(begun).toEqual(['first', 'awaits 30'])
+    await pass(8)
+    expect([owner.outcome, begun]).toEqual(['ended', ['first', 'awaits 30', next]])
+  },
+)

@@ -177,6 +177,15 @@ test('closing the log stores the offset of finished entries, not of the entry in
   expect(await consumeTo(3)).toEqual([3])
 })
 
+test('an entry comes again if its handler ends while the log is still closing', async () => {
+  await append(1, 2, 3)
+  const own = await world.connect()
+  let closed
+  for await (const { value } of own.consume('billing', options)) if (value === 2) closed = own.close()
+  await closed
+  expect(await consumeTo(3)).toEqual([2, 3])
+})
+
 test("a consumer whose save got no answer does not mistake that save for another process's", async () => {
   await append(1)
   const own = await world.connect({ proposeMsMax: 1 })

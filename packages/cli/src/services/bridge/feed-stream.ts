@@ -32,7 +32,8 @@ export async function feedStream(log: Cipherlog, publisher: Publisher, options: 
   const { namespace, offsets, signal, onPublished } = options
   const consumer = `bridge ${namespace} ${publisher.subject}`
   await noteStream(log, consumer, publisher, options)
-  for await (const entry of log.consume(consumer, { namespace, offsets, signal })) {
+  // A publication that is given up throws, so a stop need not repeat a finished one.
+  for await (const entry of log.consume(consumer, { namespace, offsets, signal, finishOnAbort: true })) {
     if (entry.verdictName !== 'applied') continue
     const { position, logTime, client, op, partition, tags, name, value, transaction } = entry
     const head = { position, logTime, client, namespace, op, transaction }
