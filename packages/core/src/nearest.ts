@@ -1,9 +1,13 @@
 /** "Did you mean": the nearest of some names by Damerau-Levenshtein distance (optimal string alignment). */
 
-/** The name most like `word`; undefined if none is within a third of its length (at least 2) of it. */
-export function nearest(word: string, names: readonly string[]): string | undefined {
+/** The name most like `word`; undefined if none is within `distanceMax` of it. */
+export function nearest(
+  word: string,
+  names: readonly string[],
+  distanceMax = Math.max(2, Math.floor(word.length / 3)),
+): string | undefined {
   let best: string | undefined
-  let least = Math.max(2, Math.floor(word.length / 3)) + 1
+  let least = distanceMax + 1
   for (const name of names) {
     const d = distance(word, name)
     if (d < least) {

@@ -6,14 +6,15 @@ const grants = array(record('grant', {}, { notAfter: [1, uint()] }), 4)
 const known = {
   requireSignature: ['boolean'],
   data: true,
+  since: true,
   retry: { times: true },
   event: choice('event', { give: [1, record('give', { grants: [1, grants] })] }),
 } as const
 const withGrant = (grant: object) => ({ event: { type: 'give', grants: [{}, grant] } })
 
-function screen(options: object): string[] {
+function screen(options: object, method = 'call'): string[] {
   const messages: string[] = []
-  screenUnknownOptions('call', options, known, ({ message }) => messages.push(message))
+  screenUnknownOptions(method, options, known, ({ message }) => messages.push(message))
   return messages
 }
 
@@ -26,6 +27,8 @@ test('known options, undefined ones and the fields of data pass both checks', ()
 test.each([
   ['dry_run', { dry_run: true }],
   ['reqireSignatur; did you mean requireSignature?', { reqireSignatur: true }],
+  ['snice; did you mean since?', { snice: 1 }],
+  ['tenant', { tenant: 'a' }],
   ['retry.delayMsMax', { retry: { delayMsMax: 1 } }],
   ['event.grants.weekdays', withGrant({ weekdays: [1] })],
 ])('a released call refuses the demand %s', (text, options) => {
@@ -41,6 +44,20 @@ test.each([
   expect(screen(options)).toEqual([expect.stringContaining(`has no option ${path};`)])
   expect(() => refuseUnknownOptions('call', options, known)).toThrow(`has no option ${path};`)
 })
+
+test.each(['memberNo', 'orderNo', 'age', 'signedAt', 'validFrom', 'tenantName', 'size', 'minutes', 'priceMax'])(
+  "even a verifier only warns of the caller's own field %s",
+  (name) => expect(screen({ [name]: 1 }, 'verifyReceipt')).toHaveLength(1),
+)
+
+test.each(['requireWitness', 'required', 'expectedRoot', 'only_namespace', 'minWitnesses', 'maxSize'])(
+  'verifiers and erasures refuse %s, and other calls warn of it',
+  (name) => {
+    for (const method of ['verifyReceipt', 'auditTrail', 'rebuildState', 'eraseBlinded', 'destroyKeyVersion'])
+      expect(() => screen({ [name]: 1 }, method)).toThrow(`has no option ${name}`)
+    expect(screen({ [name]: 1 }, 'addClients')).toHaveLength(1)
+  },
+)
 
 test('without a callback, an unknown option becomes one process warning', () => {
   const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()

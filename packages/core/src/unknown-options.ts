@@ -20,9 +20,18 @@ interface OptionTable {
 /** The compiler demands an entry for every option of `T`. */
 export type OptionsOf<T> = { readonly [Name in keyof NonNullable<T>]-?: KnownOptions }
 
-/** The words in the name of an option that restricts or demands something. */
-const demands =
+/** The words that mark a call's own option as restricting. They say nothing about a caller's field, such as `orderNo`. */
+const restricting =
   /\b(after|age|allow\w*|before|ca|cert\w*|chain|checks?|deny|dry|earlier|except|exclude|expect\w*|expir\w*|if|isolated|keep|least|limits?|max\w*|min|minimum|most|no|not|only|partitions?|pin\w*|policy|quorum|requir\w*|sign(ers?|ature|ed)|since|strict|tenants?|threshold|trust\w*|ttl|unique|until|valid\w*|verify|without|witness\w*|writer)\b/
+/** Whoever passes one of these names relies on it, in any call. */
+const demands =
+  /^(age ms max|ca file|delay ms max|dry run|expires at|keep|max age|max moves|not after|partition|policy chain|tenant|verify certificate|writer key)$/
+/**
+ * An ignored demand would make these calls accept or destroy too much, and so would one in a trust policy. No call will join
+ * them, because a new one refuses every unknown option.
+ */
+const verifiesOrErases = /^(verify|audit|rebuildState|erase|destroy)/
+const beginsAsDemand = /^(requir|expect|max|(only|min|minimum)\b)/
 /** Every field of these formats is a limit, so an unknown one is too. */
 const limitFormats = ['grant', 'retention']
 /** These describe their object, or relax a check. */
@@ -38,7 +47,7 @@ export function refuseUnknownOptions(method: string, options: unknown, known: Kn
 /**
  * For a call that was released without a check, so that its programs keep running unless they rely on what it ignores.
  * @param warn - gets each unknown option that is not refused. Default: a process warning, once for each text.
- * @throws TypeError if an unknown option would restrict or demand something.
+ * @throws TypeError if an unknown option is clearly meant to restrict or demand something.
  */
 export function screenUnknownOptions(
   method: string,
@@ -48,11 +57,19 @@ export function screenUnknownOptions(
 ): void {
   search(options, known, '', (path, name, names, format = '') => {
     const message = describeUnknownOption(method, name, names, path)
-    const words = `${name} ${nearest(name, names)}`.replace(/_|(?<=[a-z])(?=[A-Z])/g, ' ').toLowerCase()
-    if (!harmless.test(name) && (limitFormats.includes(format) || demands.test(words))) throw new TypeError(message)
+    // Two edits turn a short word into another one, such as `size` into `since`.
+    const meant = nearest(name, names, Math.floor(name.length / 3)) ?? ''
+    const isDemand =
+      limitFormats.includes(format) ||
+      restricting.test(wordsOf(meant)) ||
+      demands.test(wordsOf(name)) ||
+      ((verifiesOrErases.test(method) || format === 'trust-policy') && beginsAsDemand.test(wordsOf(name)))
+    if (isDemand && !harmless.test(name)) throw new TypeError(message)
     warn({ code: 'unknown-option', severity: 'warning', message: `An option was ignored: ${message}` })
   })
 }
+
+const wordsOf = (name: string): string => name.replace(/[_-]|(?<=[a-z])(?=[A-Z])/g, ' ').toLowerCase()
 
 const emitted = new Set<string>()
 /** The names may come from a program's input. */

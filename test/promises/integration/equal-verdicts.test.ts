@@ -276,6 +276,8 @@ test("the library meets the command's other demands, or refuses their names", as
   )
   const parts = { receipt: read('kept.receipt'), trustPolicy, policyChain: read('new/trail/policy-chain') }
   expect(() => verifyReceipt(parts)).toThrow('has no option policyChain')
+  const demanding = { ...trustPolicy, minSigners: 2 }
+  await expect(Cipherlog.connect({ endpoints, trustPolicy: demanding })).rejects.toThrow('trustPolicy.minSigners')
   const tls = { kind: 'ca', caFile: 'own.pem' } as const
   await expect(Cipherlog.connect({ endpoints, trustPolicy, tls })).rejects.toThrow('has no option tls.caFile')
 })
