@@ -135,6 +135,16 @@ test('a rotation with a grace period names the reader whom it has left out', asy
   expect(await findings()).toEqual([])
 })
 
+test('a grant that returns without its key says how to give it, and how to suspend a client', async () => {
+  const { get } = await service('kiosk', '--read --grant stock')
+  await cipherlog('clients grant kiosk --grant stock:put --yes')
+  expect((await cipherlog('clients grant kiosk --grant stock')).err).toMatch(/read: true.*--read.*takeKeys: false/)
+  await cipherlog('put stock meanwhile 1')
+  await cipherlog('clients grant kiosk --grant stock --read')
+  await cipherlog('put stock later 2')
+  expect([await get('stock', 'meanwhile'), await get('stock', 'later')]).toEqual(['ERR_KEY_MISSING', 2])
+})
+
 test('a running service gets a key only with --read, and older values after a rewrap that it confirms', async () => {
   const { get, secret, log } = await service('mailer', '--read --grant stock')
   await cipherlog('put mail old {"to":"ada"}')

@@ -83,6 +83,21 @@ export class KeyChange {
     return this.#keysetsOf((name) => this.#allows(before, name, 0) && !this.#allows(this.grants, name))
   }
 
+  /**
+   * Warns of the grants that return without the key that the client once had. A client that never had the key, or that kept its
+   * grant when it lost the key, is probably meant to fetch only ciphertext.
+   */
+  keysNotReturned(before: readonly Grant[]): Warning[] {
+    if (this.#wish.read) return []
+    const names = this.#wanted
+      .filter((each) => !this.#isReaderOf(each) && this.#wasMemberOf(each))
+      .flatMap(({ id }) => this.#named(id).namespaces)
+      .filter((name) => this.#allows(this.#wish.named, name) && !this.#allows(before, name))
+    if (names.length === 0) return []
+    const message = `${this.#name} may read ${names.join(', ')} again, but has lost the key, so it cannot decrypt new values. Repeat this change with \`read: true\` (in the command, --read). Values that were written meanwhile then need a rewrap. To suspend a client and leave it its keys, pass \`takeKeys: false\` (in the command, omit --yes and decline the question).`
+    return [{ code: 'grant-without-key', severity: 'warning', message }]
+  }
+
   /** The namespaces whose keys the client would be given. */
   get opened(): string[] {
     const given = this.#wish.read ? this.#wanted.filter((each) => !this.#isReaderOf(each)) : []
@@ -219,6 +234,10 @@ export class KeyChange {
 
   #isReaderOf({ readers }: KeysetEntry): boolean {
     return [...readers.values()].some((member) => this.#isIt(member))
+  }
+
+  #wasMemberOf({ versions }: KeysetEntry): boolean {
+    return [...versions.values()].some(({ members }) => members.some((member) => this.#isIt(member)))
   }
 
   /** A poll has no readers. */

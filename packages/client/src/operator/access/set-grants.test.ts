@@ -105,6 +105,34 @@ test('setGrants() gives a key only with read, and one that opens more only with 
   expect([await opened(), given]).toMatchObject([['pay'], [{ opensOlder: false, older: 'cipherlog keys rewrap pay' }]])
 })
 
+test('a grant that returns without its key prints a warning, and both remedies in it work', async () => {
+  const { operatorWith, keyring, client, opened, emitted } = await scene(reading('pay'))
+  const operator = await operatorWith(keyring)
+  // The log of this test cannot list envelopes.
+  const listing = vi.spyOn(Cipherlog.prototype, 'envelopesUnder').mockResolvedValue(new Map())
+  onTestFinished(() => listing.mockRestore())
+  await operator.setGrants(client, [])
+  const { warnings } = await operator.setGrants(client, reading('pay'))
+  expect([await opened(), emitted()]).toEqual([[], ['grant-without-key']])
+  expect(warnings[0]!.message).toMatch(/ann may read pay again.*read: true.*takeKeys: false/)
+  await operator.setGrants(client, reading('pay'), { read: true })
+  expect(await opened()).toEqual(['pay'])
+  await operator.setGrants(client, [], { takeKeys: false })
+  expect(codesOf(await operator.setGrants(client, reading('pay')))).not.toContain('grant-without-key')
+  expect(await opened()).toEqual(['pay'])
+  await operator.setGrants(client, [])
+  expect(codesOf(await operator.setGrants(client, reading('pay'), { read: true }))).not.toContain('grant-without-key')
+})
+
+test('nothing is printed about a key that the client never had, or lost while it kept its grant', async () => {
+  const { operatorWith, keyring, client, opened, emitted } = await scene(reading('pay'))
+  const operator = await operatorWith(keyring)
+  await operator.removeReader(client, { graceMs: 0 })
+  await operator.setGrants(client, reading('pay', 'orders'))
+  expect(await opened()).toEqual([])
+  expect(emitted()).not.toContain('grant-without-key')
+})
+
 test('a draft takes the keys that its earlier calls have given', async () => {
   const { operator, client, opened, cluster, testLog } = await scene(reading('*'))
   const request = await operator.draft(async (draft) => {
