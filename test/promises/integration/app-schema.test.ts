@@ -307,7 +307,10 @@ test('a unique index that meets duplicates leaves nothing behind, and an error n
     details: { namespace: 'votes', index: 'seat', duplicates: [expect.anything()] },
   })
   for (const name of ['c', 'd']) await app.kv('votes').put(name, { seat: 2 })
-  await expect(app.kv('votes').put('e', { 'ada@example.org': 'x' as never })).rejects.toThrow('Correct value.* (')
+  await expect(app.kv('votes').put('e', { 'ada@example.org': 'x' as never })).rejects.toMatchObject({
+    message: expect.not.stringContaining('ada@'),
+    details: { path: ['*'] },
+  })
 })
 
 test('a working index is not dropped for a unique one, which duplicates could stop', async () => {

@@ -5,6 +5,7 @@ import { testWorld } from '@cipherlog/client/test-world'
 import * as v from 'valibot'
 import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
 import { z } from 'zod'
+import { z as z3 } from 'zod/v3'
 import { bindSchema } from './handle.ts'
 import { defineSchema, open, type InvalidValueError, type Schema } from './index.ts'
 import { checkSchema } from './schema/define-schema.ts'
@@ -106,7 +107,7 @@ test.each([
       const error = (await write(wrong).catch((thrown: unknown) => thrown)) as InvalidValueError
       expect(error, String(write)).toMatchObject({ code: 'ERR_SCHEMA_VALUE', details: { path } })
       expect(error.issues).toHaveLength(1)
-      expect(error.message).toMatch(/value\.(items\[1\]\.cents|due\.at)/)
+      expect(error.message).toMatch(path[0] === 'due.at' ? 'value.due.at' : 'the property issues')
       expect(inspect(error, { depth: 9 })).not.toContain('confidential')
     }
     expect(JSON.stringify(world.testLog.calls)).not.toContain('propose')
@@ -116,6 +117,28 @@ test.each([
     await app.transaction((tx) => tx.delete(kv, 'b'))
   },
 )
+
+const throwing = {
+  version: 1,
+  vendor: 'own',
+  validate: (text: unknown) => ({ value: BigInt(text as string) }),
+} as const
+
+test.each([
+  ['a wrong choice in zod 3', z3.enum(['open']), 'confidential'],
+  ['an unknown key', z.strictObject({}), { confidential: 1 }],
+  ['a custom text', z.number({ error: ({ input }) => String(input) }), 'confidential'],
+  ['the key of a map', z.record(z.string(), z.number()), { confidential: 'x' }],
+  ['an error that the validator throws', { '~standard': throwing }, 'confidential'],
+])('%s is quoted in the issues, and not in the message', async (_, value, wrong) => {
+  const { untyped } = await bound({ namespaces: { orders: { machine: 'kv', value } } })
+  const error = (await untyped
+    .kv('orders')
+    .put('a', wrong)
+    .catch((thrown: unknown) => thrown)) as InvalidValueError
+  expect(JSON.stringify(error.issues)).toContain('confidential')
+  expect(inspect([error.message, error.stack, error.cause])).not.toContain('confidential')
+})
 
 test('a validator changes no value, and judges no read', async () => {
   const value = z.object({ euros: z.number().transform((euros) => euros * 100), state: z.string().default('new') })

@@ -19,7 +19,7 @@ interface Issue {
 
 const namedIssuesMax = 10
 
-/** The keys of a map are data, such as e-mail addresses, so only those that look like names of fields may reach a log. */
+/** The keys of a map are data, such as e-mail addresses, so only those that look like names of fields go into `details`. */
 const shownKey = (key: PropertyKey): PropertyKey =>
   typeof key === 'number' || /^[\p{L}_$][\p{L}\p{N}_$]{0,63}$/u.test(String(key)) ? key : '*'
 
@@ -28,16 +28,20 @@ export class InvalidValueError extends CipherlogError {
   override readonly name = 'InvalidValueError'
   readonly #issues: readonly Issue[]
 
-  /** @param mayQuote - whether the issues may repeat parts of the value. The message then omits their texts, because errors are logged. */
+  /**
+   * @param mayQuote - whether the issues may repeat parts of the value. The message then omits them, because errors are logged.
+   *   That includes their paths, in which a user's name looks like the name of a field.
+   */
   constructor(namespace: string, issues: readonly Issue[], mayQuote: boolean, shown = shownKey) {
-    const named = issues.slice(0, namedIssuesMax).map(({ path, message }) => {
+    const describe = ({ path, message }: Issue): string => {
       const steps = path.map(shown).map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
-      return `value${steps.join('')}${mayQuote ? '' : ` (${message})`}`
-    })
-    const message = `The value does not fit the schema of ${namespace}, and was not sent. Correct ${named.join(', ') || 'it'}.`
-    super('ERR_SCHEMA_VALUE', mayQuote ? `${message} The property issues of this error has the reasons.` : message, {
-      details: { namespace, path: issues[0]?.path.map(shown) ?? [] },
-    })
+      return `value${steps.join('')} (${message})`
+    }
+    const wrong = mayQuote
+      ? 'the fields that the property issues of this error names'
+      : issues.slice(0, namedIssuesMax).map(describe).join(', ') || 'it'
+    const message = `The value does not fit the schema of ${namespace}, and was not sent. Correct ${wrong}.`
+    super('ERR_SCHEMA_VALUE', message, { details: { namespace, path: issues[0]?.path.map(shown) ?? [] } })
     this.#issues = issues
   }
 
@@ -66,12 +70,18 @@ export function checkRecord(declared: CheckedNamespace, partition: string | unde
 }
 
 function validate(namespace: string, { '~standard': validator }: StandardSchema, value: Value): void {
-  const verdict = validator.validate(value)
+  let verdict
+  try {
+    verdict = validator.validate(value)
+  } catch (error) {
+    // The errors of `JSON.parse` and `BigInt` quote their input, and loggers print a `cause` too.
+    throw new InvalidValueError(namespace, [{ path: [], message: String(error) }], true)
+  }
   if ('then' in verdict) {
     // The write is refused whatever the result, which must not end the process later.
     verdict.then(undefined, () => undefined)
     throw new TypeError(
-      `the validator of ${namespace} is asynchronous or has thrown, so nothing was sent; run such checks before the write`,
+      `the validator of ${namespace} is asynchronous or has thrown, so nothing was sent; run such checks before the write, and wrap validateSync for Yup`,
     )
   }
   if (!verdict.issues) return
@@ -79,6 +89,5 @@ function validate(namespace: string, { '~standard': validator }: StandardSchema,
     path: Array.from(path, (step) => (typeof step === 'object' ? step.key : step)),
     message,
   }))
-  // The texts of zod name only types and limits.
-  throw new InvalidValueError(namespace, issues, validator.vendor !== 'zod')
+  throw new InvalidValueError(namespace, issues, true)
 }
