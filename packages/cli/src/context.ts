@@ -12,8 +12,8 @@ export interface Io extends Streams {
   readonly env: Readonly<Record<string, string | undefined>>
   /** After this call, Ctrl-C and SIGTERM abort the signal instead of ending the process. */
   readonly stopSignal: () => AbortSignal
-  /** After this call, the process fails if the reader of its output leaves early. */
-  readonly requireWholeOutput?: () => void
+  /** Until this is called, the action is `stop`, which suits the help. */
+  readonly setClosedPipeAction?: (action: ClosedPipeAction) => void
 }
 
 export interface Context extends Io {
@@ -35,8 +35,13 @@ export class CommandEnded extends Error {
   }
 }
 
-/** These commands only print data, so `head` may cut them short. Any other could lose a verdict, a secret or its later steps. */
-const printsOnlyData = /^(?:cipherlog (?:watch|find|history|sql|export)|\S+ (?:get|list))$/
+/**
+ * What a command does when the reader of its output leaves early, as `head` does.
+ * - `stop` ends it with 0, and suits a command that only prints data.
+ * - `finish` lets it run on, and suits a command whose exit code gives the outcome, such as a check.
+ * - `fail` is the default, because any other command could lose a secret or its later steps.
+ */
+export type ClosedPipeAction = 'stop' | 'finish' | 'fail'
 
 /** A command of `cipherlog`. Its subcommands have the same class, and the same streams. */
 export class CliCommand extends Command {
@@ -44,6 +49,7 @@ export class CliCommand extends Command {
   readonly #given = new Map<Option, string[]>()
   /** The whole command line, as it was typed. */
   #line: readonly string[] = []
+  #closedPipeAction: ClosedPipeAction = 'fail'
 
   constructor(name: string | undefined, io: Io) {
     super(name)
@@ -72,13 +78,20 @@ export class CliCommand extends Command {
     return this.parent instanceof CliCommand ? [...this.parent.givenOptions, ...own] : own
   }
 
+  /** Every command that only reads declares this. */
+  onClosedPipe(action: ClosedPipeAction): this {
+    this.#closedPipeAction = action
+    return this
+  }
+
   /**
    * As commander's `action`, but the handler gets the context before the arguments, the options and the command. It does not
    * run if it would ignore an argument that changes the result.
    */
   handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
     return this.action(async (...args) => {
-      if (!printsOnlyData.test(`${this.parent?.name()} ${this.name()}`)) this.io.requireWholeOutput?.()
+      const { dryRun, plan } = this.opts()
+      this.io.setClosedPipeAction?.(dryRun === true || plan === true ? 'finish' : this.#closedPipeAction)
       checkMissingValues(this, this.#line)
       const { finish, ...context } = contextOf(this, this.io)
       for (const warning of checkIgnored(this, this.givenOptions)) context.output.warn(warning)

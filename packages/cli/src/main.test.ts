@@ -4,8 +4,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import type { Command } from 'commander'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { run } from './program.ts'
+import { CliCommand } from './context.ts'
+import { createProgram, run } from './program.ts'
 import { testIo } from './streams.fixture.ts'
 
 async function emptyFolder(): Promise<string> {
@@ -26,15 +28,31 @@ test('a command whose output has no reader does not end with 0', { timeout: 60_0
 })
 
 test.for([
-  ['watch', false],
-  ['list lots', false],
-  ['files list photos', false],
-  ['doctor --help', false],
-  ['indexes check lots', true],
-  ['clients add shop --secret --grant lots', true],
-] as const)('the whole output of `%s` is required: %s', async ([line, isRequired]) => {
-  const requireWholeOutput = vi.fn<() => void>()
-  const code = await run([...line.split(' '), '--dir', await emptyFolder()], { ...testIo(), requireWholeOutput })
-  expect(code).not.toBe(2)
-  expect(requireWholeOutput).toHaveBeenCalledTimes(isRequired ? 1 : 0)
+  ['watch', 'stop'],
+  ['log', 'stop'],
+  ['list lots', 'stop'],
+  ['files list photos', 'stop'],
+  ['doctor --help', undefined],
+  ['indexes check lots', 'finish'],
+  ['apply schema.ts --plan', 'finish'],
+  ['apply schema.ts', 'fail'],
+  ['clients add shop --secret --grant lots', 'fail'],
+] as const)('the action of `%s` on a closed pipe is %s', async ([line, action]) => {
+  const setClosedPipeAction = vi.fn<(action: string) => void>()
+  await run([...line.split(' '), '--dir', await emptyFolder()], { ...testIo(), setClosedPipeAction })
+  expect(setClosedPipeAction.mock.lastCall?.[0]).toBe(action)
+})
+
+test('every command whose help says that it prints or checks something declares what a closed pipe does', () => {
+  const declare = vi.spyOn(CliCommand.prototype, 'onClosedPipe')
+  onTestFinished(() => declare.mockRestore())
+  const treeOf = (command: Command): Command[] => [command, ...command.commands.flatMap(treeOf)]
+  const undeclared = treeOf(createProgram(testIo()))
+    .filter((each) => /^(print|list|show|explain|verify|check|compare|diagnose|try)\b/.test(each.description()))
+    .filter((each) => each.commands.length === 0 && !declare.mock.contexts.includes(each))
+  // These two go on to change something.
+  expect(undeclared.map((each) => `${each.parent!.name()} ${each.name()}`)).toEqual([
+    'kubernetes approve',
+    'polls open',
+  ])
 })

@@ -22,6 +22,7 @@ export function addCompletion(program: CliCommand): void {
     .command('completion')
     .description('print a completion script for bash, zsh or fish')
     .addArgument(new Argument('<shell>', 'the shell').choices(Object.keys(scripts)))
+    .onClosedPipe('stop')
     .handle(
       async ({ stdout }, shell: keyof typeof scripts) =>
         void stdout.write(scripts[shell](visibleTree(program).map(completionsOf))),

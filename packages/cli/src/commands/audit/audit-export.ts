@@ -53,6 +53,7 @@ export function addAuditExport(audit: CliCommand): void {
     .option('--group <folder>', 'as for `audit verify`', collect, [])
     .option('--archived', 'as for `audit verify`')
     .option('--machines-dir <folder>', "also recompute the verdicts of the application's own state machines")
+    .onClosedPipe('finish')
     .handle(async ({ output, directory }, file: string, trail: string, options: ExportOptions) => {
       const { auditExportAt } = await import('../../export/audit-export.ts')
       const { exportText } = await import('@cipherlog/client/verify/export-text')

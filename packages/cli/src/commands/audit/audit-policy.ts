@@ -13,6 +13,7 @@ export function addAuditPolicy(audit: CliCommand): void {
   audit
     .command('policy')
     .description("print the log's tlog-policy and verifier keys, for witnesses and other C2SP tools")
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const [{ noteKeysOf, PolicyView }, { formatVkey, parseVkey }] = await Promise.all([
         import('@cipherlog/registry'),

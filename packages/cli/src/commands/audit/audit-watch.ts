@@ -91,6 +91,7 @@ export function addAuditWatch(audit: CliCommand): void {
     .description('verify evidence of a split view, offline. The exit code is 1 if it shows none')
     .argument('<file>', 'the evidence that `audit watch` or a witness wrote')
     .option('--policy <file>', 'the trust policy of the log; without it, check the printed cluster yourself')
+    .onClosedPipe('finish')
     .handle(async ({ output }, file: string, { policy }: { readonly policy?: string }) => {
       const { describeSplitView, verifySplitView } = await import('@cipherlog/registry')
       const trustPolicy = policy === undefined ? undefined : await readTrustPolicy(policy)

@@ -84,6 +84,7 @@ export function addAudit(program: CliCommand): void {
       'refuse a server without a certificate from a known CA; NODE_EXTRA_CA_CERTS adds one',
     )
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
+    .onClosedPipe('finish')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
         import('../../replay/trails.ts'),

@@ -63,6 +63,7 @@ export function addReceipt(program: CliCommand): void {
       '--out <file>',
       'save the value of a valid disclosure in a new file: bytes and texts as they are, other values as JSON',
     )
+    .onClosedPipe('finish')
     .handle(async ({ output, directory }, file: string, options: VerifyOptions) => {
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')

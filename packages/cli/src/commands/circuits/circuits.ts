@@ -78,6 +78,7 @@ export function addCircuits(program: CliCommand): void {
     .argument('<circuit>', `the built file, with or without ${circuitEnding}`)
     .argument('<cases>', 'a JSON file of examples')
     .addHelpText('after', aboutCases)
+    .onClosedPipe('finish')
     .handle(testCases)
 
   withTrust(circuits.command('register'))
@@ -87,7 +88,7 @@ export function addCircuits(program: CliCommand): void {
     .addHelpText('after', aboutRegister)
     .handle(register)
 
-  circuits.command('list').description("list the applications' circuits").handle(list)
+  circuits.command('list').description("list the applications' circuits").onClosedPipe('stop').handle(list)
 }
 
 async function build({ output }: Context, template: string, options: BuildOptions): Promise<void> {

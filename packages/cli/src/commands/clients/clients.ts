@@ -18,6 +18,7 @@ export function addClients(program: CliCommand): void {
   clients
     .command('list')
     .description('list the clients, their grants, the namespaces that they can decrypt, and where the two differ')
+    .onClosedPipe('stop')
     .handle(async (context) => (await import('./list-clients.ts')).listClients(context))
 }
 

@@ -88,6 +88,7 @@ export function addBackup(program: CliCommand): void {
     .option('--scratch <folder>', "a folder with space for twice the backup; default: the system's temporary folder")
     // A new folder may have the name `test`.
     .addOption(backup.createOption('--node <n>').hideHelp())
+    .onClosedPipe('finish')
     .handle(async (context, folder: string | undefined, options: TestOptions) => {
       // The parent command takes its options first.
       const ofBackup = backup.opts<BackupOptions>()

@@ -14,6 +14,7 @@ export function addClusterNodes(cluster: CliCommand): void {
   const nodes = cluster
     .command('nodes')
     .description('list the nodes with their zones and groups, or change them')
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const { listNodes } = await import('@cipherlog/client/operator')
       const found = await withReadOnlyLog(context, listNodes)

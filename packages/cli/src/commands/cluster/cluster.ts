@@ -39,6 +39,7 @@ export function addCluster(program: CliCommand): void {
     .command('status')
     .description('show the Raft state and disk health of each replica')
     .option('--wait', 'first wait until every replica is ready and has its whole history, so that one can be stopped')
+    .onClosedPipe('stop')
     .handle(async (context, { wait }: { wait?: boolean }) => {
       if (wait === true) {
         const { untilWhole } = await import('../../admin/doctor/until-whole.ts')

@@ -22,6 +22,7 @@ export function addDoctor(program: CliCommand): void {
       'diagnose the cluster and this machine, and suggest remedies, the worst problem first. The exit code is 1 if action is needed, and 69 if the cluster may be unavailable',
     )
     .option('--node <folder>', 'diagnose only the node on this host: the folder with its node.toml')
+    .onClosedPipe('finish')
     .handle(async (context, { node }: { node?: string }) => {
       const probes: Probe[] = []
       const findings = merged(

@@ -10,6 +10,7 @@ export function addClusterLosses(cluster: CliCommand): void {
   cluster
     .command('losses')
     .description('wait until the nodes have checked their trails, and list the values that they have lost')
+    .onClosedPipe('finish')
     .handle(async (context) => {
       const { findLosses } = await import('../../admin/cluster/losses.ts')
       const found = await withAnonymousAdmin(context, (admin) => findLosses(admin, progressOf(context)))

@@ -16,6 +16,7 @@ export function addNode(program: CliCommand): void {
     .command('fsck')
     .description("check a stopped node's disk without changing it. The exit code is 1 if it is damaged")
     .argument('<node>', "the number of a local node, or a node's folder")
+    .onClosedPipe('finish')
     .handle(async ({ output, directory }, node: string) => {
       const folder = /^\d{1,2}$/.test(node)
         ? (await nodeNumbered(directory, Number(node))).dataDirectory

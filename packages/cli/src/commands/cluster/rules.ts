@@ -35,6 +35,7 @@ export function addClusterRules(cluster: CliCommand): void {
     .argument('[version]', 'the version to raise the rules to; every node must support it', rulesNumber)
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', aboutRules)
+    .onClosedPipe('finish')
     .handle(async (context, version: number | undefined, { yes = false }: { readonly yes?: boolean }) => {
       if (version === undefined) return showRules(context)
       const raised = await withOperator(context, async (operator, log) => {
@@ -52,7 +53,7 @@ export function addClusterRules(cluster: CliCommand): void {
 /** The older spellings `rules show` and `rules raise`. Scripts rely on the latter to raise the rules without a question. */
 export function addRulesAliases(program: CliCommand): void {
   const rules = program.command('rules', { hidden: true }).description('an older spelling of `cluster rules`')
-  rules.command('show').description('an older spelling of `cluster rules`').handle(showRules)
+  rules.command('show').description('an older spelling of `cluster rules`').onClosedPipe('stop').handle(showRules)
   rules
     .command('raise')
     .description('an older spelling of `cluster rules VERSION --yes`')

@@ -10,6 +10,7 @@ export function addStatus(program: CliCommand): void {
   program
     .command('status')
     .description('show the verified state of the log, and each replica')
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const [status, hasGroups] = await withAnonymousClient(
         context,

@@ -77,6 +77,7 @@ export function addExport(program: CliCommand): void {
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
+    .onClosedPipe('stop')
     .handle(async (context, namespace: string, options: ExportOptions) => {
       const { out } = options
       if (out !== undefined) await requireWritable(out)

@@ -60,12 +60,14 @@ export function addFiles(program: CliCommand): void {
     .description('verify and decrypt a file')
     .option('--out <file>', 'write a new file, which appears only if it is whole; default: standard output')
     .option('--confirmed', 'a quorum of replicas must sign that the file is the newest, or that there is none')
+    .onClosedPipe('stop')
     .handle(get)
 
   withPartition(ofNamespace('list'))
     .description('print the size, position and name of each file')
     .option('--prefix <text>', 'only names that begin with this text')
     .option('--confirmed', 'a quorum of replicas must sign that the list is complete')
+    .onClosedPipe('stop')
     .handle((context, namespace: string, options: ListOptions) =>
       withReadOnlyLog(context, async (log) => {
         const { prefix, confirmed } = options

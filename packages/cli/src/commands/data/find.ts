@@ -45,6 +45,7 @@ export function addFind(program: CliCommand): void {
       integer(1, Number.MAX_SAFE_INTEGER),
     )
     .option('--cursor <cursor>', 'continue an earlier lookup, at the cursor that it printed')
+    .onClosedPipe('stop')
     .handle((context, namespace: string, index: string, texts: string[], options: FindOptions) =>
       withReadOnlyLog(context, (log) => printFound(context, kvOf(log, namespace, options), index, texts, options)),
     )

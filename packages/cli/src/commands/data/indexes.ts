@@ -52,6 +52,7 @@ export function addIndexes(program: CliCommand): void {
     .command('list')
     .description('list the indexes of a namespace')
     .argument('<namespace>', 'the namespace')
+    .onClosedPipe('stop')
     .handle(async (context, namespace: string) => {
       const { exposedIndexCount } = await import('@cipherlog/registry/access')
       const all = await withReadOnlyLog(context, async (log) => {
@@ -81,6 +82,7 @@ export function addIndexes(program: CliCommand): void {
     )
     .argument('<namespace>', 'the namespace')
     .option('--repair', 'write the missing entries, and delete the stale ones')
+    .onClosedPipe('finish')
     .handle(check)
 
   ofIndex('rebuild')

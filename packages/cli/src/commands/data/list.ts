@@ -61,6 +61,7 @@ export function addLists(program: CliCommand): void {
     .option('--limit <n>', 'print at most this many entries, and a cursor for the rest', count)
     .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
     .addOption(new Option('--after <cursor>', 'an older spelling of --cursor').conflicts('cursor').hideHelp())
+    .onClosedPipe('stop')
     .handle(async (context, namespace: string | undefined, options: ListOptions) => {
       if (namespace === undefined)
         throw new UsageError(
@@ -100,6 +101,7 @@ export function addLists(program: CliCommand): void {
     .argument('<name>', `the name of the value or cell; '' is the default cell`)
     .option('--until <position>', 'only versions up to this position, such as 17.0')
     .option('--limit <n>', 'print at most this many versions', count)
+    .onClosedPipe('stop')
     .handle(async (context, namespace: string, name: string, options: HistoryOptions) => {
       const { limit } = options
       await withReadOnlyLog(context, async (log) => {

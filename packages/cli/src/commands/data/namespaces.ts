@@ -151,6 +151,7 @@ export function addNamespaces(program: CliCommand): void {
   namespaces
     .command('list')
     .description('list all namespaces')
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const list = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.namespaces()))
       const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention }) => [

@@ -63,6 +63,7 @@ export function addSql(program: CliCommand): void {
       'leave out the records that cannot be opened or do not fit a column, with a warning for each',
     )
     .option('--keep-misfits', misfitsHelp)
+    .onClosedPipe('stop')
     .handle(runSql)
 }
 

@@ -48,6 +48,7 @@ export function addSums(program: CliCommand): void {
     .argument('<namespace>', 'the namespace')
     .option('--cell <name>', 'the cell to read')
     .option('--at <position>', 'counter: the sum as it was at this position, such as 17.0')
+    .onClosedPipe('stop')
     .handle(async (context, namespace: string, { cell, at }: CellOptions) => {
       const reading = await withLog(context, (log) => readSum(log, namespace, { cell, at }, context.output))
       if (reading === undefined) {

@@ -153,6 +153,7 @@ export function addValues(program: CliCommand): void {
     .option('--replicas <one|quorum|all>', 'how many replicas are asked for the newest value', (text) =>
       oneOf(text, ['one', 'quorum', 'all'], 'number of replicas'),
     )
+    .onClosedPipe('stop')
     .handle(async (context, namespace: string, name: string, options: GetOptions) => {
       const { out, at, replicas, confirmed } = options
       if (at !== undefined && replicas !== undefined)

@@ -36,6 +36,7 @@ export function addWatch(program: CliCommand): void {
   withRange(program.command('watch').description('print commands as they are written, until Ctrl-C'))
     .option('--wait', 'wait for the namespace if it does not exist yet')
     .option('--proven', 'prove each command and its order before it is printed')
+    .onClosedPipe('stop')
     .handle(async (context, { wait: waitForNamespace, proven, ...options }: WatchOptions) => {
       const given = rangeOf(options)
       const isSelective = (options.partition ?? options.tag) !== undefined
@@ -64,6 +65,7 @@ export function addWatch(program: CliCommand): void {
     .option('--backwards', 'newest first')
     .option('--limit <count>', 'print at most this many commands; default: all', integer(1, Number.MAX_SAFE_INTEGER))
     .option('--cursor <position>', 'continue an earlier call that had the same options, at the cursor that it printed')
+    .onClosedPipe('stop')
     .handle(async (context, { limit = Infinity, backwards, cursor: first, ...options }: LogOptions) => {
       const given = rangeOf(options)
       await withReadOnlyLog(context, async (log) => {

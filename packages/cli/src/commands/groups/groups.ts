@@ -38,6 +38,7 @@ export function addClusterGroups(cluster: CliCommand): void {
     .command('groups')
     .description('list the groups of a cluster with many logs, or change them')
     .addHelpText('after', aboutGroups)
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const found = await withReadOnlyLog(context, async (log) => {
         const groups = await listGroups(log)

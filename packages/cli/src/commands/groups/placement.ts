@@ -62,6 +62,7 @@ export function addPlacement(groups: CliCommand): void {
     .option('--state-mib <number>', 'a group with a larger state is split; default: 2048', integer(1, 2 ** 40))
     .option('--orders-max <number>', 'the number of concurrent placement orders; default: 16', integer(1, 64))
     .addHelpText('after', aboutLimits)
+    .onClosedPipe('finish')
     .handle(async (context, { lost, settle, moveAgain, cold, stateMib, ...rest }: LimitOptions) => {
       const given: PlacementLimits = {
         ...rest,
@@ -84,6 +85,7 @@ export function addPlacement(groups: CliCommand): void {
     .command('explain')
     .description('explain the decisions of automatic placement')
     .argument('[group]', "the group's id, or a prefix of it; default: all groups")
+    .onClosedPipe('stop')
     .handle(async (context, name: string | undefined) => {
       const { found, choices } = await withAnonymousAdmin(context, async (admin, log) => {
         const group = name === undefined ? undefined : groupNamed(name, await listGroups(log)).group

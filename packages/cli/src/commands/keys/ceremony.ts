@@ -97,6 +97,7 @@ export function addCeremony(program: CliCommand): void {
   withTrust(withCircuit(ceremony.command('verify')))
     .description('verify a complete ceremony, and list the contributions')
     .argument('<file>', 'a complete ceremony')
+    .onClosedPipe('finish')
     .handle(async (context, file: string, options: CeremonyOptions) => {
       const { result, listing } = await verifiedCeremony(context, file, options)
       const compared = await compareWithCluster(context, result, options.circuit)

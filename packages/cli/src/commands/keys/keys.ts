@@ -97,6 +97,7 @@ export function addKeys(program: CliCommand): void {
   keys
     .command('list')
     .description('list all keysets with the state of each version')
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const list = await withAnonymousClient(context, async (log) => {
         const { registry, batchRecord } = log.view.current

@@ -45,6 +45,7 @@ export function addKit(program: CliCommand): void {
     .description('try a recovery kit against the log; the exit code is 1 if it is out of date')
     .argument('<file>', 'the file of the kit')
     .option('--kit-passphrase-file <file>', passphraseHelp)
+    .onClosedPipe('finish')
     .handle(check)
   kit
     .command('recover')

@@ -44,7 +44,11 @@ interface ChangeOptions {
 export function addOperators(program: CliCommand): void {
   const operators = program.command('operators').description('manage the operators who sign administrative changes')
 
-  operators.command('list').description('list the keys of the operators and of the recovery set').handle(list)
+  operators
+    .command('list')
+    .description('list the keys of the operators and of the recovery set')
+    .onClosedPipe('stop')
+    .handle(list)
 
   operators
     .command('key')

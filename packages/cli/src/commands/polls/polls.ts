@@ -47,6 +47,7 @@ export function addPolls(program: CliCommand): void {
   polls
     .command('list')
     .description('list all polls with their options')
+    .onClosedPipe('stop')
     .handle(async (context) => {
       const list = await withAnonymousClient(context, (log) => {
         const names = log.view.current.registry.namespaces().flatMap(({ name, poll }) => (poll ? [name] : []))
@@ -100,6 +101,7 @@ export function addPolls(program: CliCommand): void {
     .argument('<name>', 'the poll')
     .option('--node <url>', 'the address of a node, instead of a cluster directory')
     .option('--policy <file>', 'with --node: the trust policy of the cluster')
+    .onClosedPipe('finish')
     .handle(async (context, name: string, options: AnonymousOptions) => {
       const result = await withAnonymousReader(context, options, (log) =>
         pollOf(log, name).result(progressOn(context.output)),
