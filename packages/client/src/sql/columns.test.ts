@@ -10,6 +10,7 @@ import { Database } from './database.ts'
 import { checkQuery, realParameter, searchQueryOf } from './query.ts'
 import type { ColumnType, SqlOptions, SqlParameter, SqlValue } from './sql-view.ts'
 import { Store } from './store.ts'
+import { furtherForm } from './words.ts'
 
 function open(
   records: readonly Value[],
@@ -338,6 +339,87 @@ test.each([
   ['stop 🇳🇴', 'stop 🇳🇴'],
 ])('only %j is found by %j', (note, words) => {
   expect(open([{ note }, { note: 'stop' }], { search: { cars: ['note'] } }).search(words)).toEqual(['c0'])
+})
+
+test.each([
+  ['Refund for the [Engine]: -1,200.50 €', 'engine'],
+  ['It’s a [Café], isn’t it?', 'cafe'],
+  ['To [Hauptstraße] 5, [Berlin].', 'berlin hauptstraße'],
+  ['Στην [Ελλάδα]!', 'Ελλάδα'],
+  ['서울 [강남구]', '강남구'],
+  ['[Thanks]👍 for [Acme]™ at [20]°C', 'thanks acme 20'],
+  ['Paid in [₿]', '₿'],
+])('the excerpt %j shows the record, for words() and for a direct query', (marked, words) => {
+  const { select } = open([{ title: 'Søren', note: marked.replaceAll(/[[\]]/g, '') }], {
+    search: { cars: ['title', 'note'] },
+  })
+  const excerpts = `select highlight("search cars", 1, '[', ']'), snippet("search cars", 1, '[', ']', '…', 20) from "search cars"`
+  for (const match of [
+    '(words(?))',
+    '(?)',
+    ' where c1 match words(?)',
+    "('c1: ' || words(?))",
+    "('c1: (' || ? || ')')",
+  ])
+    expect(select(excerpts + match, words), match).toEqual([[marked, marked]])
+  expect(select(`${excerpts} where c0 match words(?)`, words)).toEqual([])
+})
+
+test.each([
+  ['?', 'grosse strasse'],
+  ['?', '{c0 f0}: strasse'],
+  ['words(?)', 'Große ↔ - Straße'],
+  ["words(trim(?)) || '*'", 'Große Straß'],
+  ["'NEAR(' || words(?) || ')'", 'Große Straße'],
+  ["'^' || WORDS(?)", 'Große'],
+  ["'{c0 f0}: ' || words(?)", 'Straße'],
+])('the FTS5 query %s with %j finds both spellings', (match, words) => {
+  const { select } = open([{ note: 'Große Straße' }, { note: 'Grosse Strasse' }, { note: 'Gasse' }], {
+    search: { cars: ['note'] },
+  })
+  expect(select(`select rowid from "search cars"(${match})`, words)).toEqual([[1], [2]])
+})
+
+test.each(['engine', 'Café', 'Straße', 'Ελλάδα'])(
+  'the weights of bm25() decide in which column %s counts more',
+  (word) => {
+    const { select } = open(
+      [
+        { a: word, b: 'x' },
+        { a: 'x', b: word },
+      ],
+      { search: { cars: ['a', 'b'] } },
+    )
+    const orderBy = (weights: string) =>
+      select(`select rowid from "search cars"(words(?)) order by bm25("search cars", ${weights})`, word).join()
+    expect([orderBy('9, 1'), orderBy('1, 9')]).toEqual(['1,2', '2,1'])
+  },
+)
+
+test('a text without a folded copy has the terms that the copy would have', () => {
+  const texts = Array.from({ length: 0xd7ff }, (_, i) => `a${String.fromCharCode(i + 1)}b`).filter(
+    (text) => furtherForm(text) === null,
+  )
+  expect(texts).toEqual(expect.arrayContaining(['a’b', 'aÉb', 'aЯb', 'a車b']))
+  // The arrow is no term, but makes the index store the copy.
+  const { select } = open(
+    texts.map((text) => ({ note: `${text} →` })),
+    {
+      search: { cars: ['note'] },
+      schema: 'create virtual table terms using fts5vocab("search cars", instance)',
+    },
+  )
+  const unpaired = 'select doc from terms group by doc, offset, term having count(*) != 2'
+  expect(select(`select note from cars where id in (${unpaired})`)).toEqual([])
+})
+
+test('a search tells emoji and flags apart', () => {
+  const emoji = ['🚗', '🚕', '🥲', '🇸🇪', '🇪🇸']
+  const { search } = open(
+    emoji.map((each) => ({ note: `stop${each}` })),
+    { search: { cars: ['note'] } },
+  )
+  expect(emoji.map((each) => search(`stop ${each}`))).toEqual(emoji.map((_, i) => [`c${i}`]))
 })
 
 test('a search has limits, and words that differ only in case or punctuation count once', () => {

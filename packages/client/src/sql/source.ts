@@ -11,7 +11,7 @@ import type { SqlOptions } from './sql-view.ts'
 import type { TableLayout } from './table.ts'
 
 /** Raise it when the tables change. A file of another version is loaded again. */
-const layoutVersion = 4
+const layoutVersion = 5
 
 export interface Source extends Pick<SqlOptions, 'onProblem' | 'onMisfit' | 'onWarning'> {
   readonly context: LogContext

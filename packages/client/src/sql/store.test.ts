@@ -134,6 +134,19 @@ test('a later program removes expired values from all pages and indexes of the f
   expect(later.select('select count(*) from words(?)', kept[0]!).rows).toEqual([[1]])
 })
 
+test('both forms of a removed text leave the file', () => {
+  const { store, put } = open('a.db', '', [{ name: 'text', type: 'text', path: [], isSearched: true }])
+  const formsInFile = (): string[] => {
+    const bytes = Buffer.concat(readdirSync(folder).map((name) => readFileSync(join(folder, name))))
+    return ['ußpilz', 'usspilz', 'ærnø', 'aerno'].filter((form) => bytes.includes(form))
+  }
+  store.change(() => (put('a', 'Fußpilz'), put('b', 'Tjærnø')))
+  expect(formsInFile()).toHaveLength(4)
+  store.change((state) => (store.tables.get('notes')!.remove('a'), (state.hasRemains = true)))
+  store.removeRemains()
+  expect(formsInFile()).toEqual(['ærnø', 'aerno'])
+})
+
 const textIndexes = [
   ['fts3(text)', 'fts4aux(words)'],
   ['fts4(text)', 'fts4aux(words)'],

@@ -2,17 +2,19 @@
 import type { Column } from './columns.ts'
 import { quoted, textIndexNameOf } from './query.ts'
 
-/** It must keep the terms of words.ts whole, so marks and emoji count as letters. */
-const tokenizer = `unicode61 remove_diacritics 2 categories 'L* N* Co M* So'`
+/** Marks count as letters, which keeps the terms of words.ts whole. Symbols do not, so `Acme™` as written has the word `acme`. */
+const tokenizer = `unicode61 remove_diacritics 2 categories 'L* N* Co M*'`
 
 /** The statements that create the index of a table, and keep it current. Empty if no column is searched. */
 export function textIndexOf(namespace: string, columns: readonly Column[]): string {
   const searched = columns.filter(({ isSearched }) => isSearched)
   if (searched.length === 0) return ''
   const [rows, index] = [quoted(namespace), textIndexNameOf(namespace)]
-  // FTS5 reserves some names, such as rank.
-  const names = searched.map((_, i) => `c${i}`).join()
-  const texts = searched.map(({ name }) => `_searchable(new.${quoted(name)})`).join()
+  // FTS5 reserves some names, such as rank. The written forms come first, because programs name a column by its number.
+  const names = ['c', 'f'].flatMap((form) => searched.map((_, i) => `${form}${i}`)).join()
+  const texts = ['_searchable', '_folded']
+    .flatMap((form) => searched.map(({ name }) => `${form}(new.${quoted(name)})`))
+    .join()
   return `
     create virtual table ${index} using fts5(${names}, tokenize = "${tokenizer}");
     create trigger ${quoted(`_index ${namespace}`)} after insert on ${rows}

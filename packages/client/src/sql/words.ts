@@ -1,7 +1,11 @@
 /**
  * Divides and folds the words of records and of searches. The runtime's Unicode tables decide, because those of SQLite end at
  * Unicode 6.1, and take every later character for a letter.
+ *
+ * A text has two forms: as written, for excerpts and direct FTS5 queries, and folded. The folded form of a word finds all its spellings.
  */
+import { utf8 } from '@cipherlog/core'
+import { tokensOf } from './tokens.ts'
 
 /** In UTF-16 units. It bounds the work before the terms can be counted. */
 const searchLengthMax = 1024
@@ -16,7 +20,7 @@ const letter = String.raw`[\p{L}\p{N}\p{Co}]`
 const unspaced = `[${['Han', 'Hiragana', 'Katakana', 'Hangul', 'Thai', 'Lao', 'Khmer', 'Myanmar'].map((name) => `\\p{scx=${name}}`).join('')}]`
 const spaced = `[${letter}--${unspaced}]`
 const term = new RegExp(
-  String.raw`${spaced}[${spaced}\p{M}]{0,${searchLengthMax}}|${letter}\p{M}*|\p{Regional_Indicator}{2}|\p{Extended_Pictographic}`,
+  String.raw`${spaced}[${spaced}\p{M}]{0,${searchLengthMax}}|${letter}\p{M}*|\p{Regional_Indicator}{2}|[\p{Extended_Pictographic}--[\p{Sm}\p{P}]]`,
   'gv',
 )
 
@@ -56,24 +60,84 @@ function termsOf(text: string): string[] {
   return folded.match(term) ?? []
 }
 
-/** The form in which a record reaches SQLite's tokenizer, which treats ASCII as {@link termsOf} does. */
-export const searchable = (text: string): string => (/[\x80-\uffff]/.test(text) ? termsOf(text).join(' ') : text)
+/** Programs read the written form, so it must stay as it is, although this list is shorter than {@link unspaced}. */
+const setApart = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\p{sc=Lao}\p{sc=Khmer}\p{sc=Myanmar}]\p{M}*/gu
+
+export function writtenForm(text: string): string {
+  if (!/[\x80-\uffff]/.test(text)) return text
+  return (
+    text
+      .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
+      // As in termsOf, a long run of marks is never normalized.
+      .replaceAll(/(?<=\p{M}{30})\p{M}{1,4096}/gu, '')
+      .normalize('NFC')
+      .replaceAll(setApart, '|$&|')
+  )
+}
+
+/** SQLite's tokenizer drops most emoji. So each is followed by its bytes as variation selectors, which are invisible, and form a token. */
+const withToken = (emoji: string): string =>
+  emoji + String.fromCodePoint(...Array.from(utf8(emoji), (byte) => 0xe0100 + byte - 0x80))
+
+const foldedForm = (text: string): string =>
+  termsOf(text)
+    .join(' ')
+    .replaceAll(/\p{So}+/gu, withToken)
+
+/** The listed characters are common ones for which SQLite's tokenizer gives the same terms from both forms. */
+const needsFolding = /[[^\0-\x7f\xa0-§«°»¿-žЀ-џẠ-ỹ‐-‧€、。ぁ-ゖァ-ヺ一-鿌][ÆÐØÞßæðøþĐđĦħıĲĳĿ-łŉŒœŦŧ]]/v
+
+/** The folded form, or null if the written form is known to have the same terms. */
+export function furtherForm(text: string): string | null {
+  if (!needsFolding.test(text)) return null
+  const folded = foldedForm(text)
+  return folded === writtenForm(text) ? null : folded
+}
+
+const phraseOf = (text: string): string => `"${text.replaceAll('"', '""')}"`
+
+export type WordForm = 'written' | 'folded' | 'either'
 
 /**
  * The FTS5 query for the rows that have all the words. Each word is a quoted phrase, so none is an operator.
  * @throws RangeError if the text exceeds a limit.
  */
-export function allWords(text: string): string {
+export function allWords(text: string, form: WordForm = 'either'): string {
   if (text.length > searchLengthMax)
     throw new RangeError(`a search takes at most ${searchLengthMax} characters; shorten its text`)
-  const phrases = [...new Set(text.split(/[\s\0]+/).map((word) => termsOf(word).join(' ')))].filter(
-    (each) => each !== '',
-  )
-  if (phrases.join(' ').split(' ').length > searchTermsMax)
+  const words = text.split(/[\s\0]+/)
+  const spellings = new Map(words.map((word) => [foldedForm(word), word]))
+  spellings.delete('')
+  if ([...spellings.keys()].join(' ').split(' ').length > searchTermsMax)
     throw new RangeError(
       `a search takes at most ${searchTermsMax} words, or as many characters of a script without spaces; shorten its text`,
     )
-  return `"${phrases.join('" "')}"`
+  // SQLite takes a recent sign, such as ₿, for a word.
+  if (spellings.size === 0) return phraseOf(writtenForm(words.slice(0, searchTermsMax).join(' ')))
+  const parts = [...spellings].map(([folded, word]) => {
+    if (form === 'folded' || furtherForm(word) === null) return phraseOf(folded)
+    const written = phraseOf(writtenForm(word))
+    return form === 'written' ? written : `(${written} OR ${phraseOf(folded)})`
+  })
+  // FTS5 implies AND only between phrases.
+  return parts.join(parts.some((part) => part.startsWith('(')) ? ' AND ' : ' ')
+}
+
+/**
+ * A query that joins the result of `words` to other text gets only one form, because `*`, `^` and `NEAR` take no parentheses. That is
+ * the written form if the query names a column of written text.
+ */
+export function wordFormIn(sql: string): WordForm {
+  if (!sql.includes('||')) return 'either'
+  const tokens = tokensOf(sql).map(({ text }) => text.toLowerCase())
+  const openedBy: (string | undefined)[] = []
+  for (const [at, token] of tokens.entries()) {
+    if (token === '(') openedBy.push(tokens[at - 1])
+    const joinsStart = token === '(' && tokens[at - 1] === 'words' && tokens[at - 2] === '||'
+    const joinsEnd = token === ')' && openedBy.pop() === 'words' && tokens[at + 1] === '||'
+    if (joinsStart || joinsEnd) return /\bc\d+\b/i.test(sql) && !/\bf\d+\b/i.test(sql) ? 'written' : 'folded'
+  }
+  return 'either'
 }
 
 /** Whether a query reads an index of the option `search`, and whether one of the application's schema. */
@@ -83,16 +147,16 @@ export interface TextIndexes {
 }
 
 /** The SQL function `words`. An index of the schema holds unfolded text, and has a tokenizer of its own. */
-export function wordsFor(text: string, indexes: TextIndexes | undefined): string {
+export function wordsFor(text: string, indexes: TextIndexes | undefined, form: WordForm): string {
   // This also checks the limits.
-  const folded = allWords(text)
-  if (indexes?.ofSchema !== true) return folded
+  const forSearch = allWords(text, form)
+  if (indexes?.ofSchema !== true) return forSearch
   const words = new Set(
     text
       .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
       .normalize('NFC')
       .split(/[\s\0]+/),
   )
-  const written = [...words].map((word) => `"${word.replaceAll('"', '""')}"`).join(' ')
-  return indexes.ofSearch && written.toLowerCase() !== folded ? `(${folded} OR ${written})` : written
+  const written = [...words].map(phraseOf).join(' ')
+  return indexes.ofSearch && written.toLowerCase() !== forSearch ? `(${forSearch} OR ${written})` : written
 }
