@@ -112,5 +112,11 @@ function bindable(parameter: SqlParameter, index: number): SqlValue {
 export function objectsOf({ columns, rows }: SqlTable): Record<string, SqlValue>[] {
   const repeated = columns.find((name, i) => columns.indexOf(name) !== i)
   if (repeated !== undefined) throw sqlError(`The result has two columns called ${repeated}; rename one with \`as\`.`)
-  return rows.map((row) => Object.fromEntries(columns.map((name, i) => [name, row[i]!])))
+  // A copy of one object is several times faster than `Object.fromEntries`, and also has a column `__proto__` as its own.
+  const empty: Record<string, SqlValue> = Object.fromEntries(columns.map((name) => [name, null]))
+  return rows.map((row) => {
+    const object = { ...empty }
+    for (let i = 0; i < columns.length; i++) object[columns[i]!] = row[i]!
+    return object
+  })
 }

@@ -88,6 +88,7 @@ test('parameters equal the fields that were written with the same values', () =>
   expect(() => select('select ?', undefined as never)).toThrow(TypeError)
   expect(() => select('select ?', 2n ** 63n)).toThrow(RangeError)
   expect(() => select('select ? - 1', new Date(5) as never)).toThrow('getTime()')
+  expect(JSON.stringify(objectsOf(select('select 1 __proto__, 2 b')))).toBe('[{"__proto__":1,"b":2}]')
   expect(() => objectsOf(select('select 1 a, 2 a'))).toThrow('two columns called a')
 })
 

@@ -32,6 +32,8 @@ export class Store {
   readonly #database: Database
   readonly #clock: TimedClock
   #state: ViewState = {}
+  /** Each query asks for these, so they are kept until the tables change. */
+  #known: { hasProblems?: boolean; nextExpiry?: number } = {}
   #rewriteAt = -Infinity
   #rewrittenAt = -Infinity
 
@@ -50,6 +52,7 @@ export class Store {
 
   /** Uses the tables that the database has. */
   resume(layouts: readonly TableLayout[]): void {
+    this.#known = {}
     this.#database.use('write', () => {
       const unseen = new Map(this.#state.unseen)
       for (const layout of layouts)
@@ -59,7 +62,10 @@ export class Store {
 
   /** The records that do not fit their tables. @param limit - for each table; default: all. */
   problems(limit?: number): UnreadableValue[] {
-    return this.#database.use('read', () => [...this.tables.values()].flatMap((table) => table.problems(limit)))
+    if (this.#known.hasProblems === false) return []
+    const found = this.#database.use('read', () => [...this.tables.values()].flatMap((table) => table.problems(limit)))
+    this.#known.hasProblems = found.length > 0
+    return found
   }
 
   /** Replaces all that the database has with empty tables. */
@@ -90,8 +96,9 @@ export class Store {
 
   expire(now: number): void {
     const tables = [...this.tables.values()]
+    this.#known.nextExpiry ??= this.#database.use('read', () => Math.min(...tables.map((table) => table.nextExpiry())))
+    if (now < this.#known.nextExpiry) return
     const due = this.#database.use('read', () => Math.max(...tables.map((table) => table.lastDue(now))))
-    if (due === -Infinity) return
     this.change((state) => {
       for (const table of tables) table.expire(now)
       state.expiredUntil = Math.max(due, state.expiredUntil ?? 0)
@@ -120,6 +127,7 @@ export class Store {
   }
 
   #commit(state: ViewState, work: (state: ViewState) => void): void {
+    this.#known = {}
     this.#database.transaction(() => {
       work(state)
       if (this.tables.size > 0) state.unseen = [...this.tables].map(([name, { unseen }]) => [name, [...unseen]])

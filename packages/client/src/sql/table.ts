@@ -137,6 +137,7 @@ export class Table {
       removeSubject: removing('subject = ? and origin in (select value from temp.json_each(?))'),
       forgetSubject: database.prepare(`delete from ${gone} where subject = ?`),
       forgetSubjects: database.prepare(`delete from ${gone}`),
+      nextExpiry: database.prepare(`select cast(min(expires) as real) time from ${keys} where expires not null`),
       lastDue: database.prepare(`select max(expires) time from ${keys} where expires <= ?`),
       expire: removing('expires <= ?'),
       problems: database.prepare(`select problem from ${keys} where problem not null limit ?`),
@@ -205,6 +206,11 @@ export class Table {
   /** Call it when the file has no traces of deleted rows. */
   forgetSubjects(): void {
     this.#statements.forgetSubjects.run()
+  }
+
+  /** The earliest expiry time; Infinity if no row has one. */
+  nextExpiry(): number {
+    return (this.#statements.nextExpiry.get()!['time'] as number | null) ?? Infinity
   }
 
   /** The latest expiry time that has passed; -Infinity if no row has one. */

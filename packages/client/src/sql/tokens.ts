@@ -24,8 +24,10 @@ const pattern = new RegExp(
 /** Leaves out comments. */
 export function tokensOf(sql: string): Token[] {
   const tokens: Token[] = []
-  for (const { 0: text, 1: comment, index: start } of sql.matchAll(pattern))
-    if (comment === undefined) tokens.push({ text, start })
+  pattern.lastIndex = 0
+  // `matchAll` would copy the pattern for each call.
+  for (let found; (found = pattern.exec(sql)) !== null;)
+    if (found[1] === undefined) tokens.push({ text: found[0], start: found.index })
   return tokens
 }
 

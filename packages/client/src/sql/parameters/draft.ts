@@ -7,7 +7,16 @@
 import { quotedText, type CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
 import { convert, convertedSql, type Conversion } from './conversions.ts'
-import { factsOf, formOf, isJsonWithTimes, isSpelling, withLookup, type Facts, type Source } from './forms.ts'
+import {
+  factsOf,
+  formOf,
+  isJsonWithTimes,
+  isSpelling,
+  sourcesOf,
+  withLookup,
+  type Facts,
+  type Source,
+} from './forms.ts'
 import type { Indexes } from './indexes.ts'
 import type { Use } from './join-keys.ts'
 import { convertedParameter, numberedNames, renamed, Rewrite, type Layer } from './rewrite.ts'
@@ -104,9 +113,9 @@ export class Draft {
   }
 
   /** It also makes sure that the indexes of the expression still serve. */
-  convertedSql(sql: string, { source, collation }: Facts, conversion: Conversion | undefined): string {
-    if (conversion === 'instant' && source !== undefined) this.indexes.addTwins(source)
-    return convertedSql(sql, conversion, collation)
+  convertedSql(sql: string, facts: Facts, conversion: Conversion | undefined): string {
+    if (conversion === 'instant') for (const source of sourcesOf([facts]) ?? []) this.indexes.addTwins(source)
+    return convertedSql(sql, conversion, facts.collation)
   }
 
   /** The refusal waits until the query reaches the operand, because a branch that is never taken does no harm. */

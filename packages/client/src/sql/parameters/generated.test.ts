@@ -75,6 +75,7 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     ...['trips', 'legs', 'trips', 'late', 'early'],
     '(select id, time as out, out as time, back, value from trips)',
     '(select * from trips where C)',
+    '(select id, out, back, time, max(value) value from trips group by id)',
     '(select * from legs where id < 4 union all select * from late where id > 3)',
   ],
   C: [

@@ -49,6 +49,8 @@ test.each<[string, SqlParameter[], number[], string?]>([
   ['? between out and back', ['2033-03-09T12:10:00'], [2], 'time-without-zone'],
   ["value->>'local' < ?", ['2033-03-10'], [1, 2, 3], 'time-without-zone'],
   ["value->>'local' < '2033-03-10'", [], [1, 2], 'time-without-zone'],
+  ["value->>'local' < date('2033-03-10') || 'T00:00'", [], [1, 2], 'time-without-zone'],
+  ["value->>'local' < date('2033-03-10') || 'T00:00Z'", [], [1, 2, 3]],
   ["substr(value->>'local', 1, 10) = ?", ['2033-03-10'], [3]],
 ])('%s finds its rows, and warns at most once', (condition, parameters, ids, warning) => {
   using view = openThree()
@@ -172,7 +174,7 @@ test.each([
   `${days} select sum(value->>'at' < day) from days, trips`,
   `${days} select day from days left join trips on value->>'till' > datetime('2033-04-01T00:00Z') and out < day`,
   "select * from trips a join trips b on a.value->>'at' < coalesce(b.value->>'till', ?) and b.value->>'at' < a.value->>'till'",
-  "select a.id from trips a, trips b where max(a.value->>'at', b.value->>'at', ?) < min(a.value->>'till', b.value->>'till')",
+  "select a.rowid from trips a, trips b where max(a.value->>'at', b.value->>'at', ?) < min(a.value->>'till', b.value->>'till')",
   "select a.value->>'at' x from trips a, trips b where x < b.value->>'till' and x > ?",
 ])('%s converts each row, and not each pair', (text) => {
   for (const schema of ['', byAt]) {
@@ -186,6 +188,7 @@ test.each([
 test.each([
   "select name from trips where value->>'at' = ?",
   "select name, value->>'at' at from trips where at > ? order by at limit 3",
+  "select name from (select * from trips union all select * from trips) where value->>'at' = ?",
   "select max(value->>'at') from trips where value->>'at' < ?",
   "select b.name from trips a join trips b on b.name = a.value->>'next' where a.value->>'at' = ? and b.value->>'at' < a.value->>'till'",
 ])('an index serves %s, whatever the spellings', (text) => {

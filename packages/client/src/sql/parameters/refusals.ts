@@ -104,7 +104,8 @@ function checkNumber(draft: Draft, number: Operand, time: Operand, isOrdered: bo
   // One writer's record must not stop a query, so neither a number among stored times nor a time among stored numbers refuses it.
   const isCertain = time.facts.lookups.size === 0 || timeParameter !== undefined
   const isUnseen = numbers.forms.has('unseen') && timeParameter !== undefined && time.uses.length === 0
-  if (isOrdered && isCertain && (hasNumbers ? !hasTimes(numbers) : isUnseen)) draft.refuse(number, message, mayCountTime)
+  if (isOrdered && isCertain && (hasNumbers ? !hasTimes(numbers) : isUnseen))
+    draft.refuse(number, message, mayCountTime)
 }
 
 /** Whether the operand is a `date` column, `time` or `expires`, under its own name. */

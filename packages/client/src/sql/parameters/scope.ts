@@ -50,7 +50,9 @@ export function resolve(table: string | undefined, name: string, innermost: Scop
   for (let scope: Scope | undefined = innermost; scope !== undefined; scope = scope.outer) {
     const found = scope.columns.find(matches) ?? scope.aliases.find(matches)
     if (found !== undefined) return found
-    if (isRowid) for (const { use } of scope.columns.filter(isOfTable)) use!.isPinned = true
+    const uses = isRowid ? [...new Set(scope.columns.filter(isOfTable).map(({ use }) => use!))] : []
+    if (table !== undefined && uses.length === 1) return { name, facts: factsOf('number'), use: uses[0] }
+    for (const use of uses) use.isPinned = true
   }
   if (isRowid) return { name, facts: factsOf('number') }
   if (['true', 'false'].includes(name)) return { name, facts: factsOf() }
