@@ -4,7 +4,7 @@
  * Node 22 has no authorizer, and some pragmas take effect while they are compiled. So the first word of a query decides:
  * SQLite compiles only the first statement of a text, and `query_only` stops the writes that can follow `with`.
  */
-import { CipherlogError } from '@cipherlog/core'
+import { BoundedCache, CipherlogError } from '@cipherlog/core'
 import { checkArgument } from '../model/arguments.ts'
 import { checkedPartition } from '../model/content.ts'
 import { isBytes, isDate, kindOf } from '../model/realm.ts'
@@ -23,6 +23,15 @@ export interface CheckedQuery {
   /** The statement only shows the plan of a query. */
   readonly isExplain: boolean
 }
+
+export interface CheckedText extends Pick<CheckedQuery, 'isExplain'> {
+  /** The number of parameters. */
+  readonly count: number
+}
+
+/** A cache by the text of a query holds at most 256 texts, and fewer long ones. */
+export const cacheOfQueries = <V>(): BoundedCache<string, V> => new BoundedCache(256 * 1024)
+export const weightOf = (text: string): number => Math.max(1024, 4 * text.length)
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
 
@@ -71,9 +80,25 @@ export function checkQuery(
   text: string,
   parameters: readonly SqlParameter[],
   columns: DeclaredColumns = new Map(),
+  known?: BoundedCache<string, CheckedText>,
 ): CheckedQuery {
   checkArgument('the query', text, 'string')
   checkArgument('the parameters of a query', parameters, 'Array')
+  let checked = known?.get(text)
+  if (checked === undefined) {
+    checked = checkText(text)
+    known?.set(text, checked, weightOf(text))
+  }
+  const { count, isExplain } = checked
+  // SQLite would take null for a missing one.
+  if (count !== parameters.length)
+    throw sqlError(`Give one parameter for each ? of the query: ${count}, not ${parameters.length}.`)
+  const values = Array.from(parameters, bindable)
+  const dates = new Set(parameters.flatMap((each, i) => (isDate(each) ? i : [])))
+  return { text, values, dates, columns, isExplain }
+}
+
+function checkText(text: string): CheckedText {
   // SQLite would ignore the rest.
   if (text.includes('\0'))
     throw sqlError('The query has the character U+0000; if it comes from a file, save that as UTF-8.')
@@ -83,13 +108,7 @@ export function checkQuery(
   if (tokens.slice(0, -1).includes(';')) throw sqlError('Give one statement for each query.')
   if (tokens.some((each) => /^(?:[:@$#]|\?\d)/.test(each)))
     throw sqlError('Parameters have no names or numbers; write each one as ?.')
-  // SQLite would take null for a missing one.
-  const count = tokens.filter((each) => each === '?').length
-  if (count !== parameters.length)
-    throw sqlError(`Give one parameter for each ? of the query: ${count}, not ${parameters.length}.`)
-  const values = Array.from(parameters, bindable)
-  const dates = new Set(parameters.flatMap((each, i) => (isDate(each) ? i : [])))
-  return { text, values, dates, columns, isExplain: /^explain$/i.test(tokens[0]!) }
+  return { count: tokens.filter((each) => each === '?').length, isExplain: /^explain$/i.test(tokens[0]!) }
 }
 
 function bindable(parameter: SqlParameter, index: number): SqlValue {

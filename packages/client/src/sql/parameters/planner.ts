@@ -3,12 +3,11 @@
  * Planning costs more than a lookup in an index, so a plan is kept, and serves again while its assumptions hold.
  */
 import type { StatementSync } from 'node:sqlite'
-import { BoundedCache } from '@cipherlog/core'
 import { isBytes } from '../../model/realm.ts'
 import type { Catalog } from '../catalog.ts'
 import { columnTypes } from '../column-types.ts'
 import { isFaultOfSql, type Connection } from '../connection.ts'
-import type { CheckedQuery } from '../query.ts'
+import { cacheOfQueries, weightOf, type CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
 import { tokensOf } from '../tokens.ts'
 import type { TextIndexes } from '../words.ts'
@@ -35,10 +34,6 @@ export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions
 
 /** The parameters of one query can come in several spellings. */
 const plansPerQueryMax = 4
-
-/** A cache by the text of a query holds at most 256 texts, and fewer long ones. */
-export const cacheOfQueries = <V>(): BoundedCache<string, V> => new BoundedCache(256 * 1024)
-export const weightOf = (text: string): number => Math.max(1024, 4 * text.length)
 
 export const valuesFor = ({ bindings }: Plan, { values }: CheckedQuery): SqlValue[] =>
   bindings.map(({ index, conversions }) =>

@@ -36,7 +36,7 @@ export function openTrips(types: Readonly<Record<string, ColumnType>> = {}, sche
   else store.resume(layouts)
   const rows = (text: string, ...parameters: SqlParameter[]): (readonly SqlValue[])[] => {
     const found: (readonly SqlValue[])[] = []
-    database.select(checkQuery(text, parameters, columns), (row) => found.push(row))
+    database.select(checkQuery(text, parameters, columns), (row) => found.push(row), undefined, 'all')
     return found
   }
   return {
