@@ -110,7 +110,7 @@ test('cipherlog log prints what was written lately, newest first', async () => {
   expect(values).toEqual([{ step: 11 }, { step: 10 }])
 })
 
-for (const release of byForm(releases.slice(-1), releases))
+for (const release of byForm(releases.slice(-2), releases))
   test(`pages and watches are the same with a node of release ${release.name}`, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-follow-'))
     const software = await unpackSoftware(release, folder)
