@@ -35,7 +35,10 @@ export interface SqlOptions extends CallOptions {
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
   /** Called instead of `onProblem` for a value that does not fit the columns. It keeps its row, with null in those cells. */
   readonly onMisfit?: ((problem: UnreadableValue) => void) | undefined
-  /** Called once for each column whose field no record of its table has. Default: a warning of the process. */
+  /**
+   * Called once for each column whose field no record of its table has, and for each query whose times may be compared wrongly.
+   * Default: a warning of the process.
+   */
   readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
@@ -68,7 +71,7 @@ export interface SqlView extends AsyncDisposable {
   /**
    * Runs one `select` on the calling thread, and returns an object for each row. `Row` is checked only by the compiler.
    * @param parameters - one for each `?` in the text.
-   * @throws TypeError if a parameter is a time that cannot be compared as one.
+   * @throws TypeError if a time cannot be compared as one.
    * @throws CipherlogError `ERR_SQL` if the statement is wrong or does not only read; `ERR_CLOSED`, `ERR_FILE`; otherwise as
    *   `list` of a `kv` handle.
    */
