@@ -18,7 +18,7 @@ function open(
   cutsText = false,
   keepsMisfits = false,
 ) {
-  const database = Object.assign(new Database(undefined), cutsText && { cutsText })
+  const database = Object.assign(new Database(undefined, () => undefined), cutsText && { cutsText })
   onTestFinished(() => database.close())
   const store = new Store(database, systemClock)
   const columns = declaredColumns(['cars'], options)
