@@ -252,12 +252,13 @@ export class Logs {
     const { replicas, clock, readMsMax } = this.#options
     const deadline = clock.monotonic() + readMsMax
     for (let attempt = 0; ; attempt++) {
+      // Another call may learn of the successors during the read, and then there is nothing to wait for.
+      const before = this.#directory
       try {
         return await read()
       } catch (error) {
         if (errorCode(error) !== logEnded) throw error
-        const before = this.#directory
-        const directory = await (before === undefined ? this.newestDirectory() : this.#renewPart())
+        const directory = await (this.#directory === undefined ? this.newestDirectory() : this.#renewPart())
         if (directory === undefined || (before !== undefined && sameGroups(before, directory))) {
           // The successors are there as soon as the root log has recorded the end.
           const pause = replicas.backoff(attempt)

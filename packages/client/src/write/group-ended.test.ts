@@ -49,6 +49,20 @@ test('a value, a list and a history are read from the next group', async () => {
   expect(await Promise.all(reads)).toMatchObject([paid, { value: paid }, { value: paid }])
 })
 
+test('a read continues without a pause if another call has found the successor meanwhile', async () => {
+  const { testLog } = world
+  await using hasty = await world.connect({ readMsMax: 1, clock: waitingClock(testLog.clock) })
+  await log.kv('orders').put('7', 'paid')
+  await hasty.kv('orders').get('7')
+  await testLog.groups[0]!.split(routingKeyOf('orders'))
+  await testLog.groups[0]!.record()
+  testLog.intercept = async ({ method }, next) => {
+    if (method === 'value') await hasty.view.logs.renew()
+    return next()
+  }
+  expect(await hasty.kv('orders').get('7')).toMatchObject({ value: 'paid' })
+})
+
 test('a write fails by its deadline if no other log takes over', async () => {
   const hasty = await world.connect({ proposeMsMax: 500, clock: waitingClock(world.testLog.clock) })
   await world.testLog.groups[0]!.split(routingKeyOf('orders'))
