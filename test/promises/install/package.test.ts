@@ -177,6 +177,14 @@ test('the bundle of a node has no module that can decrypt, and imports none', as
   expect((await modulesOf('bundle')).some(canDecrypt)).toBe(true)
 })
 
+test('the manual lists exactly the libraries that a node bundles', async () => {
+  const modules = await readFile(join(app, 'node_modules/cipherlog/dist/node-bundle/MODULES.txt'), 'utf8')
+  const page = await readFile(join(root, 'docs/reference/sdk.md'), 'utf8')
+  const table = page.split('\n\n').find((block) => block.startsWith('| a node uses them for |'))!
+  const bundled = new Set(modules.match(/(?<=^node_modules\/)(?:@[^/]+\/)?[^/]+/gm))
+  expect(new Set(Array.from(table.matchAll(/`(.+?)`/g), ([, name]) => name))).toEqual(bundled)
+})
+
 test('a bundler for browsers finds the build that needs no Node', async () => {
   for (const name of ['cipherlog', 'cipherlog/verify']) {
     const input = join(app, 'web.mjs')
