@@ -22,6 +22,13 @@ export const erasureOnFollower: Scenario = {
   ],
 }
 
+const stops: Step[] = [
+  { op: 'stopInHandler', by: 'veteran' },
+  { op: 'stopInHandler', by: 'fresh', finishOnAbort: true, proven: true },
+]
+
+export const stoppedConsumers: Scenario = { nodes: 1, steps: [...stops, { op: 'split', at: 'notes' }, ...stops] }
+
 /** Groups on three nodes meet rot, a lost value, the loss of a disk, and a restore from bases. */
 export const groupsOnThreeNodes: Scenario = {
   nodes: 3,

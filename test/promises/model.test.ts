@@ -8,6 +8,7 @@ import {
   appendsAfterTransactions,
   erasureOnFollower,
   groupsOnThreeNodes,
+  stoppedConsumers,
   tenantsLeave,
 } from '../model/written-scenarios.ts'
 
@@ -54,6 +55,12 @@ test(
 test(
   'a follower serves no value from before a split right after its erasure',
   () => expectEachStepHolds(erasureOnFollower),
+  runMsMax,
+)
+
+test(
+  'a consumer that is stopped within its handler loses no entry, with one log and with groups',
+  () => expectEachStepHolds(stoppedConsumers),
   runMsMax,
 )
 
