@@ -7,7 +7,7 @@ import { createWorld, type World } from '../support/world.ts'
 let world: World
 beforeAll(async () => {
   world = await createWorld({ nodes: 3 })
-}, 60_000)
+})
 afterAll(() => world?.close())
 
 test.each([0, 1, 2])(

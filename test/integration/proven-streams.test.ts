@@ -28,7 +28,7 @@ beforeAll(async () => {
     positions.push((await log.log('audit').append(value)).position)
     await log.kv('orders').put('large', new Uint8Array(50_000))
   }
-}, 60_000)
+})
 afterAll(() => world?.close())
 
 async function contents(reader: Cipherlog, options: WatchOptions, seen: unknown[] = []): Promise<unknown[]> {

@@ -31,7 +31,7 @@ beforeAll(async () => {
   const [erased, note] = (await log.read({ namespace: 'notes' })).entries
   positions = { erased: erased!.position, note: note!.position }
   await (await log.kv('notes').erase('erased')).receipt()
-}, 60_000)
+})
 afterAll(() => world?.close())
 
 /** A reader whose replica obeys the filter, ignores it as earlier releases do, or leaves out every body. */

@@ -19,7 +19,7 @@ const audit = (files: ReadonlyMap<string, Uint8Array>, replay: boolean): Promise
 
 beforeAll(async () => {
   rich = await buildRichTrail()
-}, 120_000)
+})
 
 describe(`byte flips (CIPHERLOG_SEED=${seed})`, () => {
   test('the unmodified trail is valid and complete', async () => {

@@ -39,7 +39,7 @@ beforeAll(async () => {
     response.writeHead(file === undefined ? 404 : 200).end(file)
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-}, 120_000)
+})
 afterAll(() => server?.close())
 
 /** What replicas publish that have these leaves. */

@@ -28,7 +28,7 @@ test('an interrupted client list can be sent again without duplicates, and a rev
   await world.operator.submit({ type: 'revokeClient', client: list[0]!.client, reason: 'has left' })
   expect(await outcomes(list)).toEqual(['revoked', ...Array<string>(269).fill('present')])
   expect((await labels()).filter((label) => label.startsWith('voter'))).toEqual(list.map(({ label }) => label))
-}, 60_000)
+})
 
 test('two concurrent lists are both added', async () => {
   const lists = ['left', 'right'].map((side) => [1, 2, 3].map((i) => listed(`${side} ${i}`)))

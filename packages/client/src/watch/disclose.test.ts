@@ -168,7 +168,7 @@ describe('a disclosure', () => {
     expect(() => verify(concatBytes(file, new Uint8Array(1)))).toThrow(withCode('ERR_DECODE_TRAILING'))
     expect(() => verify(file.subarray(0, -1))).toThrow(withCode('ERR_DECODE_TRUNCATED'))
     expect(() => verify(new Uint8Array(disclosureBytesMax + 1))).toThrow(withCode('ERR_DECODE_LIMIT'))
-  }, 120_000)
+  })
 
   test('is not made of a rejected write or an envelope, and fails if one is offered', async () => {
     const valid = await log.disclose((await log.kv('orders').put('e', 1)).position)
@@ -260,7 +260,7 @@ describe('a disclosure', () => {
     await expect(bank.log.disclose(prepared)).rejects.toThrow(withCode('ERR_NOT_DISCLOSABLE', 'only prepares'))
     const offered = await forced(bank.log, prepared, files[1]!)
     expect(() => verify(offered, bank.log, true)).toThrow(withCode('ERR_VERIFY_NOT_APPLIED', 'only prepares'))
-  }, 120_000)
+  })
 
   test.each([
     ['a long text', 'a'.repeat(9000), /^begins with "a{1999}…$/, 'a'.repeat(9000)],

@@ -217,5 +217,5 @@ async function run(seed: number, scenario: Scenario): Promise<void> {
 }
 
 describe.each(seeds)('unawaited writes keep the order of their calls (CIPHERLOG_SEED=%i)', (seed) => {
-  for (const scenario of scenarios) test(scenario.title, { timeout: 60_000 }, () => run(seed, scenario))
+  for (const scenario of scenarios) test(scenario.title, () => run(seed, scenario))
 })

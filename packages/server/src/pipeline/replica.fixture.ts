@@ -189,6 +189,9 @@ export async function startAlone(
   return bench
 }
 
+/** Only the first request for a mark gets one. These intervals outlast the limit of any test, so a slow machine adds no mark. */
+export const rarely = { idleMarkMs: 3_600_000, batchIntervalMs: 3_600_000 } as const
+
 /** The admission of a faulty leader: it appends every proposal. */
 export const admitAnything = (
   _ledger: unknown,

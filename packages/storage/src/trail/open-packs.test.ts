@@ -46,4 +46,4 @@ test('readRange() agrees with readBody() while a pack grows, is rewritten by era
   await mkdir(join(folder, 'archive'))
   expect(await trail.moveOldest(join(folder, 'archive'), 0)).toBe(true)
   await compare(10)
-}, 60_000)
+})

@@ -20,7 +20,7 @@ let log: Cipherlog
 let ada: Kv<number>
 let bob: Kv<number>
 beforeEach(async () => {
-  world = await bankWorld()
+  world = await bankWorld(4, { isHasty: true })
   ;({ log, ada, bob } = world)
 })
 afterEach(() => world.close())

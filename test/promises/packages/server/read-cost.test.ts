@@ -7,13 +7,12 @@ import {
 } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import {
   createReplicaDisk,
+  rarely,
   startAlone,
   type ReplicaBench,
 } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import type { MemoryReplicator } from '../../../../packages/server/src/pipeline/consensus/memory-replicator.fixture.ts'
 import { countingDisk, MemoryRecords } from '../../../../packages/server/src/pipeline/trail-index/trail.fixture.ts'
-
-const rarely = { idleMarkMs: 60_000, batchIntervalMs: 60_000 }
 
 /** The bytes of trail and index that each call reads on a replica that has just started. */
 async function bytesRead(otherPacks: number): Promise<Record<string, number>> {

@@ -46,6 +46,7 @@ import {
 import {
   admitAnything,
   createReplicaDisk,
+  rarely,
   startAlone,
   startReplica,
   until,
@@ -474,7 +475,7 @@ describe('Replica, reading', () => {
   })
 
   it('ends a wait for a receipt when the caller goes away', async () => {
-    await start({ idleMarkMs: 60_000, batchIntervalMs: 60_000 })
+    await start(rarely)
     const writer = await setUp()
     const { leaf } = appliedOf(await propose(writer.bundle(writer.put('a'))))
     await bench.replica.receipt(leaf, 5000)

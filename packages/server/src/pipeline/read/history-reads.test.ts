@@ -1,13 +1,17 @@
 import type { CommandPosition, KeyHistory } from '@cipherlog/api'
-import { toHex } from '@cipherlog/core'
+import { systemClock, toHex } from '@cipherlog/core'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
-import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
+import { createReplicaDisk, rarely, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
 import { MemoryRecords } from '../trail-index/trail.fixture.ts'
 
 const keyOf = (name: string): Uint8Array => opaque(`key ${name}`, 33)
+
+/** A search ends its page when its time is up, so time passes only where a test says so. */
+const time = { ms: 0, stepMs: 0 }
+const clock = { ...systemClock, monotonic: () => (time.ms += time.stepMs) }
 
 let bench: ReplicaBench<MemoryReplicator>
 /** Places of the commands that wrote `a`, the newest first, with what they wrote. */
@@ -16,9 +20,8 @@ const written: (readonly [leaf: number, command: number, value: string])[] = []
 /** More than two packs of leaves, so that a search goes through several. */
 beforeAll(async () => {
   const cluster = await TestCluster.build(['r1'])
-  const rarely = { idleMarkMs: 60_000, batchIntervalMs: 60_000 }
   const trailIndex = new MemoryRecords().openIndex()
-  bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), { ...rarely, trailIndex })
+  bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), { ...rarely, trailIndex, clock })
   const writer = new Writer(cluster)
   for (const event of [...cluster.setup, writer.open(), writer.bundle(writer.envelope())]) {
     await bench.replica.propose({ ...event, receipt: false })
@@ -29,10 +32,11 @@ beforeAll(async () => {
     const puts = writes
       ? [writer.put('b'), writer.put('a', value), writer.put('a', `${value} again`)]
       : [writer.put('b')]
-    const { leaf } = appliedOf(await bench.replica.propose({ ...writer.bundle(...puts), receipt: i === 599 }))
+    const { leaf } = appliedOf(await bench.replica.propose({ ...writer.bundle(...puts), receipt: false }))
     if (writes) written.unshift([leaf, 2, `${value} again`], [leaf, 1, value])
   }
   const { treeSize } = bench.replica.status()
+  bench.replica.wantMark()
   await until(() => bench.replica.status().publishedSize >= treeSize, 'all is published')
   await trailIndex.build(bench.trail)
 })
@@ -79,6 +83,14 @@ test.each([
   ['as many as an answer may hold', { bytesMax: 1 }],
 ])('is the same %s', async (_how, query) => {
   const { found, requests } = await readAll(query)
+  expect(found).toEqual(sealed())
+  expect(requests).toBeGreaterThan(3)
+})
+
+test('a search that runs out of time ends its page, and the next pages have the rest', async () => {
+  time.stepMs = 150
+  onTestFinished(() => void (time.stepMs = 0))
+  const { found, requests } = await readAll()
   expect(found).toEqual(sealed())
   expect(requests).toBeGreaterThan(3)
 })

@@ -15,7 +15,7 @@ import { bundleOfLeaf } from '@cipherlog/storage'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
-import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
+import { createReplicaDisk, rarely, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
 import type { ReadAsked } from './read-permission.ts'
 
 const keyOf = (name: string): Uint8Array => opaque(`key ${name}`, 33)
@@ -35,8 +35,6 @@ const page = (query: object) =>
 
 beforeEach(async () => {
   cluster = await TestCluster.build(['r1'])
-  // Batches close only where a receipt is asked for.
-  const rarely = { idleMarkMs: 60_000, batchIntervalMs: 60_000 }
   bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), rarely)
   writer = new Writer(cluster)
   for (const event of [...cluster.setup, writer.open(), writer.bundle(writer.envelope())]) {

@@ -135,4 +135,4 @@ test('archived packs are indexed, so a search without matches in them does not n
   const again = await openFileTrail(join(folder, 'trail'), trail.size)
   onTestFinished(() => again.close())
   await expect(find(records.openIndex(), again, old)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
-}, 60_000)
+})
