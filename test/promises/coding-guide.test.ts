@@ -11,7 +11,7 @@ import { format, promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { run } from '../../packages/cli/src/program.ts'
 import { root } from '../../scripts/pack/entries.ts'
-import { codeBlocksOf, linkPackage, outputPattern } from '../support/manual.ts'
+import { codeBlocksOf, linkPackage, outputPattern, withConnection } from '../support/manual.ts'
 import { passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
 const pages = [
@@ -67,11 +67,9 @@ async function codeOf(page: string, language: string): Promise<string> {
   return blocks.flatMap((block) => (block.language === language ? [block.code] : [])).join('\n')
 }
 
-/** A page that does not connect gets the `log` of the page on connecting. */
 async function programOf(page: string): Promise<string> {
   const code = (await codeOf(page, 'ts')).replaceAll('https://127.0.0.1:7101', cluster.profile.endpoints[0]!)
-  if (/^const log = /m.test(code)) return code
-  return `import * as sdk from 'cipherlog'\nconst log = await sdk.Cipherlog.open()\n${code}\nawait log.close()\n`
+  return withConnection(code)
 }
 
 async function runCommand(line: string): Promise<void> {

@@ -34,10 +34,13 @@ export async function obtainPackage({ directory, version, commit }: Release): Pr
   }
 }
 
-async function extractCommit(commit: string, folder: string): Promise<void> {
+/** Writes the files of a commit into a folder: all of them, or those below `paths`. */
+export async function extractCommit(commit: string, folder: string, ...paths: string[]): Promise<void> {
   const archive = join(folder, 'sources.tar')
   try {
-    await execute('git', ['archive', '--output', archive, commit], { cwd: join(import.meta.dirname, '../..') })
+    await execute('git', ['archive', '--output', archive, commit, ...paths], {
+      cwd: join(import.meta.dirname, '../..'),
+    })
   } catch (cause) {
     throw new Error(
       `A release is built from the commit ${commit}, which git cannot read. Use a clone with the whole history: git fetch --unshallow`,

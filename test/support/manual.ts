@@ -1,7 +1,7 @@
 /** Reads the code of the manual's pages, and gives it a folder in which `cipherlog` resolves as in an application. */
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { dist, root, writeSourceEntries } from '../../scripts/pack/entries.ts'
 
 export interface CodeBlock {
@@ -10,13 +10,19 @@ export interface CodeBlock {
   readonly code: string
 }
 
-/** @param page - a path from the repository's root. */
+/** @param page - a path from the repository's root, or an absolute one. */
 export async function codeBlocksOf(page: string): Promise<CodeBlock[]> {
-  const text = await readFile(join(root, page), 'utf8')
+  const text = await readFile(resolve(root, page), 'utf8')
   return [...text.matchAll(/^```(\w*)\n([^]*?)^```$/gm)].map(([, language, code]) => ({
     language: language!,
     code: code!,
   }))
+}
+
+/** A page that does not connect gets the `log` of the page on connecting. */
+export function withConnection(code: string): string {
+  if (/^const log = /m.test(code)) return code
+  return `import * as sdk from 'cipherlog'\nconst log = await sdk.Cipherlog.open()\n${code}\nawait log.close()\n`
 }
 
 /** Links this checkout into `folder` as the package `cipherlog`. No `@cipherlog/…` package resolves there. */

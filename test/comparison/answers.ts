@@ -1,0 +1,52 @@
+/** What a program is, what it answers, and when two answers count as the same. */
+import type { Terminal } from './installation.ts'
+
+export interface Answer {
+  /** Unique within its program, and the same with every package. It says how to repeat the call. */
+  readonly question: string
+  /** JSON. A call that throws gives `{ error }`, with the error's code or else its name. */
+  readonly value: unknown
+  /** The right value, if the program can find it without Cipherlog. */
+  readonly right?: unknown
+  /** Printed warnings, as `code: message`. They are not compared, but a row of the table can demand one. */
+  readonly warnings?: readonly string[]
+}
+
+export interface Program {
+  readonly name: string
+  /** The version for which it was written. It runs on that release and on all later packages. */
+  readonly since: string
+  /** Programs with the same folder share its files and its node. */
+  readonly folder: string
+  run(terminal: Terminal): Promise<Answer[]>
+}
+
+/** Whether `now` equals `old`, apart from added fields. */
+export function keeps(old: unknown, now: unknown): boolean {
+  if (typeof old !== 'object' || old === null || typeof now !== 'object' || now === null) return old === now
+  if (Array.isArray(old) ? !Array.isArray(now) || now.length !== old.length : Array.isArray(now)) return false
+  return Object.entries(old).every(([key, value]) => keeps(value, Reflect.get(now, key)))
+}
+
+/** These numbers depend on how the commands were batched, and on how long the node was idle. */
+const varyingNumbers = /^(?:leaf|size|treeSize|command)$/
+
+/** Replaces what differs between two runs on one package. Programs keep their own times before 2026, so that those are compared. */
+function mask(text: string): string {
+  return text
+    .replaceAll(/(?<=\/\d#|proven at )\d+(?:\.\d+)?/g, '<position>')
+    .replaceAll(/20(?:2[6-9]|[3-9]\d)-\d\d-\d\dT[\d:.]+Z/g, '<time>')
+    .replaceAll(/\b(?:[\da-f]{8}-)?[\da-f]{16,}\b|(?<= by )[\da-f]{8}\b/g, (hex) => `<${hex.length} hex digits>`)
+}
+
+/** The lines of an output, masked. A line of JSON becomes its value, so that it may get more fields. */
+export function parseOutput(output: string): unknown[] {
+  return (output.match(/.+/g) ?? []).map((line) => {
+    if (!/^\{".*\}$/.test(line)) return mask(line)
+    return JSON.parse(line, (key, value: unknown) => {
+      if (key === 'warnings') return undefined
+      if (typeof value === 'number' && varyingNumbers.test(key)) return '<number>'
+      return typeof value === 'string' ? mask(value) : value
+    })
+  })
+}
