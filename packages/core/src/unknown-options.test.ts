@@ -59,6 +59,10 @@ test.each(['requireWitness', 'required', 'expectedRoot', 'only_namespace', 'minW
   },
 )
 
+test.each(['tenantId', 'partitions', 'dryrun'])('an erasure refuses %s', (name) => {
+  expect(() => screen({ [name]: 1 }, 'eraseBlinded')).toThrow(`has no option ${name}`)
+})
+
 test('without a callback, an unknown option becomes one process warning', () => {
   const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
   onTestFinished(() => emit.mockRestore())

@@ -32,6 +32,8 @@ const demands =
  */
 const verifiesOrErases = /^(verify|audit|rebuildState|erase|destroy)/
 const beginsAsDemand = /^(requir|expect|max|(only|min|minimum)\b)/
+/** An erasure that ignored one of these would reach other tenants, or be no rehearsal. */
+const narrowsErasure = /^(partition|tenant|dry)/
 /** Every field of these formats is a limit, so an unknown one is too. */
 const limitFormats = ['grant', 'retention']
 /** These describe their object, or relax a check. */
@@ -63,6 +65,7 @@ export function screenUnknownOptions(
       limitFormats.includes(format) ||
       restricting.test(wordsOf(meant)) ||
       demands.test(wordsOf(name)) ||
+      (method.startsWith('erase') && narrowsErasure.test(wordsOf(name))) ||
       ((verifiesOrErases.test(method) || format === 'trust-policy') && beginsAsDemand.test(wordsOf(name)))
     if (isDemand && !harmless.test(name)) throw new TypeError(message)
     warn({ code: 'unknown-option', severity: 'warning', message: `An option was ignored: ${message}` })

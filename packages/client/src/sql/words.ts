@@ -128,12 +128,17 @@ export function allWords(text: string, form: WordForm = 'either'): string {
  * the written form if the query names a column of written text.
  */
 export function wordFormIn(sql: string): WordForm {
-  if (!sql.includes('||')) return 'either'
+  if (!/\|\||concat|printf|format/i.test(sql)) return 'either'
   const tokens = tokensOf(sql).map(({ text }) => text.toLowerCase())
   const openedBy: (string | undefined)[] = []
   for (const [at, token] of tokens.entries()) {
     if (token === '(') openedBy.push(tokens[at - 1])
-    const joinsStart = token === '(' && tokens[at - 1] === 'words' && tokens[at - 2] === '||'
+    const joinsStart =
+      token === '(' &&
+      tokens[at - 1] === 'words' &&
+      (tokens[at - 2] === '||' ||
+        tokens[at - 2] === 'select' ||
+        /^(?:concat|printf|format|values)/.test(openedBy.at(-2) ?? ''))
     const joinsEnd = token === ')' && openedBy.pop() === 'words' && tokens[at + 1] === '||'
     if (joinsStart || joinsEnd) return /\bc\d+\b/i.test(sql) && !/\bf\d+\b/i.test(sql) ? 'written' : 'folded'
   }

@@ -32,7 +32,7 @@ export interface From {
 
 interface Comparison {
   readonly operands: readonly Operand[]
-  readonly isEquality: boolean
+  readonly isLookup: boolean
 }
 
 export const usesOf = (operands: readonly Operand[]): Use[] => [...new Set(operands.flatMap(({ uses }) => uses))]
@@ -52,8 +52,8 @@ export class JoinKeys {
     this.#draft = draft
   }
 
-  note(operands: readonly Operand[], isEquality: boolean): void {
-    this.#comparisons.set(operands[0]!.node, { operands, isEquality })
+  note(operands: readonly Operand[], isLookup: boolean): void {
+    this.#comparisons.set(operands[0]!.node, { operands, isLookup })
   }
 
   /** Call it when all conversions are known. */
@@ -106,7 +106,7 @@ export class JoinKeys {
     const { indexes } = this.#draft
     const partners = uses.filter((each) => each !== use)
     const own = joins.filter(({ operands }) => usesOf(operands).includes(use))
-    const ties = own.filter(({ isEquality }) => isEquality).map(({ operands }) => operands)
+    const ties = own.filter(({ isLookup }) => isLookup).map(({ operands }) => operands)
     const isUnique = ({ facts }: Operand): boolean => ['"id"', '"name"'].includes(facts.source?.sql ?? '')
     if (partners.length > 0)
       return !partners.every((other) => ties.some((tie) => tie.some(isUnique) && usesOf(tie).includes(other)))

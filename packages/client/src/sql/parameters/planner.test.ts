@@ -5,6 +5,7 @@ import { DatabaseSync } from 'node:sqlite'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { checkQuery } from '../query.ts'
 import type { SqlParameter, SqlValue } from '../sql-view.ts'
+import { wordFormIn } from '../words.ts'
 import { dayMs, hourMs, openTrips, spell } from './view.fixture.ts'
 
 const start = Date.UTC(2033, 2, 9)
@@ -51,6 +52,11 @@ test.each<[string, SqlParameter[], number[], string?]>([
   ["value->>'local' < '2033-03-10'", [], [1, 2], 'time-without-zone'],
   ["value->>'local' < date('2033-03-10') || 'T00:00'", [], [1, 2], 'time-without-zone'],
   ["value->>'local' < date('2033-03-10') || 'T00:00Z'", [], [1, 2, 3]],
+  ["strftime('%Y-%m-%d %H', out) between ? and ?", ['2033-03-09', '2033-03-09 12'], [1, 2]],
+  ["value->>'at' < '2033-03-09T'", [], [1, 2, 3]],
+  ["time <= date('now', '-3 days') || ' 24:00:00'", [], [2, 3]],
+  ["time >= strftime('%Y-%m', ?)", ['2020-01-15'], [1, 2, 3]],
+  ["case ? when 'time' then time else name end > ?", ['name', 't1'], [2, 3], 'time-not-compared'],
   ["substr(value->>'local', 1, 10) = ?", ['2033-03-10'], [3]],
 ])('%s finds its rows, and warns at most once', (condition, parameters, ids, warning) => {
   using view = openThree()
@@ -63,8 +69,6 @@ test.each<[string, SqlParameter[]]>([
   ['time < unixepoch(?) + 3600', [new Date(start)]],
   ["time > strftime('%s', 'now')", []],
   ["date(time, 'unixepoch') = date()", []],
-  ["value->>'at' > unixepoch()", []],
-  ["value->>'ms' > date('now')", []],
   ["out > date('now') - 7", []],
   [`out > ${start}`, []],
 ])('%s cannot be right, and is refused', (condition, parameters) => {
@@ -120,6 +124,45 @@ test('an answer depends only on the present rows, also after many writes and aft
   view.put('c', { at: spell.iso(start) })
   expect(found()).toEqual(['c'])
 })
+
+test('a query works again after it has failed', () => {
+  using view = openTrips()
+  expect(() => view.database.select(checkQuery('select json(?)', ['{']), () => undefined)).toThrow('malformed')
+  expect(view.cells('select json(?)', '{}')).toEqual(['{}'])
+})
+
+test('a recursive table that only a limit ends is not computed in advance', () => {
+  using view = openThree()
+  // The malformed JSON stands for a table without an end.
+  const text = `with recursive slots(t, n) as (select datetime(?), 0
+      union all select datetime(t, '+6 hours'), iif(n > 9, json('{' || n), n + 1) from slots)
+    select t from slots where not exists (select 1 from trips where value->>'mixed' = t) limit 1`
+  expect(view.cells(text, new Date(start + 6 * hourMs))).toEqual(['2033-03-10 00:00:00'])
+})
+
+test('a record of another type causes a warning, and no refusal', () => {
+  using view = openTrips()
+  view.put('a', { ends: 0 })
+  view.put('odd', { ends: '2020-01-01', closed: 1.7e9 })
+  for (const condition of ["value->>'ends' < unixepoch()", "value->>'closed' is null or value->>'closed' > date()"])
+    expect(view.cells(`select name from trips where ${condition}`)).toEqual(['a'])
+  expect(view.warnings).toEqual(['time-not-compared', 'time-not-compared'])
+})
+
+test('a page continues after a text that only begins as a time does', () => {
+  using view = openTrips()
+  for (const at of ['2033-03-09 09:00', '2033-03-09 notes', '2033-03-10', 'soon']) view.put(at, { at })
+  const text = "select value->>'at' at from trips where at > ? order by 1"
+  const all = view.cells(text, '')
+  for (const [i, cursor] of all.entries()) expect(view.cells(text, cursor)).toEqual(all.slice(i + 1))
+})
+
+test.each(["concat(words(?), '*')", "printf('%s*', words(?))", "(select words(?)) || '*'"])(
+  '%s searches by prefix',
+  (query) => {
+    expect(wordFormIn(`select * from "search trips"(${query})`)).toBe('folded')
+  },
+)
 
 test('a visitor may repeat the running query, and no query reports a write', () => {
   using view = openThree()

@@ -64,6 +64,11 @@ export class Planner {
     return plan
   }
 
+  /** A statement whose step has failed would report that error again at its next use. */
+  forget({ text }: CheckedQuery): void {
+    this.#plans.delete(text)
+  }
+
   /** @throws TypeError if a parameter cannot be compared rightly; the errors of SQLite for a mistake in the query. */
   plan(query: CheckedQuery, reliesOnTwins = true): Plan {
     const original = this.#connection.prepare(query.text)

@@ -25,7 +25,7 @@ const besideNumber = (parameter: number | undefined): string =>
       )
 
 const besideEpoch =
-  "the query compares times with seconds, days or years; compare them with the parameter itself, or with a time such as datetime('now', '-7 days')"
+  "the query compares times with seconds, days or years; compare them with a Date as a parameter, or with a time such as datetime('now', '-7 days')"
 
 /** A `Date` has no spelling of its own. @throws TypeError */
 export function useAsText(draft: Draft, { parameters }: Facts): void {
@@ -51,6 +51,13 @@ export function checkParameters(draft: Draft, operands: readonly Operand[], isOr
   const meetsTimes = forms.has('date') || operands.some(({ facts }) => facts.parameters.size === 0 && hasTimes(facts))
   if (!meetsTimes && !isLogTime) return
   const other = isLogTime ? 'a log time, so it must be milliseconds,' : 'a column of dates, so it must be'
+  // Another branch of a `case` or a compound may be the one that the parameter meets.
+  const hasOthers = operands.some(
+    ({ facts }) =>
+      facts.parameters.size === 0 &&
+      facts.forms.size > 1 &&
+      (facts.forms.has('text') || (!isLogTime && facts.forms.has('number'))),
+  )
   const isBesideColumn = operands.slice(0, operands.length === 2 ? 2 : 1).some(isColumnOfTimes)
   for (const each of operands) {
     const isDirect = isBesideColumn && each.node.kind === 'parameter'
@@ -70,7 +77,8 @@ export function checkParameters(draft: Draft, operands: readonly Operand[], isOr
         if ((isLogTime || forms.has('date')) && draft.ask(index, (value) => isTime(value) && !hasZone(value)))
           draft.warnings.add('time-without-zone')
       } else if (isDirect && !isLogTime) throw new TypeError(message)
-      else if (isOrdered || draft.ask(index, isTime)) draft.refuse(each, message, (value) => isDirect || !fits(value))
+      else if ((isOrdered && !hasOthers) || draft.ask(index, isTime))
+        draft.refuse(each, message, (value) => isDirect || !fits(value))
       else draft.warnings.add('time-not-compared')
     }
   }
@@ -91,8 +99,10 @@ export function checkNumbers(draft: Draft, operands: readonly Operand[], isOrder
 function checkNumber(draft: Draft, number: Operand, time: Operand, isOrdered: boolean): void {
   const [numbers, times] = [examine(number.facts), examine(time.facts)]
   const { timeParameter } = times
+  // One writer's record must not stop a query, so stored values refuse it only beside a parameter that is a time.
+  const isCertain = time.facts.lookups.size + number.facts.lookups.size === 0 || timeParameter !== undefined
   const areAllTimes =
-    hasOnly(times, 'milliseconds', 'date') || (isOrdered && hasTimes(times) && !times.forms.has('number'))
+    hasOnly(times, 'milliseconds', 'date') || (isOrdered && isCertain && hasTimes(times) && !times.forms.has('number'))
   if (hasOnly(numbers, 'epoch') && areAllTimes)
     return draft.refuse(number, timeParameter === undefined ? besideEpoch : besideNumber(timeParameter))
   if (!hasTimes(times)) return
@@ -101,8 +111,6 @@ function checkNumber(draft: Draft, number: Operand, time: Operand, isOrdered: bo
     return draft.refuse(number, message, (value) => Number(value) > 0)
   const hasNumbers = isNumeric(numbers) || numbers.forms.has('number')
   if (hasNumbers) draft.warnings.add('time-not-compared')
-  // One writer's record must not stop a query, so neither a number among stored times nor a time among stored numbers refuses it.
-  const isCertain = time.facts.lookups.size === 0 || timeParameter !== undefined
   const isUnseen = numbers.forms.has('unseen') && timeParameter !== undefined && time.uses.length === 0
   if (isOrdered && isCertain && (hasNumbers ? !hasTimes(numbers) : isUnseen))
     draft.refuse(number, message, mayCountTime)
