@@ -65,6 +65,8 @@ for (const word of words) {
   await ask(`${word} ${other}`, () => search(`${word} ${other}`), notesWith(word, other))
   await askQuery(`highlight("search items", 0, '[', ']')`, 'words(?)', word)
   await askQuery(`snippet("search items", 0, '[', ']', '…', 3)`, 'words(?)', word)
+  for (const match of [`words(?) || '*'`, `'c0: ' || words(?) || '*'`])
+    await askQuery(`highlight("search items", 0, '[', ']')`, match, word.slice(0, -1))
   for (const text of [
     `"${word}"`,
     `"${word.slice(0, 3)}"*`,
@@ -76,10 +78,12 @@ for (const word of words) {
 for (const [text, word] of Object.entries(spellings))
   await ask(`another spelling ${text}`, () => search(text), notesWith(word))
 for (const text of ['HAUPTSTRASSE', 'ελλαδα', 'lodz', 'final'] as const) {
-  const sql = 'select count(*) n from "search items"(?)'
-  await ask(`another spelling in ${sql} with ${text}`, () => view.query(sql, [text], local), [
-    { n: notesWith(spellings[text]).length },
-  ])
+  for (const match of ['(?)', ' where c0 match ?', ' where c0 match words(?)', `('c0: ' || words(?) || '*')`]) {
+    const sql = `select count(*) n from "search items"${match}`
+    await ask(`another spelling in ${sql} with ${text}`, () => view.query(sql, [text], local), [
+      { n: notesWith(spellings[text]).length },
+    ])
+  }
 }
 for (const length of [64, 65])
   await ask(`${length} words`, () => search(Array.from({ length }, (_, i) => `w${i}`).join(' ')))

@@ -42,7 +42,7 @@ function open(
     const [text, parameters] = searchQueryOf('cars', words)
     return select(text, ...parameters).map(([, name]) => name)
   }
-  return { store, table, select, search }
+  return { database, columns, store, table, select, search }
 }
 
 /** A cell of a plain table, and the forms in which writers store it. */
@@ -373,11 +373,62 @@ test.each([
   ["'NEAR(' || words(?) || ')'", 'Große Straße'],
   ["'^' || WORDS(?)", 'Große'],
   ["'{c0 f0}: ' || words(?)", 'Straße'],
+  ["'c0: ' || words(?)", 'Straße'],
+  ["'c0: (' || words(?) || ')'", 'grosse strasse'],
+  ['?', '{C0}: strasse AND "c0" : gross*'],
 ])('the FTS5 query %s with %j finds both spellings', (match, words) => {
   const { select } = open([{ note: 'Große Straße' }, { note: 'Grosse Strasse' }, { note: 'Gasse' }], {
     search: { cars: ['note'] },
   })
   expect(select(`select rowid from "search cars"(${match})`, words)).toEqual([[1], [2]])
+})
+
+const openStreets = () =>
+  open(
+    [
+      { a: 'Große Straße', b: 'Gasse' },
+      { a: 'Grosse Strasse', b: 'Weg' },
+      { a: 'Gasse', b: 'Straße 2033-03-09' },
+    ],
+    { search: { cars: ['a', 'b'] } },
+  )
+
+test.each([
+  ['"search cars" where c0 match words(?)', 'strasse', [1, 2]],
+  ['"search cars" where c0 match words(?) -- all\n order by 1', 'Straße', [1, 2]],
+  ['"search cars" where (C1 MATCH?)and true;', 'strasse', [3]],
+  ['"search cars" where "search cars".c0 match case when 1 and 1 then words(?) end limit 1', 'strasse', [1]],
+  ["[search cars]('gasse') as s where s.c0 match words(?) || '*'", 'strass', [1]],
+  ['cars where id in (select s.rowid from cars, main."search cars" s where s.c1 match words(?))', 'strasse', [3]],
+  ['"search cars" where "search cars" match ?', 'c1: strasse', [3]],
+  ['"search cars" where "search cars" = ?', '-c0: strasse', [3]],
+  ['"search cars" where c0 match ?', 'c1: strasse', []],
+  ['"search cars" where c1 match words(?)', '2033-03-09', [3]],
+  ['"search cars" where c1 match words(?)', '', []],
+  [`"search cars"('(weg OR gasse) NOT c0: ' || words(?) || '*')`, 'Straß', [3]],
+])('from %j with %j, a column filter covers both forms of its column', (from, words, rows) => {
+  expect(openStreets().select(`select rowid from ${from}`, words).flat()).toEqual(rows)
+})
+
+test('a text cannot escape the column of a match', () => {
+  const { select } = openStreets()
+  expect(() => select('select rowid from "search cars" where c0 match ?', 'a) OR (weg')).toThrow('syntax error')
+})
+
+test.each([
+  ["words(?) || '*'", 'Straß', ['Große [Straße]', 'Grosse [Strasse]']],
+  ["'c0: ' || words(?) || '*'", 'Große Straß', ['[Große] [Straße]', '[Grosse] [Strasse]']],
+  ["'NEAR(' || words(?) || ', 2) NOT x'", 'Straße Große', ['[Große] [Straße]', '[Grosse] [Strasse]']],
+  ["'^' || words(?)", 'Große', ['[Große] Straße', '[Grosse] Strasse']],
+])('highlight() marks what %s finds for %j', (match, words, marked) => {
+  const text = `select highlight("search cars", 0, '[', ']') from "search cars"(${match}) where rowid < 3`
+  expect(openStreets().select(text, words).flat()).toEqual(marked)
+})
+
+test('a result with a match keeps its name', () => {
+  const { database, columns } = openStreets()
+  const result = `(select count(*) from "search cars" where c0 match 'strasse')`
+  expect(database.select(checkQuery(`select ${result}`, [], columns), () => undefined)).toEqual([result])
 })
 
 test.each(['engine', 'Café', 'Straße', 'Ελλάδα'])(

@@ -96,7 +96,7 @@ export function furtherForm(text: string): string | null {
 
 const phraseOf = (text: string): string => `"${text.replaceAll('"', '""')}"`
 
-export type WordForm = 'written' | 'folded' | 'either'
+export type WordForm = 'folded' | 'either'
 
 /**
  * The FTS5 query for the rows that have all the words. Each word is a quoted phrase, so none is an operator.
@@ -116,16 +116,22 @@ export function allWords(text: string, form: WordForm = 'either'): string {
   if (spellings.size === 0) return phraseOf(writtenForm(words.slice(0, searchTermsMax).join(' ')))
   const parts = [...spellings].map(([folded, word]) => {
     if (form === 'folded' || furtherForm(word) === null) return phraseOf(folded)
-    const written = phraseOf(writtenForm(word))
-    return form === 'written' ? written : `(${written} OR ${phraseOf(folded)})`
+    return `(${phraseOf(writtenForm(word))} OR ${phraseOf(folded)})`
   })
   // FTS5 implies AND only between phrases.
   return parts.join(parts.some((part) => part.startsWith('(')) ? ' AND ' : ' ')
 }
 
+/** For each word whose two forms can have different terms, its folded and its written phrase. */
+export const phrasePairsOf = (text: string): [folded: string, written: string][] =>
+  text
+    .split(/[\s\0]+/)
+    .filter((word) => furtherForm(word))
+    .map((word) => [phraseOf(foldedForm(word)), phraseOf(writtenForm(word))])
+
 /**
- * A query that joins the result of `words` to other text gets only one form, because `*`, `^` and `NEAR` take no parentheses. That is
- * the written form if the query names a column of written text.
+ * A query that joins the result of `words` to other text gets only folded phrases, because `*`, `^` and `NEAR` take no parentheses.
+ * both-forms.ts adds the written ones to the joined text.
  */
 export function wordFormIn(sql: string): WordForm {
   if (!/\|\||concat|printf|format/i.test(sql)) return 'either'
@@ -140,7 +146,7 @@ export function wordFormIn(sql: string): WordForm {
         tokens[at - 2] === 'select' ||
         /^(?:concat|printf|format|values)/.test(openedBy.at(-2) ?? ''))
     const joinsEnd = token === ')' && openedBy.pop() === 'words' && tokens[at + 1] === '||'
-    if (joinsStart || joinsEnd) return /\bc\d+\b/i.test(sql) && !/\bf\d+\b/i.test(sql) ? 'written' : 'folded'
+    if (joinsStart || joinsEnd) return 'folded'
   }
   return 'either'
 }
