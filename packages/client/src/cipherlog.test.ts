@@ -5,6 +5,7 @@ import { verifyReceipt } from '@cipherlog/registry'
 import type { Connection, Dial } from './transport/connection.ts'
 import { Keyring } from './keys/keyring.ts'
 import { testWorld, type TestWorld } from './fixtures/test-world.fixture.ts'
+import { waitingClock } from './fixtures/waiting-clock.fixture.ts'
 
 /** One world for the tests of a group. Each test starts without the faults and calls of the one before. */
 function sharedWorld(): () => TestWorld {
@@ -323,7 +324,7 @@ describe('lying replicas', () => {
 
   test('a substituted value, an outdated value, or the value of another name is not returned', async () => {
     const { connect, testLog } = world()
-    const log = await connect()
+    const log = await connect({ readMsMax: 500, clock: waitingClock(testLog.clock) })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').put('b', 'of b')
     const old: { value?: unknown } = {}

@@ -4,6 +4,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import type { Dial } from './connection.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 let dial: Dial
@@ -98,17 +99,18 @@ test('a persistent fault reaches the caller, and no page has entries without the
 test('a rollback is not reported while a replica has not answered', async () => {
   const { testLog } = world
   const old = await testLog.dial(testLog.endpoints[0]!, () => undefined).checkpoint()
-  await writer.kv('orders').put('later', 1)
-  await writer.view.refresh()
+  await using hasty = await world.connect({ readMsMax: 500, clock: waitingClock(testLog.clock) })
+  await hasty.kv('orders').put('later', 1)
+  await hasty.view.refresh()
   let isDown = true
   testLog.intercept = async ({ method, endpoint }, next) => {
     if (method !== 'checkpoint') return next()
     if (isDown && endpoint === testLog.endpoints[1]) return new Promise(() => undefined)
     return old
   }
-  await expect(writer.view.refresh()).rejects.toMatchObject({ code: 'ERR_REPLICA_BEHIND' })
+  await expect(hasty.view.refresh()).rejects.toMatchObject({ code: 'ERR_REPLICA_BEHIND' })
   isDown = false
-  await expect(writer.view.refresh()).rejects.toMatchObject({ code: 'ERR_POLICY_ROLLED_BACK' })
+  await expect(hasty.view.refresh()).rejects.toMatchObject({ code: 'ERR_POLICY_ROLLED_BACK' })
 })
 
 test.each(['one', 'quorum'] as const)(

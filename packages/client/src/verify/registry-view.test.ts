@@ -186,7 +186,7 @@ describe('rollback protection', () => {
     const log = await connect({ memory })
     await log.log('audit').append('lost')
     await log.view.refresh()
-    await expect(before.connect({ memory })).rejects.toMatchObject({
+    await expect(before.connect({ memory, readMsMax: 500, clock: waitingClock(before.clock) })).rejects.toMatchObject({
       code: 'ERR_POLICY_ROLLED_BACK',
       details: { note: before.note(), knownNote: testLog.note() },
     })

@@ -4,6 +4,7 @@ import { entryKinds, suites } from '@cipherlog/format'
 import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 import type { ConnectionEvent } from '../transport/connection-events.ts'
 import type { Connection, Dial } from '../transport/connection.ts'
 import type { ConsumeOptions } from '../watch/consume.ts'
@@ -82,7 +83,7 @@ describe('a handle that was connected before a restore', () => {
   })
 
   test('continues if one replica shows a rehearsed restore, also after a later outage', async () => {
-    const log = await world.connect({ dial: dialOf(true) })
+    const log = await world.connect({ dial: dialOf(true), readMsMax: 500, clock: waitingClock(world.testLog.clock) })
     serving[0] = await world.testLog.restored()
     await log.view.refresh()
     serving.fill(undefined)

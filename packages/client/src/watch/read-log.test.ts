@@ -6,6 +6,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import type { WatchEntry } from './log-entry.ts'
 import type { LogPage, ReadOptions } from './read-log.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 import type { WatchOptions } from './watch.ts'
 
 let world: TestWorld
@@ -155,8 +156,13 @@ describe('read()', () => {
 
   test.each([false, true])('ends with an error if nobody answers (backwards: %s)', async (backwards) => {
     const { testLog } = world
+    await using hasty = await world.connect({
+      registryMaxAgeMs: 1e12,
+      readMsMax: 500,
+      clock: waitingClock(testLog.clock),
+    })
     testLog.intercept = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'gone'))
-    const read = log.read({ backwards }).catch((error: unknown) => error)
+    const read = hasty.read({ backwards }).catch((error: unknown) => error)
     const error = await read
     testLog.intercept = (_call, next) => next()
     expect(error).toMatchObject({ code: 'ERR_UNAVAILABLE' })

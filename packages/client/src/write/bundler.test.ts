@@ -11,6 +11,7 @@ import {
   type CommandHead,
 } from '@cipherlog/format'
 import type { Cipherlog } from '../cipherlog.ts'
+import type { ConnectOptions } from '../connect-options.ts'
 import type { Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
@@ -23,8 +24,8 @@ beforeAll(async () => {
 })
 const pass: Intercept = (_call, next) => next()
 let log: Cipherlog
-const connect = async (): Promise<Cipherlog> => {
-  log = await world.connect()
+const connect = async (options?: Partial<ConnectOptions>): Promise<Cipherlog> => {
+  log = await world.connect(options)
   await log.log('audit').append('first')
   world.testLog.calls.length = 0
   return log
@@ -226,7 +227,7 @@ describe('exactly once', () => {
   })
 
   test('an unknown outcome stays unknown after a later refusal', async () => {
-    await connect()
+    await connect({ proposeMsMax: 2_000, clock: waitingClock(world.testLog.clock) })
     let sent = 0
     world.testLog.intercept = (call, next) => {
       if (call.method !== 'propose') return next()

@@ -22,7 +22,7 @@ async function world(rulesVersion = 3) {
   const { keyset } = await operator.createKeyset({ suite: suites.elgamalBjj, readers: [keyring] })
   const counter = { machine: 'counter', suite: suites.elgamalBjj, keyset, circuit: 'sealed-amount-32' } as const
   for (const name of ['revenue', 'costs', 'empty']) await operator.createNamespace({ name, ...counter })
-  const connect = (keys = keyring) => testLog.connect({ keyring: keys, prover })
+  const connect = (keys = keyring) => testLog.connect({ keyring: keys, prover, readMsMax: 500 })
   return { testLog, keyring, operator, connect, log: await connect() }
 }
 

@@ -43,7 +43,7 @@ beforeAll(async () => {
   }
   const suite = suites.bfv2048
   await operator.createNamespace({ name: 'latency', machine: 'vector', suite, keyset: vectors, vector: limits })
-  log = await testLog.connect({ keyring, prover })
+  log = await testLog.connect({ keyring, prover, readMsMax: 500 })
 })
 afterEach(() => {
   testLog.intercept = pass

@@ -6,7 +6,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import type { Connection } from '../../../../packages/client/src/transport/connection.ts'
-import { testGenesis, type TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
+import { shortLimits, testGenesis, type TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 
 type Directory = Awaited<ReturnType<NonNullable<Connection['groups']>>>
@@ -22,7 +22,7 @@ beforeEach(async () => {
   testLog = world.testLog
   await world.operator.enableGroups({ membersMin: 1 })
   group = testLog.groups[0]!
-  log = await world.connect()
+  log = await world.connect(shortLimits)
 })
 afterEach(() => log.close())
 

@@ -202,7 +202,7 @@ describe('a bundle in flight when its log ends', () => {
 
   test('can be resolved later, also by another process', async () => {
     await log.close()
-    log = await world.connect({ proposeMsMax: 150, clock: waitingClock(world.testLog.clock) })
+    log = await world.connect({ readMsMax: 500, proposeMsMax: 150, clock: waitingClock(world.testLog.clock) })
     await log.log('audit').append('second')
     let isCut = false
     switchAt('after', async () => void (isCut = true))
@@ -264,6 +264,8 @@ test('a replica that falsely reports a group as ended does not block reads', asy
 })
 
 test('a read is told to try again while the root log names no successor of an ended group', async () => {
+  await log.close()
+  log = await world.connect({ readMsMax: 500, clock: waitingClock(testLog.clock) })
   await log.kv('orders').put('7', 'paid')
   await world.operator.enableGroups()
   await log.kv('orders').get('7')
