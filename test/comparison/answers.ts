@@ -1,4 +1,4 @@
-/** What a program is, what it answers, and when two answers count as the same. */
+/** Defines programs and their answers, and decides when two answers count as the same. */
 import type { Terminal } from './installation.ts'
 
 export interface Answer {
@@ -31,7 +31,7 @@ export function keeps(old: unknown, now: unknown): boolean {
 /** These numbers depend on how the commands were batched, and on how long the node was idle. */
 const varyingNumbers = /^(?:leaf|size|treeSize|command)$/
 
-/** Replaces what differs between two runs on one package. Programs keep their own times before 2026, so that those are compared. */
+/** Replaces the texts that differ between two runs on one package. Programs keep their own times before 2026, so that those are compared. */
 function mask(text: string): string {
   return text
     .replaceAll(/(?<=\/\d#|proven at )\d+(?:\.\d+)?/g, '<position>')

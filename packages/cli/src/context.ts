@@ -36,9 +36,9 @@ export class CommandEnded extends Error {
 }
 
 /**
- * What a command does when the reader of its output leaves early, as `head` does.
+ * The action of a command when the reader of its output leaves early, as `head` does.
  * - `stop` ends it with 0, and suits a command that only prints data.
- * - `finish` lets it run on, and suits a command whose exit code gives the outcome, such as a check.
+ * - `finish` lets it continue, and suits a command whose exit code gives the outcome, such as a check.
  * - `fail` is the default, because any other command could lose a secret or its later steps.
  */
 export type ClosedPipeAction = 'stop' | 'finish' | 'fail'

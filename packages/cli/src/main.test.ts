@@ -36,7 +36,7 @@ test('every command whose help says that it prints or checks something declares 
   const undeclared = treeOf(createProgram(testIo()))
     .filter((each) => /^(print|list|show|explain|verify|check|compare|diagnose|try)\b/.test(each.description()))
     .filter((each) => each.commands.length === 0 && !declare.mock.contexts.includes(each))
-  // These two go on to change something.
+  // These two also change something.
   expect(undeclared.map((each) => `${each.parent!.name()} ${each.name()}`)).toEqual([
     'kubernetes approve',
     'polls open',

@@ -1,4 +1,4 @@
-/** What the programs of this folder share. Each runs in an application's folder, and loads the package that is installed there. */
+/** Helpers for the programs of this folder. Each program runs in an application's folder, and loads the package that is installed there. */
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
