@@ -63,6 +63,36 @@ test.each(['tenantId', 'partitions', 'dryrun'])('an erasure refuses %s', (name) 
   expect(() => screen({ [name]: 1 }, 'eraseBlinded')).toThrow(`has no option ${name}`)
 })
 
+const safeguards = Object.fromEntries(
+  'add takeKeys graceMs published inGroups passphrase logN lock tls mode bundle readers force'
+    .split(' ')
+    .map((name) => [name, true] as const),
+)
+const screenSafeguards = (options: object) => () => screenUnknownOptions('call', options, safeguards, () => undefined)
+
+test.each([
+  ...['takekeys', 'take_keys', 'TAKE_KEYS', 'takeKey', 'takesKey', 'ad', 'publish', 'ingroups'].map((name) => [
+    name,
+    false,
+  ]),
+  ['grace', 0],
+  ['passPhrase', 'a'],
+  ['logn', 20],
+  ['TLS', {}],
+  ['reader', []],
+] as [string, unknown][])('a released call refuses %s in place of a safeguard', (name, value) => {
+  expect(screenSafeguards({ [name]: value })).toThrow(`has no option ${name}`)
+})
+
+test.each([
+  { clock: {}, login: 'ada', model: 'x', addr: 'y' },
+  { publishedAt: 1, bundleId: 2 },
+  { readers: [], reader: 'ada' },
+  { forse: true },
+])('a released call only warns of %j, which leaves out no safeguard', (options) => {
+  expect(screenSafeguards(options)).not.toThrow()
+})
+
 test('without a callback, an unknown option becomes one process warning', () => {
   const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
   onTestFinished(() => emit.mockRestore())

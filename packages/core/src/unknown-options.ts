@@ -23,6 +23,15 @@ export type OptionsOf<T> = { readonly [Name in keyof NonNullable<T>]-?: KnownOpt
 /** The words that mark a call's own option as restricting. They say nothing about a caller's field, such as `orderNo`. */
 const restricting =
   /\b(after|age|allow\w*|before|ca|cert\w*|chain|checks?|deny|dry|earlier|except|exclude|expect\w*|expir\w*|if|isolated|keep|least|limits?|max\w*|min|minimum|most|no|not|only|partitions?|pin\w*|policy|quorum|requir\w*|sign(ers?|ature|ed)|since|strict|tenants?|threshold|trust\w*|ttl|unique|until|valid\w*|verify|without|witness\w*|writer)\b/
+/** Without one of these options, a call does something that cannot be undone, or protects or checks less. */
+const safeguards = new Set(
+  [
+    'add takeKeys recoverable readers members shared graceMs published inGroups paused',
+    'mode founders operators recovery delayMs rulesVersion',
+    'passphrase newPassphrase logN token save lock',
+    'memory tls admitValue atomic start bundle command namespace',
+  ].flatMap((names) => names.split(' ')),
+)
 /** Whoever passes one of these names relies on it, in any call. */
 const demands =
   /^(age ms max|ca file|delay ms max|dry run|expires at|keep|max age|max moves|not after|partition|policy chain|tenant|verify certificate|writer key)$/
@@ -49,7 +58,7 @@ export function refuseUnknownOptions(method: string, options: unknown, known: Kn
 /**
  * For a call that was released without a check, so that its programs keep running unless they rely on what it ignores.
  * @param warn - gets each unknown option that is not refused. Default: a process warning, once for each text.
- * @throws TypeError if an unknown option is clearly meant to restrict or demand something.
+ * @throws TypeError if an unknown option is clearly meant to restrict, demand or protect something.
  */
 export function screenUnknownOptions(
   method: string,
@@ -57,19 +66,32 @@ export function screenUnknownOptions(
   known: KnownOptions,
   warn: (warning: Warning) => void = emitOnce,
 ): void {
-  search(options, known, '', (path, name, names, format = '') => {
+  search(options, known, '', (path, name, names, object, format = '') => {
     const message = describeUnknownOption(method, name, names, path)
     // Two edits turn a short word into another one, such as `size` into `since`.
     const meant = nearest(name, names, Math.floor(name.length / 3)) ?? ''
     const isDemand =
       limitFormats.includes(format) ||
       restricting.test(wordsOf(meant)) ||
+      names.some((option) => isSafeguardMissed(option, name, object)) ||
       demands.test(wordsOf(name)) ||
       (method.startsWith('erase') && narrowsErasure.test(wordsOf(name))) ||
       ((verifiesOrErases.test(method) || format === 'trust-policy') && beginsAsDemand.test(wordsOf(name)))
     if (isDemand && !harmless.test(name)) throw new TypeError(message)
     warn({ code: 'unknown-option', severity: 'warning', message: `An option was ignored: ${message}` })
   })
+}
+
+/** Whether `name` stands in the place of a safeguard. The test is narrow, because such a name is often a common word. */
+function isSafeguardMissed(option: string, name: string, object: Fields): boolean {
+  if (object[option] !== undefined || !(safeguards.has(option) || restricting.test(wordsOf(option)))) return false
+  const [given, meant] = [name, option].map((each) => wordsOf(each).replaceAll(' ', '')) as [string, string]
+  if (given === meant || `${given}ms` === meant) return true
+  // A further word makes a field of the caller's own, such as `publishedAt`.
+  if (wordsOf(name).startsWith(`${wordsOf(option)} `)) return false
+  // One edit turns `lock` into `clock`, so a short name must also look like a switch.
+  if (meant.length <= 4 && typeof object[name] !== 'boolean') return false
+  return nearest(given, [meant], meant.length < 8 ? 1 : 2) !== undefined
 }
 
 const wordsOf = (name: string): string => name.replace(/[_-]|(?<=[a-z])(?=[A-Z])/g, ' ').toLowerCase()
@@ -83,7 +105,14 @@ function emitOnce(warning: Warning): void {
   if (emitted.size < emittedMax) emitted.add(warning.message)
 }
 
-type OnUnknown = (path: string, name: string, names: readonly string[], format: string | undefined) => void
+type Fields = Readonly<Record<string, unknown>>
+type OnUnknown = (
+  path: string,
+  name: string,
+  names: readonly string[],
+  object: Fields,
+  format: string | undefined,
+) => void
 
 function search(value: unknown, known: KnownOptions, path: string, onUnknown: OnUnknown): void {
   if (known === true || Array.isArray(known) || typeof value !== 'object' || value === null) return
@@ -102,6 +131,6 @@ function search(value: unknown, known: KnownOptions, path: string, onUnknown: On
     : (known as OptionTable)
   for (const [name, inner] of Object.entries(value)) {
     if (Object.hasOwn(table, name)) search(inner, table[name]!, `${path}${name}.`, onUnknown)
-    else if (inner !== undefined) onUnknown(path, name, Object.keys(table), format)
+    else if (inner !== undefined) onUnknown(path, name, Object.keys(table), value as Fields, format)
   }
 }

@@ -105,6 +105,14 @@ test('setGrants() gives a key only with read, and one that opens more only with 
   expect([await opened(), given]).toMatchObject([['pay'], [{ opensOlder: false, older: 'cipherlog keys rewrap pay' }]])
 })
 
+test('setGrants() refuses a misspelt option that would have kept a key or a grant, and changes nothing', async () => {
+  const { operator, client, opened, testLog } = await scene(reading('pay'))
+  const { head } = testLog.ledger.registry
+  for (const options of [{ takekeys: false }, { Add: true }, { recoverabel: false }])
+    await expect(operator.setGrants(client, [], options as never)).rejects.toThrow(TypeError)
+  expect([await opened(), testLog.ledger.registry.head]).toEqual([['pay'], head])
+})
+
 test('a grant that returns without its key prints a warning, and both remedies in it work', async () => {
   const { operatorWith, keyring, client, opened, emitted } = await scene(reading('pay'))
   const operator = await operatorWith(keyring)
