@@ -9,6 +9,7 @@ import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { cellsOf, columnTypes } from '@cipherlog/client/schema'
 import { CipherlogError } from '@cipherlog/core'
 import type { CheckedNamespace } from './define-schema.ts'
+import { fieldNamesOf } from './field-names.ts'
 import type { StandardSchema } from './types.ts'
 
 interface Issue {
@@ -19,10 +20,6 @@ interface Issue {
 
 const namedIssuesMax = 10
 
-/** The keys of a map are data, such as e-mail addresses, so only those that look like names of fields go into `details`. */
-const shownKey = (key: PropertyKey): PropertyKey =>
-  typeof key === 'number' || /^[\p{L}_$][\p{L}\p{N}_$]{0,63}$/u.test(String(key)) ? key : '*'
-
 /** A value fails the validator or the columns of its namespace (`ERR_SCHEMA_VALUE`). It was not sent. */
 export class InvalidValueError extends CipherlogError {
   override readonly name = 'InvalidValueError'
@@ -31,8 +28,14 @@ export class InvalidValueError extends CipherlogError {
   /**
    * @param mayQuote - whether the issues may repeat parts of the value. The message then omits them, because errors are logged.
    *   That includes their paths, in which a user's name looks like the name of a field.
+   * @param shown - turns a step of a path into one that may be logged.
    */
-  constructor(namespace: string, issues: readonly Issue[], mayQuote: boolean, shown = shownKey) {
+  constructor(
+    namespace: string,
+    issues: readonly Issue[],
+    mayQuote: boolean,
+    shown = (key: PropertyKey): PropertyKey => (mayQuote ? '*' : key),
+  ) {
     const describe = ({ path, message }: Issue): string => {
       const steps = path.map(shown).map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
       return `value${steps.join('')} (${message})`
@@ -66,13 +69,13 @@ export function checkRecord(declared: CheckedNamespace, partition: string | unde
     path: column.path,
     message: `the column ${column.name} takes ${columnTypes[column.type].takes}`,
   }))
-  if (issues.length > 0) throw new InvalidValueError(name, issues, false, (declaredKey) => declaredKey)
+  if (issues.length > 0) throw new InvalidValueError(name, issues, false)
 }
 
-function validate(namespace: string, { '~standard': validator }: StandardSchema, value: Value): void {
+function validate(namespace: string, schema: StandardSchema, value: Value): void {
   let verdict
   try {
-    verdict = validator.validate(value)
+    verdict = schema['~standard'].validate(value)
   } catch (error) {
     // The errors of `JSON.parse` and `BigInt` quote their input, and loggers print a `cause` too.
     throw new InvalidValueError(namespace, [{ path: [], message: String(error) }], true)
@@ -89,5 +92,16 @@ function validate(namespace: string, { '~standard': validator }: StandardSchema,
     path: Array.from(path, (step) => (typeof step === 'object' ? step.key : step)),
     message,
   }))
-  throw new InvalidValueError(namespace, issues, true)
+  throw new InvalidValueError(namespace, issues, true, withoutPlaintext(schema, value, issues[0]?.path ?? []))
+}
+
+/** The keys of a map are data, also those that are numbers or look like the names of fields. */
+function withoutPlaintext(schema: StandardSchema, value: Value, path: Issue['path']) {
+  let [inner, hasOnlyIndexes]: [unknown, boolean] = [value, true]
+  for (const key of path) {
+    if (typeof key === 'number' && !Array.isArray(inner)) hasOnlyIndexes = false
+    inner = inner instanceof Map ? inner.get(key) : (inner as Record<PropertyKey, unknown> | undefined)?.[key]
+  }
+  const names = fieldNamesOf(schema)
+  return (key: PropertyKey): PropertyKey => ((typeof key === 'number' ? hasOnlyIndexes : names.has(key)) ? key : '*')
 }
