@@ -42,6 +42,18 @@ test.each([
   expect(await sql([query, '9007199254740992', '=a,b', ...flags])).toEqual({ code: 0, out, err: '' })
 })
 
+test('with --json, the command prints the warning of each statement on standard error', async () => {
+  const cars = cluster.log.kv('cars')
+  await cars.put('zoned', { at: '2033-03-09T23:30:00-05:00' })
+  onTestFinished(async () => void (await cars.delete('zoned')))
+  const { out, err } = await sql(
+    ['--json'],
+    "select name from cars where value->>'at' > '2033-03-09 12:00';\n".repeat(2),
+  )
+  expect(out).toBe('{"name":"zoned"}\n'.repeat(2))
+  expect(err).toMatch(/^(\{"warnings":\["[^\n]*zone[^\n]*"\]\}\n){2}$/)
+})
+
 test('a table can have more rows than a call has arguments', async () => {
   expect((await sql([`${numbers} select i from n limit 200000`])).out.endsWith('\n200000\n')).toBe(true)
 })
@@ -110,7 +122,9 @@ test('the command and the agent keep misfits, warn of absent fields, and search 
   const { out, err } = await sql([...flags('--'), '--words', 'ete', '--partition', 'north', '--format', 'json'])
   expect(JSON.parse(out)).toMatchObject(rows)
   expect(err).toMatch(warnings)
-  expect((await sql(['select ? - 1', '2031-05-06'])).err).toContain('The query is refused')
+  expect((await sql(['select name from cars where time > unixepoch(?)', '2031-05-06'])).err).toContain(
+    'The query is refused',
+  )
   const agent = await startAgent(cluster.directory, '--sql', 'cars', ...flags('--sql-'))
   onTestFinished(async () => void (await agent.stop()))
   const body = { table: 'cars', words: 'ete', partition: 'north' }

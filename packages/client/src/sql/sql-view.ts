@@ -46,6 +46,8 @@ export interface SqlOptions extends CallOptions {
 export interface QueryOptions extends CallOptions {
   /** If true, the query sees every write that was acknowledged before the call. Default: true. */
   readonly linearizable?: boolean | undefined
+  /** Gets the warnings about this query's times in every call. Default: the view's `onWarning` gets each of them once. */
+  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 export interface SearchOptions extends QueryOptions {

@@ -90,9 +90,11 @@ async function runSql(context: Context, query: string | undefined, texts: string
     const view = await log.sql(namespaces, { file: flags.file, columns, search, schema, ...callbacks })
     output.progress(undefined)
     const run = (text: string) =>
-      print(context, (visit) => view.each(text, parameters, visit).catch(blameParameters), flags).finally(() =>
-        output.flush(),
-      )
+      print(
+        context,
+        (visit) => view.each(text, parameters, visit, { onWarning: callbacks.onWarning }).catch(blameParameters),
+        flags,
+      ).finally(() => output.flush())
     await (query === undefined ? readStatements(context, run) : run(query))
     await view.close()
   })

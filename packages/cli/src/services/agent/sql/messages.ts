@@ -24,13 +24,17 @@ export interface ViewQuery {
   readonly timeoutMs: number | undefined
 }
 
-export type Rows = readonly Readonly<Record<string, SqlValue>>[]
+export interface ViewResult {
+  readonly rows: readonly Readonly<Record<string, SqlValue>>[]
+  /** Absent if the query has none. */
+  readonly warnings?: readonly { readonly code: string; readonly message: string }[]
+}
 
-/** `rows` or `failed` ends a request. `running` says that the view is up to date, and that the statement begins. */
+/** `result` or `failed` ends a request. `running` says that the view is up to date, and that the statement begins. */
 export type ViewReply =
   | { readonly is: 'running' }
   | { readonly is: 'warning'; readonly message: string }
-  | { readonly is: 'rows'; readonly rows: Rows }
+  | { readonly is: 'result'; readonly result: ViewResult }
   | { readonly is: 'failed'; readonly error: Failure['error'] }
 
 /** By how much one statement may grow the process. */

@@ -14,7 +14,7 @@ const answer = z.strictObject({ rows: z.array(z.looseObject({})) })
 
 async function ask(sql: ViewProcess | undefined, request: ViewQuery) {
   if (sql === undefined) throw new RequestError(404, 'This agent has no view. Start it with --sql NAMESPACE.')
-  return { json: { rows: await sql.query(request) }, isRead: true } as const
+  return { json: { ...(await sql.query(request)) }, isRead: true } as const
 }
 
 export const sqlRoutes = [
@@ -28,7 +28,14 @@ export const sqlRoutes = [
       query: z.string().describe('One `select` of SQLite.'),
       parameters: z.array(anyValue).default([]).describe('A text, a number, a boolean or null for each `?`.'),
     }),
-    answer,
+    answer: answer.extend({
+      warnings: z
+        .array(z.strictObject({ code: z.string(), message: z.string() }))
+        .optional()
+        .describe(
+          'Why the rows may be wrong: `time-without-zone` or `time-not-compared`. Absent if there is no warning.',
+        ),
+    }),
     handle({ sql, query: { timeoutMs, linearizable }, body }) {
       const statement = { text: body.query, parameters: body.parameters as SqlParameter[] }
       return ask(sql, { statement, timeoutMs, linearizable })

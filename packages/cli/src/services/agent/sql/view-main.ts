@@ -1,11 +1,11 @@
 /** The program that holds the agent's SQL view. It ends when the agent closes their channel. */
 import { Worker } from 'node:worker_threads'
 import type { Cipherlog, SqlView } from '@cipherlog/client'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, type Warning } from '@cipherlog/core'
 import { toStrictJson } from '../../../arguments/exact-json.ts'
 import { connectorOf } from '../credentials.ts'
 import { failureOf } from '../errors.ts'
-import { queryMiBMax, type Rows, type ViewQuery, type ViewReply, type ViewSettings } from './messages.ts'
+import { queryMiBMax, type ViewQuery, type ViewReply, type ViewResult, type ViewSettings } from './messages.ts'
 import { callbacksOf } from './warnings.ts'
 
 /** As a page of a list. */
@@ -14,12 +14,14 @@ const answerBytesMax = 4 * 2 ** 20
 const limitMiB = new Int32Array(new SharedArrayBuffer(4))
 let log: Cipherlog | undefined
 let view: SqlView
+/** The codes of the queries' warnings that the agent has printed. */
+const printed = new Set<string>()
 
 /** Sending fails only if the agent is gone, which ends this process too. */
 const reply = (message: ViewReply) => new Promise((resolve) => process.send!(message, resolve))
+const warn = (message: string) => void reply({ is: 'warning', message })
 
-async function open({ credentials, namespaces, options, tolerance }: ViewSettings): Promise<Rows> {
-  const warn = (message: string) => void reply({ is: 'warning', message })
+async function open({ credentials, namespaces, options, tolerance }: ViewSettings): Promise<ViewResult> {
   const connect = await connectorOf(credentials)
   log = await connect({})
   const { file, expiryRewriteMs, columns, search, schema } = options
@@ -31,25 +33,32 @@ async function open({ credentials, namespaces, options, tolerance }: ViewSetting
     schema,
     ...callbacksOf(tolerance, 'The view has skipped', warn),
   })
-  return []
+  return { rows: [] }
 }
 
-async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise<Rows> {
+async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise<ViewResult> {
   // A wait for the cluster must not count as the time of the statement.
   await view.query('select 1', [], { linearizable, timeoutMs })
   await reply({ is: 'running' })
   Atomics.store(limitMiB, 0, process.memoryUsage.rss() / 2 ** 20 + queryMiBMax)
   Atomics.notify(limitMiB, 0)
+  const warnings: Pick<Warning, 'code' | 'message'>[] = []
+  const onWarning = ({ code, message }: Warning): void => {
+    warnings.push({ code, message })
+    if (!printed.has(code)) warn(message)
+    printed.add(code)
+  }
   try {
     const rows = await ('text' in statement
-      ? view.query(statement.text, statement.parameters, { linearizable: false })
+      ? view.query(statement.text, statement.parameters, { linearizable: false, onWarning })
       : view.search(statement.table, statement.words, {
           limit: statement.limit,
           partition: statement.partition,
           linearizable: false,
         }))
     let bytes = 0
-    if (rows.every((row) => (bytes += Buffer.byteLength(toStrictJson(row))) <= answerBytesMax)) return rows
+    if (rows.every((row) => (bytes += Buffer.byteLength(toStrictJson(row))) <= answerBytesMax))
+      return warnings.length === 0 ? { rows } : { rows, warnings }
     throw new CipherlogError('ERR_SQL_LIMIT', `The result exceeds ${answerBytesMax} bytes; give the query a limit.`)
   } finally {
     Atomics.store(limitMiB, 0, 0)
@@ -58,7 +67,7 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
 
 async function answer(request: ViewSettings | ViewQuery): Promise<void> {
   try {
-    await reply({ is: 'rows', rows: await ('statement' in request ? query(request) : open(request)) })
+    await reply({ is: 'result', result: await ('statement' in request ? query(request) : open(request)) })
   } catch (thrown) {
     const { error } = failureOf(thrown)
     // Node prints the error and ends the process.

@@ -8,7 +8,7 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { CipherlogError, errorCode, Semaphore } from '@cipherlog/core'
 import { afterRestore, RequestError } from '../errors.ts'
-import { queryMiBMax, type Rows, type ViewQuery, type ViewReply, type ViewSettings } from './messages.ts'
+import { queryMiBMax, type ViewQuery, type ViewReply, type ViewResult, type ViewSettings } from './messages.ts'
 
 /** How long a call may wait for the view and for earlier queries, unless it names a time. */
 const waitMsDefault = 60_000
@@ -50,11 +50,11 @@ export class ViewProcess {
     }, checkMs).unref()
   }
 
-  async query(query: ViewQuery): Promise<Rows> {
+  async query(query: ViewQuery): Promise<ViewResult> {
     if (this.#waiting >= waitingMax)
       throw new CipherlogError('ERR_BUSY', `${waitingMax} queries are waiting; try again.`)
     const { timeoutMs = waitMsDefault + this.#options.queryMsMax } = query
-    const { promise, resolve, reject } = Promise.withResolvers<Rows>()
+    const { promise, resolve, reject } = Promise.withResolvers<ViewResult>()
     let pending: ViewQuery | undefined = query
     const timer = setTimeout(() => {
       pending = undefined
@@ -76,7 +76,7 @@ export class ViewProcess {
     return this.#endChild()
   }
 
-  async #run(query: ViewQuery): Promise<Rows> {
+  async #run(query: ViewQuery): Promise<ViewResult> {
     try {
       return await this.#ask(query)
     } catch (error) {
@@ -116,15 +116,15 @@ export class ViewProcess {
     clearTimeout(late)
   }
 
-  #ask(request: ViewSettings | ViewQuery): Promise<Rows> {
+  #ask(request: ViewSettings | ViewQuery): Promise<ViewResult> {
     const [child, { queryMsMax }] = [this.#child!, this.#options]
-    const { promise, resolve, reject } = Promise.withResolvers<Rows>()
+    const { promise, resolve, reject } = Promise.withResolvers<ViewResult>()
     let late: NodeJS.Timeout | undefined
     const onReply = (reply: ViewReply): void => {
       // The next query must not go to a process that is dying.
       if (child.killed) return
       if (reply.is === 'running') late = setTimeout(() => child.kill('SIGKILL'), queryMsMax)
-      if (reply.is === 'rows') resolve(reply.rows)
+      if (reply.is === 'result') resolve(reply.result)
       if (reply.is !== 'failed') return
       const { code, message, details } = reply.error
       reject(
