@@ -120,7 +120,12 @@ export async function noticesOf(modules: readonly string[]): Promise<string> {
 
 async function noticeOf(folder: string, modules: readonly string[]): Promise<string> {
   const read = (file: string): Promise<string> => readFile(resolve(folder, file), 'utf8')
-  const { name, version, license } = JSON.parse(await read('package.json')) as Record<string, string>
+  const { name, version, license } = JSON.parse(await read('package.json')) as {
+    name: string
+    version: string
+    /** The object is npm's older form. */
+    license: string | { type: string }
+  }
   const files = (await readdir(folder)).filter((file) => /^(?:licen[cs]e|notice)/i.test(file))
   // Some libraries state their licence only at the top of each module, and the bundle drops such comments.
   const headers = (await Promise.all(modules.map(read))).flatMap(
@@ -128,5 +133,5 @@ async function noticeOf(folder: string, modules: readonly string[]): Promise<str
   )
   const texts = new Set([...(await Promise.all(files.map(read))), ...headers].map((text) => text.trim()))
   if (texts.size === 0) throw new Error(`${name} has no licence text, so it cannot be bundled.`)
-  return [`${name} ${version}, ${license}`, ...texts].join('\n\n')
+  return [`${name} ${version}, ${typeof license === 'string' ? license : license.type}`, ...texts].join('\n\n')
 }

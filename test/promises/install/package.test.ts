@@ -164,6 +164,8 @@ test('the SDK starts from the bundle, which shares its classes among the entries
   expect(notices).toMatch(/^zod \S+, MIT\n\nMIT License$/m)
   expect(notices).toMatch(/^mlkem \S+, MIT$/m)
   expect(notices).toContain('Copyright 2008 Google Inc.')
+  const ofNode = await readFile(join(app, 'node_modules/cipherlog/dist/node-bundle/NOTICES.txt'), 'utf8')
+  expect(ofNode).toMatch(/^merkletreejs \S+, MIT$/m)
 })
 
 test('the bundle of a node has no module that can decrypt, and imports none', async () => {
