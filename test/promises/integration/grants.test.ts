@@ -136,13 +136,16 @@ test('a rotation with a grace period names the reader whom it has left out', asy
 })
 
 test('a grant that returns without its key says how to give it, and how to suspend a client', async () => {
-  const { get } = await service('kiosk', '--read --grant stock')
+  const { get, secret } = await service('kiosk', '--read --grant stock')
   await cipherlog('clients grant kiosk --grant stock:put --yes')
   expect((await cipherlog('clients grant kiosk --grant stock')).err).toMatch(/read: true.*--read.*takeKeys: false/)
   await cipherlog('put stock meanwhile 1')
   await cipherlog('clients grant kiosk --grant stock --read')
   await cipherlog('put stock later 2')
   expect([await get('stock', 'meanwhile'), await get('stock', 'later')]).toEqual(['ERR_KEY_MISSING', 2])
+  await cipherlog('keys rewrap stock')
+  const confirmed = await cipherlog('keys rewrap stock --json', 'nobody', { CIPHERLOG_SECRET: secret })
+  expect([confirmed.out, await get('stock', 'meanwhile')]).toEqual([expect.stringContaining('"unconfirmed":0'), 1])
 })
 
 test('a running service gets a key only with --read, and older values after a rewrap that it confirms', async () => {
