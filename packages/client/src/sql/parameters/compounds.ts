@@ -26,7 +26,7 @@ export function compareRows(
   isRecursive: boolean,
 ): boolean {
   const { rewrite } = draft
-  const isGrouped = arms.some(({ operator, selects }) => operator !== 'union all' || selects[0]!.isDistinct)
+  const isGrouped = arms.some(({ operator, selects }) => operator !== 'union all' || selects[0]!.distinct)
   const isSorted = (i: number): boolean => arms.length > 1 && (sorted.includes(i) || sorted.includes(-1))
   if (isRecursive || sorted.includes(-1)) {
     for (const [i, { facts }] of columns.entries())
@@ -49,7 +49,7 @@ export function compareRows(
       : text
   const withKeys = (): string =>
     arms
-      .map((arm) => armWithKeys(rewrite.render(arm, 'compound'), arm.selects[0]!.isDistinct))
+      .map((arm) => armWithKeys(rewrite.render(arm, 'compound'), arm.selects[0]!.distinct !== undefined))
       .reduce((left, right, i) => {
         const { operator } = arms[i]!
         // The last of several unions removes all repetitions.

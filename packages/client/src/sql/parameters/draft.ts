@@ -49,14 +49,25 @@ export const warnings = {
     'A query compares a time without a zone with times that have one. A parameter then counts as UTC, and a time in the text of the query is compared as text. Add the zone, or declare a text column for local times.',
   'time-not-compared':
     'A query compares a time with a number, with other text, or with spellings that the view cannot convert there. Check the parameters, or declare a column of the type date.',
+  'time-not-read':
+    "A date function of a query gives null, because SQLite cannot read its time or a modifier. Write times in ISO 8601, give a number its unit with 'unixepoch', and write '-7 days' for a week.",
 }
 export type WarningCode = keyof typeof warnings
 
 export const aboutParameter = (index: number, reason: string): string => `parameter ${index + 1} of the query ${reason}`
 
+/** The knowledge of the database that all plans share. */
+export interface Surroundings {
+  readonly spellings: Spellings
+  readonly indexes: Indexes
+  /** Whether SQLite's date functions can read a time with this modifier. */
+  readonly givesTime: (time: SqlValue, modifier: SqlValue) => boolean
+}
+
 export class Draft {
   readonly rewrite: Rewrite
   readonly indexes: Indexes
+  readonly givesTime: Surroundings['givesTime']
   readonly warnings = new Set<WarningCode>()
   /** For each operand that has any. */
   readonly refusals: Refusal[][] = []
@@ -65,9 +76,10 @@ export class Draft {
   readonly #query: CheckedQuery
   readonly #spellings: Spellings
 
-  constructor(query: CheckedQuery, spellings: Spellings, indexes: Indexes) {
+  constructor(query: CheckedQuery, { spellings, indexes, givesTime }: Surroundings) {
     this.rewrite = new Rewrite(query.text)
     this.indexes = indexes
+    this.givesTime = givesTime
     this.#query = query
     this.#spellings = spellings
   }
@@ -114,7 +126,8 @@ export class Draft {
 
   /** It also makes sure that the indexes of the expression still serve. */
   convertedSql(sql: string, facts: Facts, conversion: Conversion | undefined): string {
-    if (conversion === 'instant') for (const source of sourcesOf([facts]) ?? []) this.indexes.addTwins(source)
+    if (conversion === 'instant')
+      for (const source of sourcesOf([facts]) ?? []) this.indexes.addTwins(source, conversion)
     return convertedSql(sql, conversion, facts.collation)
   }
 

@@ -23,6 +23,8 @@ const tables: [Spellings, Spellings][] = [
 
 const schema = `create index by_out on trips (out);
   create index by_paid on trips (value->>'paid' desc, id);
+  create index by_day on trips (date(value->>'paid')) where value->>'paid' is not null;
+  create index by_seen on trips (json_extract(value, '$.seen'), out) where json_extract(value, '$.seen') notnull;
   create view legs (id, back, out, time, value) as select id, out, back, time, value from trips;
   create view late as select id, out, back, time, value from trips where value->>'paid' >= value->>'seen' or time < out;
   create view early as select * from legs order by value->>'paid', id limit 5;
@@ -51,6 +53,10 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     'select count(*) from (select T from S union select ?)',
     'select count(distinct X), min(X), max(X) from S',
     'select max(T) from S where C',
+    'select date(min(T)), count(*) from S where C union all select max(T), 0 from S',
+    'select distinct T at from S where C order by at desc limit 3',
+    'select count(*) from (select distinct T, T from S)',
+    'select id from trips indexed by by_paid where C order by id',
     'select T, count(*) from S group by 1 order by 1',
     'select distinct X at, id % 2 from S order by at desc, 2',
     'select * from (select X at, id from S) order by 1, id limit 3',
@@ -84,7 +90,17 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     ...['(T, id) O (P, 3)', '(T, 1) O (select ?, 1)', '(T, id) in sorted'],
     ...['case T when P then 1 else 0 end', 'not C', '(C or C)', 'exists (select 1 where C)'],
   ],
-  K: ['A O B', 'B O A', 'A between B and B', 'max(A, B) O min(A, B)', 'K and B O ?', '(K or K)', 'coalesce(B, ?) O A'],
+  K: [
+    'A O B',
+    'B O A',
+    'a.out = b.out and K',
+    'a.id = 2 and K',
+    'A between B and B',
+    'max(A, B) O min(A, B)',
+    'K and B O ?',
+    '(K or K)',
+    'coalesce(B, ?) O A',
+  ],
   P: [
     ...['?', '#', '(?)', '(select ?)', 'coalesce(back, ?)', 'case when C then P else X end', 'max(T, P)', 'min(P, P)'],
     ...['nullif(P, T)', '+?', "datetime(P, '-1 hours')", 'date(?)'],
@@ -108,7 +124,7 @@ function open(paid: Spellings, seen: Spellings) {
     (unit: number) =>
     (ms: unknown, hours: unknown = '0') =>
       ms === null ? null : floor(Number(ms) + parseInt(String(hours)) * hourMs, unit)
-  plain.function('date', { varargs: true }, move(dayMs))
+  plain.function('date', { varargs: true, deterministic: true }, move(dayMs))
   plain.function('datetime', { varargs: true }, move(1000))
   plain.function('strftime', (_format, ms) => ms)
   plain.exec(`create table trips (id integer primary key, out, back, time, value); ${schema}`)
@@ -175,7 +191,9 @@ test.each(tables)('with fields in %j and %j, each query gives the rows of plain 
       let rows: unknown
       expect(() => (rows = view.rows(text, ...parameters).map((row) => row.map(msOf))), about).not.toThrow()
       expect(rows, about).toEqual(judge(drawn.replaceAll(/#(\d+)/g, '($1.0)'), ...asked))
-      expect(view.warnings.splice(0), about).not.toContain('time-not-compared')
+      expect(view.warnings.splice(0), about).toSatisfy((codes: string[]) =>
+        codes.every((code) => code === 'time-without-zone'),
+      )
     }
   }
 })

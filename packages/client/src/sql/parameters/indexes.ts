@@ -9,29 +9,44 @@ import { tokensOf, unquoted } from '../tokens.ts'
 import { convertedSql } from './conversions.ts'
 import type { Source } from './forms.ts'
 import { parseIndex } from './parser.ts'
-import { withoutCollation } from './syntax.ts'
+import { withoutCollation, type Expression, type Span } from './syntax.ts'
 
 interface Key {
   readonly sql: string
   readonly words: string
   /** Its collation and direction. */
   readonly order: string
-  isConverted: boolean
+  /** The key in the newest twin, if it differs. */
+  converted?: string
 }
 
 interface Index {
   readonly name: string
   readonly keys: readonly Key[]
-  readonly condition: string
+  /** The terms of a partial index's condition. `notNull` has the words of the expression in a term `… is not null`. */
+  readonly terms: readonly { readonly sql: string; readonly notNull: string | undefined }[]
 }
 
-/** Equal for two ways of writing one expression. It leaves out parentheses, and the tables before columns. */
+/** Equal for two ways of writing one expression. It leaves out parentheses, the tables before columns, and conversions. */
 function wordsOf(sql: string): string {
   const tokens = tokensOf(sql).map(({ text }) => text)
   return tokens
-    .filter((text, i) => !['(', ')', '.'].includes(text) && tokens[i + 1] !== '.')
+    .filter((text, i) => !['(', ')', '.', '_converted'].includes(text) && tokens[i + 1] !== '.')
     .map((text) => (text.startsWith("'") ? text : foldCase(unquoted(text))))
     .join(' ')
+    .replaceAll(" , 'argument'", '')
+}
+
+/** They tell the twins of one index apart. */
+const marks = ["'instant')", "'argument')", 'collate binary,']
+
+const termsOf = (node: Expression): readonly Expression[] =>
+  node.kind === 'call' && node.word === 'and' ? node.operands.flatMap(termsOf) : [node]
+
+/** The operand of `is not null`. */
+function notNullIn(node: Expression): Expression | undefined {
+  const [value, other] = node.kind === 'call' && node.word === 'is not' ? node.operands : []
+  return other === undefined || (other.kind === 'literal' && other.value === null) ? value : undefined
 }
 
 export class Indexes {
@@ -47,31 +62,47 @@ export class Indexes {
   }
 
   hasTwin(source: Source): boolean {
-    return this.#find(source).some(([, key]) => key.isConverted)
+    return this.#find(source).some(([, key]) => key.converted !== undefined)
   }
 
-  addTwins(source: Source): void {
-    for (const [{ name, keys, condition }, key] of this.#find(source)) {
-      if (key.isConverted) continue
-      const converted = keys.map((each) => each === key || each.isConverted)
-      const twins = keys.map(
-        ({ sql, order }, i) => `${convertedSql(sql, converted[i] ? 'instant' : undefined)} ${order}`,
+  /** Whether an index serves a query with conversions as it would serve the written one. */
+  servesConversions(table: string, index: string): boolean {
+    const found = this.#of(table).find(({ name }) => foldCase(name) === index)
+    return found?.terms.length === 0 && found.keys.every(({ converted }) => converted === undefined)
+  }
+
+  /** @param conversion - of the whole source, whose text may have conversions of its own. */
+  addTwins(source: Source, conversion?: 'instant'): void {
+    for (const [{ name, keys, terms }, key] of this.#find(source)) {
+      const sql = source.sql.includes(' _converted(') ? source.sql : key.sql
+      // When SQLite merges a subquery, it names the collation of each computed column, and an index must then do so too.
+      const isMerged = conversion !== undefined && source.isResult === true && !key.sql.startsWith('"')
+      const converted = convertedSql(isMerged ? `(${sql}) collate binary` : sql, conversion)
+      if (converted === key.sql || converted === key.converted) continue
+      const twins = keys.map((each) => (each === key ? converted : (each.converted ?? each.sql)))
+      // SQLite concludes from a comparison only that its own operands are not null, and accepts either side of an `or`.
+      const conditions = terms.map(({ sql, notNull }) =>
+        [sql, ...twins.filter((_, i) => keys[i]!.words === notNull).map((each) => `(${each}) notnull`)].join(' or '),
       )
-      const twin = quoted(`_times ${converted.map(Number).join('')} ${name}`)
-      this.#connection.alter(
-        `create index if not exists ${twin} on ${quoted(source.table)} (${twins.join()})${condition}`,
-      )
-      key.isConverted = true
+      const where = terms.length === 0 ? '' : `where (${conditions.join(') and (')})`
+      const kinds = twins.map((sql) => marks.reduce((kind, mark, i) => kind + (sql.includes(mark) ? 2 ** i : 0), 0))
+      this.#connection.alter(`create index if not exists ${quoted(`_times ${kinds.join('')} ${name}`)}
+        on ${quoted(source.table)} (${twins.map((sql, i) => `(${sql}) ${keys[i]!.order}`).join()}) ${where}`)
+      key.converted = converted
     }
+  }
+
+  #of(table: string): readonly Index[] {
+    if (!this.#byTable.has(table)) this.#byTable.set(table, this.#read(table))
+    return this.#byTable.get(table)!
   }
 
   #find({ table, through, sql }: Source): (readonly [Index, Key])[] {
     if (through.length > 0) return []
-    if (!this.#byTable.has(table)) this.#byTable.set(table, this.#read(table))
     const words = wordsOf(sql)
-    return this.#byTable
-      .get(table)!
-      .flatMap((index) => index.keys.filter((key) => key.words === words).map((key) => [index, key] as const))
+    return this.#of(table).flatMap((index) =>
+      index.keys.filter((key) => key.words === words).map((key) => [index, key] as const),
+    )
   }
 
   #read(table: string): Index[] {
@@ -82,17 +113,16 @@ export class Indexes {
     // The index of a primary key or of a unique column has no statement.
     return (indexes.all(table) as { name: string; sql: string | null }[]).map(({ name, sql: statement }) => {
       const parsed = statement === null ? undefined : parseIndex(statement)
+      const textOf = ({ start, end }: Span): string => `(${statement!.slice(start, end)})`
       const keys = (columns.all(name) as { name: string | null; coll: string; desc: number }[]).map((column, i) => {
-        const span = column.name === null ? withoutCollation(parsed!.keys[i]!) : undefined
-        const sql = span === undefined ? quoted(column.name!) : `(${statement!.slice(span.start, span.end)})`
-        return {
-          sql,
-          words: wordsOf(sql),
-          order: `collate ${column.coll}${column.desc ? ' desc' : ''}`,
-          isConverted: false,
-        }
+        const sql = column.name === null ? textOf(withoutCollation(parsed!.keys[i]!)) : quoted(column.name)
+        return { sql, words: wordsOf(sql), order: `collate ${column.coll}${column.desc ? ' desc' : ''}` }
       })
-      return { name, keys, condition: statement?.slice(parsed!.end) ?? '' }
+      const terms = (parsed?.where ? termsOf(parsed.where) : []).map((term) => {
+        const value = notNullIn(term)
+        return { sql: textOf(term), notNull: value && wordsOf(textOf(value)) }
+      })
+      return { name, keys, terms }
     })
   }
 }

@@ -1,6 +1,7 @@
 /**
  * Moves conversions out of joins. SQLite would run one for each pair of rows, so a relation becomes a subquery with a further
  * column for each converted expression. That subquery has no indexes, so a relation stays as it is where an index limits the pairs.
+ * The query then remembers the results of its conversions instead.
  */
 import { quoted } from '../query.ts'
 import type { Draft, Operand } from './draft.ts'
@@ -56,9 +57,17 @@ export class JoinKeys {
     this.#comparisons.set(operands[0]!.node, { operands, isLookup })
   }
 
+  /** Whether SQLite may still ask for the conversion of one value many times. */
+  get hasJoins(): boolean {
+    return [...this.#comparisons.values()].some(({ operands }) => {
+      const uses = usesOf(operands)
+      return uses.length > 1 || uses.some(({ from }) => from.uses.length > 1)
+    })
+  }
+
   /** Call it when all conversions are known. */
   move(): void {
-    const { rewrite, indexes } = this.#draft
+    const { rewrite } = this.#draft
     const comparisons = [...this.#comparisons.values()]
     const joins = comparisons.filter(({ operands }) => usesOf(operands).length > 1)
     const found = comparisons.flatMap(({ operands }) => {
@@ -67,11 +76,18 @@ export class JoinKeys {
       return operands.flatMap((each) => this.#convertedIn(each)).map((key) => ({ key, use: key.uses[0], uses }))
     })
     const widened = new Set<Use>()
+    const singles = usesOf(
+      comparisons.flatMap(({ operands, isLookup }) =>
+        isLookup && usesOf(operands).length === 1 ? operands.filter(isUnique) : [],
+      ),
+    )
     for (const { key, use, uses } of found) {
-      if (use === undefined || !this.#isRepeated(use, uses, joins)) continue
-      const { source } = key.facts
+      if (use === undefined) continue
+      const own = joins.filter(({ operands }) => usesOf(operands).includes(use))
+      const isBesideSingle = uses.length === 2 && uses.some((each) => singles.includes(each))
+      if (isBesideSingle || singles.includes(use) || !this.#isRepeated(use, uses, own)) continue
       const isLast = uses.every(({ rank }) => rank <= use.rank)
-      if (this.#reliesOnTwins && isLast && source && indexes.hasTwin(source)) this.leftToTwins.add(use)
+      if (this.#reliesOnTwins && isLast && this.#isFoundInTwin(key, own)) this.leftToTwins.add(use)
       else widened.add(use)
     }
     const textOf = (operand: Operand): string => {
@@ -101,19 +117,34 @@ export class JoinKeys {
     return parts.flatMap((each) => this.#convertedIn(each))
   }
 
-  /** Whether SQLite may compute a key many times for one row. @param uses - the relations of its comparison. */
-  #isRepeated(use: Use, uses: readonly Use[], joins: readonly Comparison[]): boolean {
-    const { indexes } = this.#draft
+  /**
+   * Whether SQLite may compute a key many times for one row, and a subquery in place of the relation would lose no lookup.
+   * @param uses - the relations of the key's comparison.
+   * @param own - the comparisons that join the relation to others.
+   */
+  #isRepeated(use: Use, uses: readonly Use[], own: readonly Comparison[]): boolean {
     const partners = uses.filter((each) => each !== use)
-    const own = joins.filter(({ operands }) => usesOf(operands).includes(use))
+    const isIndexed = (operand: Operand): boolean =>
+      operand.facts.source !== undefined && this.#draft.indexes.has(operand.facts.source)
+    const isBare = (operand: Operand): boolean => isIndexed(operand) && this.#convertedIn(operand).length === 0
+    // SQLite gives a subquery an index of its own only for the equality of a column.
+    const others = own.filter(({ operands, isLookup }) =>
+      operands.every(({ node, uses }) => !isLookup || node.kind !== 'column' || uses[0] !== use),
+    )
+    if (narrows(use, others, isBare)) return false
     const ties = own.filter(({ isLookup }) => isLookup).map(({ operands }) => operands)
-    const isUnique = ({ facts }: Operand): boolean => ['"id"', '"name"'].includes(facts.source?.sql ?? '')
-    if (partners.length > 0)
-      return !partners.every((other) => ties.some((tie) => tie.some(isUnique) && usesOf(tie).includes(other)))
-    const isLookedUp = ties
-      .flat()
-      .some((each) => isUnique(each) || (each.facts.source && indexes.has(each.facts.source)))
-    return !isLookedUp && (own.length > 0 || use.from.uses.length > 1)
+    const limits = ties.filter((tie) => tie.some((each) => isUnique(each) || isBare(each)))
+    if (partners.length > 0) return !partners.every((other) => limits.some((tie) => usesOf(tie).includes(other)))
+    return (
+      !ties.flat().some((each) => isUnique(each) || isIndexed(each)) && (own.length > 0 || use.from.uses.length > 1)
+    )
+  }
+
+  /** Whether a twin has the key, or narrows the key's relation from both sides. */
+  #isFoundInTwin(key: Operand, own: readonly Comparison[]): boolean {
+    const hasTwin = ({ facts: { source } }: Operand): boolean =>
+      source !== undefined && this.#draft.indexes.hasTwin(source)
+    return hasTwin(key) || narrows(key.uses[0]!, own, hasTwin)
   }
 
   #replaceAliases({ node, parts = [] }: Operand): void {
@@ -142,6 +173,18 @@ export class JoinKeys {
       return ` (with "_keyed rows" as materialized (${rows}) select * from "_keyed rows") ${name} `
     })
   }
+}
+
+const isUnique = ({ facts }: Operand): boolean => ['"id"', '"name"'].includes(facts.source?.sql ?? '')
+
+/** Whether comparisons bound an indexed expression of a relation from both sides. With one bound, half of the pairs remain. */
+function narrows(use: Use, comparisons: readonly Comparison[], isIndexed: (operand: Operand) => boolean): boolean {
+  const bounded = comparisons.flatMap(({ operands, isLookup }) =>
+    operands
+      .filter((each) => each.uses[0] === use && isIndexed(each))
+      .flatMap(({ facts: { source } }) => (isLookup || operands.length > 2 ? [source!.sql, source!.sql] : source!.sql)),
+  )
+  return new Set(bounded).size < bounded.length
 }
 
 const hasRefusal = (sql: string): boolean => sql.includes(' _checked(')

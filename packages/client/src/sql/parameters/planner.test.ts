@@ -18,7 +18,13 @@ function openThree() {
   for (const [i, out] of [6, 12, 18].map((hours) => start + hours * hourMs).entries()) {
     const written = Date.now() - (1 + 4 * i) * dayMs
     const texts = { at: spell.seconds(out), local: spell.tokyo(out), label: mixed(out, i), mixed: mixed(out, i) }
-    const others = { seats: 4, ms: out, gone: i === 0 ? -1 : spell.iso(out), recent: spell.tokyo(written) }
+    const others = {
+      seats: 4,
+      typed: '09/03/2033',
+      ms: out,
+      gone: i === 0 ? -1 : spell.iso(out),
+      recent: spell.tokyo(written),
+    }
     view.put(`t${i + 1}`, { out: new Date(out), back: new Date(out + i * 20 * 60_000), ...texts, ...others }, written)
   }
   return view
@@ -58,6 +64,30 @@ test.each<[string, SqlParameter[], number[], string?]>([
   ["time >= strftime('%Y-%m', ?)", ['2020-01-15'], [1, 2, 3]],
   ["case ? when 'time' then time else name end > ?", ['name', 't1'], [2, 3], 'time-not-compared'],
   ["substr(value->>'local', 1, 10) = ?", ['2033-03-10'], [3]],
+  ["value->>'at' < ?", ['01/01/2034'], [], 'time-not-compared'],
+  ["value->>'at' = '2033-3-9'", [], [], 'time-not-compared'],
+  ["value->>'mixed' > ?", [new Date(start).toUTCString()], [], 'time-not-compared'],
+  ["value->>'at' < ?", [start + dayMs], [], 'time-not-compared'],
+  ["value->>'at' < unixepoch('2034-01-01') * 1000", [], [], 'time-not-compared'],
+  ["value->>'ms' > ?", [start], [1, 2, 3]],
+  ["value->>'typed' = ?", ['09/03/2033'], [1, 2, 3]],
+  ["value->>'typed' > ?", ['2033-01-01'], [], 'time-not-compared'],
+  ['time < ?', [Math.ceil(Date.now() / 1000)], [], 'time-not-compared'],
+  ['time - ? < 30 * 86400000 and ? - time < 2592000000', [Date.now(), Date.now()], [1, 2, 3]],
+  ["time - (value->>'recent') = 0", [], [], 'time-not-compared'],
+  ["(value->>'local') - (value->>'recent') > 1000", [], [], 'time-not-compared'],
+  ["(value->>'ms') - (value->>'seats') > time", [], [1, 2, 3]],
+  ['date(time) = (select date(avg(time)) from trips)', [], [2]],
+  ['date(round(time)) = date(time)', [], [1, 2, 3]],
+  ["time > date('now', '-1 week')", [], [], 'time-not-read'],
+  ["time > date('now', ?)", ['-7 days ago'], [], 'time-not-read'],
+  ["time > date('now', '-' || seats || ' weeks')", [], [], 'time-not-read'],
+  ["time > date('now', '-' || seats || ' days', 'start of day', 'utc')", [], [1]],
+  ["time > date('yesterday')", [], [], 'time-not-read'],
+  ["date(value->>'ms') = '2033-03-09'", [], [], 'time-not-read'],
+  ["date(value->>'typed') = '2033-03-09'", [], [], 'time-not-read'],
+  ["date(value->>'ms' / 1000, 'unixepoch') = date(julianday(out) + 0.01)", [], [1, 2, 3]],
+  ["(? = '' or out > date(?))", ['', ''], [1, 2, 3]],
 ])('%s finds its rows, and warns at most once', (condition, parameters, ids, warning) => {
   using view = openThree()
   for (let call = 0; call < 2; call++)
@@ -138,6 +168,8 @@ test('a recursive table that only a limit ends is not computed in advance', () =
       union all select datetime(t, '+6 hours'), iif(n > 9, json('{' || n), n + 1) from slots)
     select t from slots where not exists (select 1 from trips where value->>'mixed' = t) limit 1`
   expect(view.cells(text, new Date(start + 6 * hourMs))).toEqual(['2033-03-10 00:00:00'])
+  const first = `select (${text.replace('from slots)', 'from slots where n >= 0)').replace(' limit 1', '')})`
+  expect(view.cells(first, new Date(start + 6 * hourMs))).toEqual(['2033-03-10 00:00:00'])
 })
 
 test('a record of another type causes a warning, and no refusal', () => {
@@ -191,7 +223,13 @@ function openCounting(schema = '', spelling = mixed) {
   for (let i = 0, ms = start; i < 100; i++, ms += dayMs)
     view.put(
       `t${i}`,
-      { out: new Date(ms), at: spelling(ms, i), till: spelling(ms + 30 * hourMs, i + 1), next: `t${i + 1}` },
+      {
+        out: new Date(ms),
+        at: spelling(ms, i),
+        till: spelling(ms + 30 * hourMs, i + 1),
+        next: `t${i + 1}`,
+        user: `u${i % 50}`,
+      },
       ms,
     )
   const conversionsOf = (text: string, ...parameters: SqlParameter[]): number => {
@@ -249,6 +287,91 @@ test('a join from one row converts only that row, and finds its partners in the 
   using view = openCounting(byAt)
   const text = "select b.name from trips a join trips b on b.value->>'at' > a.value->>'till' where a.name = ?"
   expect(view.conversionsOf(text, 't90')).toBeLessThan(10)
+})
+
+const byUser = "create index by_user on trips (value->>'user')"
+const sameUser = "trips a join trips b on b.value->>'user' = a.value->>'user' and b.value->>'till' > a.value->>'till'"
+
+test.each<[string, string, SqlParameter[]]>([
+  [byUser, `select b.name from ${sameUser} where a.id = ?`, [5]],
+  [byUser, `select b.name from ${sameUser} where a.value->>'user' in (?, 'u6')`, ['u5']],
+  [byUser, `select b.name from ${sameUser} order by a.id limit 2`, []],
+  [byAt, "select b.name from trips b join trips a on b.value->>'at' > a.value->>'at' where a.id = ?", [95]],
+  [byAt, "select distinct value->>'at' from trips order by 1 desc limit 3", []],
+  [byAt, "select distinct value->>'at' at from trips where at > ? order by at limit 3", [new Date(start)]],
+  [byAt, "select distinct value->>'at' from trips limit 3", []],
+  [byAt, "select date(max(value->>'at')), name from trips", []],
+  [byAt, "select min(value->>'at') from trips union all select max(value->>'at') from trips", []],
+  [byAt, "select name from trips indexed by by_at where value->>'at' = ?", [new Date(start)]],
+  [
+    `${byAt}; create view v as select name, value->>'at' at from trips`,
+    'select * from v where at > ? order by at limit 3',
+    [new Date(start)],
+  ],
+  [
+    `${byAt} where value->>'at' is not null`,
+    "select name from trips indexed by by_at where value->>'at' = ?",
+    [new Date(start)],
+  ],
+  [
+    `${byAt} where id > 0 and value->>'at' notnull`,
+    "select name from trips where id > 0 and value->>'at' not null order by value->>'at' limit 3",
+    [],
+  ],
+  [
+    "create index by_day on trips (date(value->>'at'))",
+    "select name from trips where date(value->>'at') = ?",
+    ['2033-03-11'],
+  ],
+])('with %s, %s reads only a few rows of mixed spellings', (schema, text, parameters) => {
+  using view = openCounting(schema)
+  expect(view.conversionsOf(text, ...parameters)).toBeLessThan(20)
+  expect(view.cells(`explain query plan ${text}`, ...parameters).join()).not.toMatch(/MATERIALIZE|TEMP B-TREE/)
+})
+
+test('a join keeps the index of its plain key, although it compares mixed spellings too', () => {
+  using view = openCounting(byUser)
+  const text = `select count(*) from ${sameUser}`
+  expect(view.cells(text)).toEqual([50])
+  expect(view.cells(`explain query plan ${text}`).join()).toMatch(/SEARCH . USING INDEX by_user/)
+})
+
+test('indexed by is not refused if the condition of the index compares times', () => {
+  const condition = "value->>'at' > '2033-03-10T12:00Z'"
+  using view = openCounting(`${byAt} where ${condition}`)
+  expect(view.cells(`select count(*) from trips indexed by by_at where ${condition}`)).toEqual([98])
+})
+
+test('a deleted record leaves no conversion and no warning behind', () => {
+  using view = openCounting(byUser)
+  const text = "select a.value->>'user' from trips a join trips b on b.value->>'user' = a.value->>'user' order by 1"
+  for (const [i, user] of [spell.iso(start), spell.tokyo(start), 7].entries()) view.put(`odd${i}`, { user })
+  expect(view.cells(text)).toHaveLength(205)
+  expect(view.warnings.splice(0)).toEqual(['time-not-compared'])
+  for (const i of [0, 1, 2]) view.remove(`odd${i}`)
+  expect(view.conversionsOf(`${text} desc`)).toBe(0)
+  expect(view.warnings).toEqual([])
+})
+
+test('a join that no subquery can serve reads each time once', () => {
+  using view = openCounting()
+  const reads = vi.spyOn(Date.prototype, 'setUTCFullYear')
+  onTestFinished(() => reads.mockRestore())
+  const text = `with recursive days(day) as (select datetime(?) union all select datetime(day, '+1 day') from days)
+    select name from days join trips on value->>'at' >= day and value->>'at' < datetime(day, '+1 day') limit 50`
+  expect(view.cells(text, new Date(start))).toEqual(Array.from({ length: 50 }, (_, i) => `t${i}`))
+  // Each reading of a time calls this method once.
+  expect(reads.mock.calls.length).toBeGreaterThan(100)
+  expect(reads.mock.calls.length).toBeLessThan(1000)
+})
+
+test.each([
+  (inner: string) => `select distinct at from (${inner})`,
+  (inner: string) => `select nullif(at, '2033-01-01') at from (${inner} union select value->>'mixed' from trips)`,
+])('a query with 28 levels is planned without rendering each level twice: %#', (enclose) => {
+  using view = openThree()
+  const text = Array.from({ length: 28 }).reduce(enclose, "select value->>'mixed' at from trips")
+  expect(view.cells(text)).toHaveLength(3)
 })
 
 test('the twin of an index serves a later program, and keeps no erased time', () => {

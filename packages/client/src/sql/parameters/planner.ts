@@ -12,7 +12,7 @@ import type { SqlValue } from '../sql-view.ts'
 import { tokensOf } from '../tokens.ts'
 import type { TextIndexes } from '../words.ts'
 import { convert } from './conversions.ts'
-import { aboutParameter, Draft } from './draft.ts'
+import { aboutParameter, Draft, type Surroundings } from './draft.ts'
 import { Flow } from './flow.ts'
 import { formOf, isJsonWithTimes } from './forms.ts'
 import { Indexes } from './indexes.ts'
@@ -30,6 +30,8 @@ export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions
   /** The tables that the query reads, in lower case. Undefined if they are not known. */
   readonly tables: ReadonlySet<string> | undefined
   readonly textIndexes: TextIndexes
+  /** SQLite may ask for the conversion of one value many times. */
+  readonly hasJoins: boolean
 }
 
 /** The parameters of one query can come in several spellings. */
@@ -43,7 +45,7 @@ export const valuesFor = ({ bindings }: Plan, { values }: CheckedQuery): SqlValu
 export class Planner {
   readonly catalog: Catalog
   readonly spellings: Spellings
-  readonly #indexes: Indexes
+  readonly #surroundings: Surroundings
   readonly #connection: Connection
   readonly #plans = cacheOfQueries<readonly Plan[]>()
 
@@ -51,7 +53,12 @@ export class Planner {
     this.#connection = connection
     this.catalog = catalog
     this.spellings = new Spellings(connection)
-    this.#indexes = new Indexes(connection)
+    const julianDay = connection.prepare('select julianday(?, ?) day')
+    this.#surroundings = {
+      spellings: this.spellings,
+      indexes: new Indexes(connection),
+      givesTime: (time, modifier) => julianDay.get(time, modifier)!['day'] !== null,
+    }
   }
 
   /** As {@link Planner.plan}, but it may return the plan of an earlier call. */
@@ -73,20 +80,24 @@ export class Planner {
   plan(query: CheckedQuery, reliesOnTwins = true): Plan {
     const original = this.#connection.prepare(query.text)
     const columns = original.columns().map(({ name }) => name)
-    const finish = ({ rewrite, warnings, refusals, assumptions }: Draft, tables?: ReadonlySet<string>): Plan => {
+    const finish = (
+      { rewrite, warnings, refusals, assumptions }: Draft,
+      tables?: ReadonlySet<string>,
+      hasJoins = false,
+    ): Plan => {
       const { text, bindings } = rewrite.finish()
       const statement = text === query.text ? original : this.#connection.prepare(text)
       statement.setReadBigInts(true)
       statement.setReturnArrays(true)
       const textIndexes = this.catalog.textIndexesAmong(tables)
-      return { statement, bindings, columns, tables, textIndexes, warnings, refusals, assumptions }
+      return { statement, bindings, columns, tables, textIndexes, hasJoins, warnings, refusals, assumptions }
     }
     try {
-      const draft = new Draft(query, this.spellings, this.#indexes)
+      const draft = new Draft(query, this.#surroundings)
       const joinKeys = new JoinKeys(draft, reliesOnTwins)
       const flow = new Flow(draft, this.catalog, query.columns, joinKeys)
       flow.statement(parse(query.text))
-      const plan = finish(draft, flow.tables)
+      const plan = finish(draft, flow.tables, joinKeys.hasJoins)
       const { size } = joinKeys.leftToTwins
       return size === 0 || size <= this.#countLookupsInTwins(plan) ? plan : this.plan(query, false)
     } catch (cause) {
@@ -95,7 +106,7 @@ export class Planner {
       const parameter = query.values.findIndex((value) => mayNeedConversion(value, query))
       const reason = `may need a conversion, and the view cannot tell what it is compared with; reword the query (${cause.message})`
       if (parameter !== -1) throw new TypeError(aboutParameter(parameter, reason), { cause })
-      const asWritten = new Draft(query, this.spellings, this.#indexes)
+      const asWritten = new Draft(query, this.#surroundings)
       asWritten.warnings.add('time-not-compared')
       asWritten.assumptions.push(() => false)
       return finish(asWritten)

@@ -2,7 +2,7 @@
  * Finds the comparisons of times that no conversion can make right (docs/reference/sql.md#times). A query is refused only if it
  * cannot be right. If a unit or zone would be a guess, it is answered with a warning.
  */
-import { readTime } from '../../fields/times.ts'
+import { isOtherDate, readTime } from '../../fields/times.ts'
 import { columnTypes } from '../column-types.ts'
 import { quoted } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
@@ -34,14 +34,37 @@ export function useAsText(draft: Draft, { parameters }: Facts): void {
 }
 
 /** SQLite calculates with the year of a text, which `? - born` may intend. */
-export function useAsNumbers(draft: Draft, operands: readonly Operand[]): void {
-  const meetsMilliseconds = operands.some(({ facts }) => facts.forms.has('milliseconds'))
+export function useAsNumbers(draft: Draft, operands: readonly Operand[], isDifference: boolean): void {
+  const { forms } = unite(operands.map(({ facts }) => facts))
+  const meetsMilliseconds = forms.has('milliseconds')
+  // To examine a field costs a scan, which the sum of an amount should not pay.
+  const isSuspect =
+    meetsMilliseconds || forms.has('epoch') || (isDifference && operands.every(({ facts }) => facts.lookups.size > 0))
   for (const each of operands) {
     const { timeParameter } = each.facts
-    if (!hasTimes(timeParameter === undefined ? each.facts : examine(each.facts))) continue
-    if (meetsMilliseconds || draft.isDate(timeParameter)) draft.refuse(each, besideNumber(timeParameter), isTime)
-    else draft.warnings.add('time-not-compared')
+    if (hasTimes(timeParameter === undefined ? each.facts : examine(each.facts))) {
+      if (meetsMilliseconds || draft.isDate(timeParameter)) draft.refuse(each, besideNumber(timeParameter), isTime)
+      else draft.warnings.add('time-not-compared')
+    } else if (isSuspect && hasTimes(examine(each.facts))) draft.warnings.add('time-not-compared')
   }
+}
+
+/** Warns where times meet a value that only its writer takes for one: a date in another form, or a number in another unit. */
+export function checkLookalikes(draft: Draft, operands: readonly Operand[], isOrdered: boolean): void {
+  const stored = operands.filter(({ facts }) => facts.lookups.size > 0 && !hasOnly(facts, 'text'))
+  const looksLikeTime = (value: SqlValue): boolean =>
+    typeof value === 'string' ? isOtherDate(value) : isOrdered && mayCountTime(value)
+  const isSuspect = (each: Operand): boolean =>
+    draft.askConstant(each, looksLikeTime) ?? (isOrdered && hasOnly(each.facts, 'number'))
+  if (stored.length > 0 && operands.some(isSuspect) && stored.some(({ facts }) => hasTimes(examine(facts))))
+    draft.warnings.add('time-not-compared')
+  // As milliseconds, these would be days of early 1970. The result of `time - ?` can be such a duration.
+  const countsSeconds = (value: SqlValue): boolean => Number(value) >= 1e9 && Number(value) < 1e10
+  const hasLogTime = operands.some(
+    ({ facts, node }) => hasOnly(facts, 'milliseconds') && !(node.kind === 'call' && node.word === '-'),
+  )
+  if (hasLogTime && operands.some((each) => draft.askConstant(each, countsSeconds)))
+    draft.warnings.add('time-not-compared')
 }
 
 /** Examines the parameters and literals that meet times, but are no times with a zone. @throws TypeError */

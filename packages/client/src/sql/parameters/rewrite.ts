@@ -52,6 +52,8 @@ export class Rewrite {
   readonly #edits = new Map<number, Edit[]>()
   readonly #parameters: ReadonlyMap<number, number>
   readonly #attached = new Map<string, Query & Span>()
+  /** The parts of the text that is being rendered. */
+  #rendered: Map<string, string> | undefined
 
   constructor(text: string) {
     this.#text = text
@@ -95,7 +97,26 @@ export class Rewrite {
   }
 
   /** @param below - edits of the whole span apply only if their layer comes before this one. */
-  render({ start, end }: Span, below?: Layer): string {
+  render(span: Span, below?: Layer): string {
+    // An edit may render its parts again, which would take exponential time where such edits are nested.
+    const outer = this.#rendered
+    const rendered = (this.#rendered ??= new Map())
+    const key = `${span.start} ${span.end} ${below}`
+    try {
+      if (!rendered.has(key)) rendered.set(key, this.#render(span, below))
+      return rendered.get(key)!
+    } finally {
+      this.#rendered = outer
+    }
+  }
+
+  /** Applies the edits of one layer of a span to another text for the same value. */
+  apply({ start, end }: Span, layer: Layer, text: string): string {
+    const edit = this.#edits.get(start)?.find((each) => each.end === end && layers[each.level] === layer)
+    return edit?.change(text) ?? text
+  }
+
+  #render({ start, end }: Span, below?: Layer): string {
     const levelMax = below === undefined ? Infinity : layers.indexOf(below)
     let [text, from] = ['', start]
     for (let at = start; at < end; at = Math.max(at + 1, from)) {
