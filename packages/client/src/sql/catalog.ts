@@ -85,6 +85,11 @@ export class Catalog {
       )
   }
 
+  /** Whether a table is an index of the option `search`. */
+  isSearchIndex(table: string): boolean {
+    return table.startsWith('search ') && this.textIndexesAmong(new Set([table])).ofSearch
+  }
+
   /** Whose text indexes these tables include. @param tables - default: all. */
   textIndexesAmong(tables?: ReadonlySet<string>): TextIndexes {
     const indexes = this.#objects.filter(

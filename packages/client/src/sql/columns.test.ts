@@ -425,11 +425,14 @@ test.each([
   expect(openStreets().select(text, words).flat()).toEqual(marked)
 })
 
-test('a view of the schema can search by prefix', () => {
-  const schema = `create view streets as select rowid from "search cars"(words('Straß') || '*')`
-  const { select } = open([{ note: 'Straße' }, { note: 'Strasse' }], { search: { cars: ['note'] }, schema })
-  expect(select('select * from streets')).toEqual([[1], [2]])
-})
+test.each(["(words('Straß') || '*')", " where c0 match 'strasse'"])(
+  'a view of the schema finds both forms with %s',
+  (match) => {
+    const schema = `create view streets as select rowid from "search cars"${match}`
+    const { select } = open([{ note: 'Straße' }, { note: 'Strasse' }], { search: { cars: ['note'] }, schema })
+    expect(select('select * from streets')).toEqual([[1], [2]])
+  },
+)
 
 test('a result with a match keeps its name', () => {
   const { database, columns } = openStreets()

@@ -20,6 +20,8 @@ export interface Use {
   /** The columns that the query reads. */
   readonly read: Set<string>
   readonly from: From
+  /** The name of the table, if it is an index of the option `search`. */
+  readonly searchIndex?: string | undefined
   /** No subquery can replace it, for example because the query names its rowid. */
   isPinned: boolean
 }

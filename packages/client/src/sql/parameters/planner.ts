@@ -10,7 +10,7 @@ import { isFaultOfSql, type Connection } from '../connection.ts'
 import { cacheOfQueries, weightOf, type CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
 import { tokensOf } from '../tokens.ts'
-import type { TextIndexes } from '../words.ts'
+import { wordFormIn, type TextIndexes, type WordForm } from '../words.ts'
 import { convert } from './conversions.ts'
 import { aboutParameter, Draft, type Surroundings } from './draft.ts'
 import { Flow } from './flow.ts'
@@ -30,6 +30,7 @@ export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions
   /** The tables that the query reads, in lower case. Undefined if they are not known. */
   readonly tables: ReadonlySet<string> | undefined
   readonly textIndexes: TextIndexes
+  readonly wordForm: WordForm
   /** SQLite may ask for the conversion of one value many times. */
   readonly hasJoins: boolean
 }
@@ -90,7 +91,8 @@ export class Planner {
       statement.setReadBigInts(true)
       statement.setReturnArrays(true)
       const textIndexes = this.catalog.textIndexesAmong(tables)
-      return { statement, bindings, columns, tables, textIndexes, hasJoins, warnings, refusals, assumptions }
+      const wordForm = wordFormIn(rewrite.allWritten)
+      return { statement, bindings, columns, tables, textIndexes, wordForm, hasJoins, warnings, refusals, assumptions }
     }
     try {
       const draft = new Draft(query, this.#surroundings)

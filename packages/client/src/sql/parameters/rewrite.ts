@@ -87,6 +87,11 @@ export class Rewrite {
     if (others !== undefined) this.#edits.set(start, others)
   }
 
+  /** The statement as it was written, and the views that it reads. */
+  get allWritten(): string {
+    return this.#text
+  }
+
   written({ start, end }: Span): string {
     return this.#text.slice(start, end)
   }

@@ -1,0 +1,23 @@
+/** Passes each FTS5 query for an index of the option `search` through the SQL function `_both_forms` (both-forms.ts). */
+import { quoted } from '../query.ts'
+import type { Draft, Operand } from './draft.ts'
+
+/** @param column - the number of the only column to search. */
+export function searchBothForms(draft: Draft, query: Operand, column = 'null'): void {
+  draft.wrap(query, 'choice', (text) => ` _both_forms(${column}, cast(${text} as text)) `)
+}
+
+/** Examines `match` or `=`. `c0 match` becomes a match of the whole index with a column filter, which can name `f0` too. */
+export function matchBothForms(
+  draft: Draft,
+  operator: string,
+  [{ node, uses }, query]: readonly [Operand, Operand],
+): void {
+  const [use] = uses
+  if (node.kind !== 'column' || use?.searchIndex === undefined) return
+  const { name, searchIndex } = use
+  if (node.name === searchIndex) return searchBothForms(draft, query)
+  if (operator !== 'match' || !/^c\d+$/.test(node.name)) return
+  draft.rewrite.edit(node, 'name', () => ` ${quoted(name)}.${quoted(searchIndex)} `)
+  searchBothForms(draft, query, node.name.slice(1))
+}
