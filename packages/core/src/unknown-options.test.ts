@@ -88,6 +88,7 @@ test.each([
   { clock: {}, login: 'ada', model: 'x', addr: 'y' },
   { publishedAt: 1, bundleId: 2 },
   { readers: [], reader: 'ada' },
+  { groups: ['staff'], publisher: 'acme', headers: {}, log: true, login: true },
   { forse: true },
 ])('a released call only warns of %j, which leaves out no safeguard', (options) => {
   expect(screenSafeguards(options)).not.toThrow()

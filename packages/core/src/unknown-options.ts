@@ -85,13 +85,16 @@ export function screenUnknownOptions(
 /** Whether `name` stands in the place of a safeguard. The test is narrow, because such a name is often a common word. */
 function isSafeguardMissed(option: string, name: string, object: Fields): boolean {
   if (object[option] !== undefined || !(safeguards.has(option) || restricting.test(wordsOf(option)))) return false
-  const [given, meant] = [name, option].map((each) => wordsOf(each).replaceAll(' ', '')) as [string, string]
-  if (given === meant || `${given}ms` === meant) return true
-  // A further word makes a field of the caller's own, such as `publishedAt`.
-  if (wordsOf(name).startsWith(`${wordsOf(option)} `)) return false
-  // One edit turns `lock` into `clock`, so a short name must also look like a switch.
-  if (meant.length <= 4 && typeof object[name] !== 'boolean') return false
-  return nearest(given, [meant], meant.length < 8 ? 1 : 2) !== undefined
+  const stemOf = (each: string): string =>
+    wordsOf(each)
+      .replace(/ ms$|s$/, '')
+      .replaceAll(' ', '')
+  const [given, meant] = [stemOf(name), stemOf(option)]
+  if (given === meant || `${given}ed` === meant) return true
+  // Another first or last letter usually makes another word, such as `publisher`. So does any new letter in a short name.
+  if (given[0] !== meant[0]) return false
+  if (given.at(-1) !== meant.at(-1)) return given === meant.slice(0, -2) + meant.at(-1)! + meant.at(-2)!
+  return (meant.length > 4 || given.length < meant.length) && nearest(given, [meant], 1) !== undefined
 }
 
 const wordsOf = (name: string): string => name.replace(/[_-]|(?<=[a-z])(?=[A-Z])/g, ' ').toLowerCase()
