@@ -28,6 +28,8 @@ test.each([
 
 test('details.path has neither a numeric key nor an unknown field', () => {
   expect(pathOf(z.map(z.number(), z.string()), new Map([[4711, 1]]))).toEqual(['*'])
+  const refined = z.array(z.number()).superRefine(([id], context) => context.addIssue({ code: 'custom', path: [id!] }))
+  expect(pathOf(refined, [4711])).toEqual(['*'])
   expect(pathOf(v.strictObject({}), { ada: 1 })).toEqual(['*'])
 })
 

@@ -99,7 +99,7 @@ function validate(namespace: string, schema: StandardSchema, value: Value): void
 function withoutPlaintext(schema: StandardSchema, value: Value, path: Issue['path']) {
   let [inner, hasOnlyIndexes]: [unknown, boolean] = [value, true]
   for (const key of path) {
-    if (typeof key === 'number' && !Array.isArray(inner)) hasOnlyIndexes = false
+    if (typeof key === 'number' && !(Array.isArray(inner) && key <= inner.length)) hasOnlyIndexes = false
     inner = inner instanceof Map ? inner.get(key) : (inner as Record<PropertyKey, unknown> | undefined)?.[key]
   }
   const names = fieldNamesOf(schema)
