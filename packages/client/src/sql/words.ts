@@ -5,7 +5,6 @@
  * A text has two forms: as written, for excerpts and direct FTS5 queries, and folded. The folded form of a word finds all its spellings.
  */
 import { utf8 } from '@cipherlog/core'
-import { tokensOf } from './tokens.ts'
 
 /** In UTF-16 units. It bounds the work before the terms can be counted. */
 const searchLengthMax = 1024
@@ -130,26 +129,10 @@ export const phrasePairsOf = (text: string): [folded: string, written: string][]
     .map((word) => [phraseOf(foldedForm(word)), phraseOf(writtenForm(word))])
 
 /**
- * A query that joins the result of `words` to other text gets only folded phrases, because `*`, `^` and `NEAR` take no parentheses.
+ * A query that may join the result of `words` to other text gets only folded phrases, because `*`, `^` and `NEAR` take no parentheses.
  * both-forms.ts adds the written ones to the joined text.
  */
-export function wordFormIn(sql: string): WordForm {
-  if (!/\|\||concat|printf|format/i.test(sql)) return 'either'
-  const tokens = tokensOf(sql).map(({ text }) => text.toLowerCase())
-  const openedBy: (string | undefined)[] = []
-  for (const [at, token] of tokens.entries()) {
-    if (token === '(') openedBy.push(tokens[at - 1])
-    const joinsStart =
-      token === '(' &&
-      tokens[at - 1] === 'words' &&
-      (tokens[at - 2] === '||' ||
-        tokens[at - 2] === 'select' ||
-        /^(?:concat|printf|format|values)/.test(openedBy.at(-2) ?? ''))
-    const joinsEnd = token === ')' && openedBy.pop() === 'words' && tokens[at + 1] === '||'
-    if (joinsStart || joinsEnd) return 'folded'
-  }
-  return 'either'
-}
+export const wordFormIn = (sql: string): WordForm => (/\|\||concat|printf|format/i.test(sql) ? 'folded' : 'either')
 
 /** Whether a query reads an index of the option `search`, and whether one of the application's schema. */
 export interface TextIndexes {

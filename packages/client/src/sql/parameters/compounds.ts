@@ -15,7 +15,8 @@ const conditions = { union: 'min(side) >= 0', intersect: 'min(side) = 0 and sum(
 
 /**
  * @param sorted - for each key of `order by`, the index of the result that it means, or -1.
- * @param isRecursive - SQLite allows no select around the recursive part of a common table.
+ * @param how.isRecursive - SQLite allows no select around the recursive part of a common table.
+ * @param how.isEndless - only a limit may end the rows, so no select can group them.
  * @returns whether it has rewritten the query, including its `order by`.
  */
 export function compareRows(
@@ -23,12 +24,12 @@ export function compareRows(
   { arms, order = [] }: Query,
   columns: readonly { readonly name: string; readonly facts: Facts }[],
   sorted: readonly number[],
-  isRecursive: boolean,
+  { isRecursive, isEndless }: { readonly isRecursive: boolean; readonly isEndless: boolean },
 ): boolean {
   const { rewrite } = draft
   const isGrouped = arms.some(({ operator, selects }) => operator !== 'union all' || selects[0]!.distinct)
   const isSorted = (i: number): boolean => arms.length > 1 && (sorted.includes(i) || sorted.includes(-1))
-  if (isRecursive || sorted.includes(-1)) {
+  if (isRecursive || isEndless || sorted.includes(-1)) {
     for (const [i, { facts }] of columns.entries())
       if (isSorted(i) || (isGrouped && !isRecursive)) warnIfMixed(draft, facts)
     return false

@@ -40,7 +40,8 @@ export interface Operand {
 
 /** The query is refused if it meets a value for which `applies` holds. */
 export interface Refusal {
-  readonly message: string
+  /** Undefined if the query is only warned with `time-not-compared`. */
+  readonly message: string | undefined
   readonly applies: (value: NonNullable<SqlValue>) => boolean
 }
 
@@ -124,7 +125,7 @@ export class Draft {
     this.wrap(operand, layer, (text) => this.convertedSql(text, facts, conversion))
   }
 
-  /** It also makes sure that the indexes of the expression still serve. */
+  /** The indexes of the converted expression get their twins. */
   convertedSql(sql: string, facts: Facts, conversion: Conversion | undefined): string {
     if (conversion === 'instant')
       for (const source of sourcesOf([facts]) ?? []) this.indexes.addTwins(source, conversion)
@@ -132,7 +133,7 @@ export class Draft {
   }
 
   /** The refusal waits until the query reaches the operand, because a branch that is never taken does no harm. */
-  refuse(operand: Operand, message: string, applies: Refusal['applies'] = () => true): void {
+  refuse(operand: Operand, message: Refusal['message'], applies: Refusal['applies'] = () => true): void {
     const refusals = this.#refused.get(operand) ?? []
     if (refusals.push({ message, applies }) > 1) return
     this.#refused.set(operand, refusals)

@@ -6,6 +6,7 @@ import { sortKeyOf } from './comparisons.ts'
 import type { Draft, Operand } from './draft.ts'
 import type { From } from './join-keys.ts'
 import type { Output } from './scope.ts'
+import type { Call } from './syntax.ts'
 
 const withParts = (operand: Operand): Operand[] => [operand, ...(operand.parts ?? []).flatMap(withParts)]
 
@@ -18,6 +19,8 @@ export function keepIndexOfExtreme(draft: Draft, outputs: readonly Output[], fro
     ({ node }) => node.kind === 'call' && ['min', 'max'].includes(node.name) && node.operands.length === 1,
   )
   if (extreme === undefined || other !== undefined || extreme.parts!.length > 1) return
+  // With `distinct`, SQLite also takes the other columns from a row whose value it skips.
+  if ((extreme.node as Call).isDistinct) return
   const value = extreme.parts![0]!
   const { facts, node } = value
   // The aggregate of an outer column belongs to the outer select.

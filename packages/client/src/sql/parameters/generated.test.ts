@@ -56,6 +56,8 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
     'select date(min(T)), count(*) from S where C union all select max(T), 0 from S',
     'select distinct T at from S where C order by at desc limit 3',
     'select count(*) from (select distinct T, T from S)',
+    'select distinct T from S where C window w as () order by 1',
+    'select max(distinct T) from S where C',
     'select id from trips indexed by by_paid where C order by id',
     'select T, count(*) from S group by 1 order by 1',
     'select distinct X at, id % 2 from S order by at desc, 2',

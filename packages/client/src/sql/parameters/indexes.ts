@@ -2,6 +2,8 @@
  * Knows which expressions have an index. An index on mixed spellings has the order of their texts, so it gets a twin in the order
  * of their times when a query first needs one. SQLite maintains and erases a twin as it does any other index.
  */
+import { toHex, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import { foldCase } from '../columns.ts'
 import type { Connection } from '../connection.ts'
 import { quoted } from '../query.ts'
@@ -27,18 +29,14 @@ interface Index {
   readonly terms: readonly { readonly sql: string; readonly notNull: string | undefined }[]
 }
 
-/** Equal for two ways of writing one expression. It leaves out parentheses, the tables before columns, and conversions. */
+/** Equal for two ways of writing one expression. It leaves out parentheses, and the tables before columns. */
 function wordsOf(sql: string): string {
   const tokens = tokensOf(sql).map(({ text }) => text)
   return tokens
-    .filter((text, i) => !['(', ')', '.', '_converted'].includes(text) && tokens[i + 1] !== '.')
+    .filter((text, i) => !['(', ')', '.'].includes(text) && tokens[i + 1] !== '.')
     .map((text) => (text.startsWith("'") ? text : foldCase(unquoted(text))))
     .join(' ')
-    .replaceAll(" , 'argument'", '')
 }
-
-/** They tell the twins of one index apart. */
-const marks = ["'instant')", "'argument')", 'collate binary,']
 
 const termsOf = (node: Expression): readonly Expression[] =>
   node.kind === 'call' && node.word === 'and' ? node.operands.flatMap(termsOf) : [node]
@@ -85,8 +83,8 @@ export class Indexes {
         [sql, ...twins.filter((_, i) => keys[i]!.words === notNull).map((each) => `(${each}) notnull`)].join(' or '),
       )
       const where = terms.length === 0 ? '' : `where (${conditions.join(') and (')})`
-      const kinds = twins.map((sql) => marks.reduce((kind, mark, i) => kind + (sql.includes(mark) ? 2 ** i : 0), 0))
-      this.#connection.alter(`create index if not exists ${quoted(`_times ${kinds.join('')} ${name}`)}
+      const digest = toHex(sha256(utf8(wordsOf(twins.join())))).slice(0, 8)
+      this.#connection.alter(`create index if not exists ${quoted(`_times ${digest} ${name}`)}
         on ${quoted(source.table)} (${twins.map((sql, i) => `(${sql}) ${keys[i]!.order}`).join()}) ${where}`)
       key.converted = converted
     }
@@ -99,7 +97,7 @@ export class Indexes {
 
   #find({ table, through, sql }: Source): (readonly [Index, Key])[] {
     if (through.length > 0) return []
-    const words = wordsOf(sql)
+    const words = wordsOf(sql).replaceAll(/_converted | , 'argument'/g, '')
     return this.#of(table).flatMap((index) =>
       index.keys.filter((key) => key.words === words).map((key) => [index, key] as const),
     )

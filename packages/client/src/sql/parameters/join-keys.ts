@@ -128,15 +128,18 @@ export class JoinKeys {
     const partners = uses.filter((each) => each !== use)
     const isIndexed = (operand: Operand): boolean =>
       operand.facts.source !== undefined && this.#draft.indexes.has(operand.facts.source)
-    const isBare = (operand: Operand): boolean => isIndexed(operand) && this.#convertedIn(operand).length === 0
+    const isBare = (operand: Operand): boolean =>
+      operand.facts.source?.sql === '"id"' || (isIndexed(operand) && this.#convertedIn(operand).length === 0)
     // SQLite gives a subquery an index of its own only for the equality of a column.
     const others = own.filter(({ operands, isLookup }) =>
-      operands.every(({ node, uses }) => !isLookup || node.kind !== 'column' || uses[0] !== use),
+      operands.every(({ node, uses }) => !isLookup || operands.length > 2 || node.kind !== 'column' || uses[0] !== use),
     )
     if (narrows(use, others, isBare)) return false
     const ties = own.filter(({ isLookup }) => isLookup).map(({ operands }) => operands)
     const limits = ties.filter((tie) => tie.some((each) => isUnique(each) || isBare(each)))
-    if (partners.length > 0) return !partners.every((other) => limits.some((tie) => usesOf(tie).includes(other)))
+    const isLimited = (other: Use): boolean =>
+      limits.some((tie) => usesOf(tie).includes(other)) || (other.rank > use.rank && narrows(other, own, isBare))
+    if (partners.length > 0) return !partners.every(isLimited)
     return (
       !ties.flat().some((each) => isUnique(each) || isIndexed(each)) && (own.length > 0 || use.from.uses.length > 1)
     )

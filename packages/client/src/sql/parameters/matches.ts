@@ -11,13 +11,15 @@ export function searchBothForms(draft: Draft, query: Operand, column = 'null'): 
 export function matchBothForms(
   draft: Draft,
   operator: string,
-  [{ node, uses }, query]: readonly [Operand, Operand],
+  [{ node, uses, parts }, query]: readonly [Operand, Operand],
 ): void {
   const [use] = uses
-  if (node.kind !== 'column' || use?.searchIndex === undefined) return
+  // The operand can be the alias of a result.
+  const column = parts?.[0]?.node ?? node
+  if (node.kind !== 'column' || column.kind !== 'column' || use?.searchIndex === undefined) return
   const { name, searchIndex } = use
-  if (node.name === searchIndex) return searchBothForms(draft, query)
-  if (operator !== 'match' || !/^c\d+$/.test(node.name)) return
+  if (column.name === searchIndex) return searchBothForms(draft, query)
+  if (operator !== 'match' || !/^c\d+$/.test(column.name)) return
   draft.rewrite.edit(node, 'name', () => ` ${quoted(name)}.${quoted(searchIndex)} `)
-  searchBothForms(draft, query, node.name.slice(1))
+  searchBothForms(draft, query, column.name.slice(1))
 }

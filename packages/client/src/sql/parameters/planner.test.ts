@@ -5,7 +5,6 @@ import { DatabaseSync } from 'node:sqlite'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { checkQuery } from '../query.ts'
 import type { SqlParameter, SqlValue } from '../sql-view.ts'
-import { wordFormIn } from '../words.ts'
 import { dayMs, hourMs, openTrips, spell } from './view.fixture.ts'
 
 const start = Date.UTC(2033, 2, 9)
@@ -61,6 +60,10 @@ test.each<[string, SqlParameter[], number[], string?]>([
   ["strftime('%Y-%m-%d %H', out) between ? and ?", ['2033-03-09', '2033-03-09 12'], [1, 2]],
   ["value->>'at' < '2033-03-09T'", [], [1, 2, 3]],
   ["time <= date('now', '-3 days') || ' 24:00:00'", [], [2, 3]],
+  ["time <= strftime('%Y', 'now', '-2 years') || '-02-31'", [], []],
+  ["time >= strftime('%Y', 'now', '+1 year')", [], []],
+  ["time <= date('now', '-5 days') || ' 23:59:60'", [], [2, 3]],
+  ["time <= date('now', '-2 days') || ' 99'", [], [2, 3]],
   ["time >= strftime('%Y-%m', ?)", ['2020-01-15'], [1, 2, 3]],
   ["case ? when 'time' then time else name end > ?", ['name', 't1'], [2, 3], 'time-not-compared'],
   ["substr(value->>'local', 1, 10) = ?", ['2033-03-10'], [3]],
@@ -189,13 +192,6 @@ test('a page continues after a text that only begins as a time does', () => {
   for (const [i, cursor] of all.entries()) expect(view.cells(text, cursor)).toEqual(all.slice(i + 1))
 })
 
-test.each(["concat(words(?), '*')", "printf('%s*', words(?))", "(select words(?)) || '*'"])(
-  '%s searches by prefix',
-  (query) => {
-    expect(wordFormIn(`select * from "search trips"(${query})`)).toBe('folded')
-  },
-)
-
 test('a visitor may repeat the running query, and no query reports a write', () => {
   using view = openThree()
   const [text, cells] = ["select id from trips order by value->>'mixed'", new Array<SqlValue>()]
@@ -300,6 +296,17 @@ test.each<[string, string, SqlParameter[]]>([
   [byAt, "select distinct value->>'at' from trips order by 1 desc limit 3", []],
   [byAt, "select distinct value->>'at' at from trips where at > ? order by at limit 3", [new Date(start)]],
   [byAt, "select distinct value->>'at' from trips limit 3", []],
+  [byUser, `select b.name from ${sameUser.replace(' = ', ' is ')} limit 2`, []],
+  [
+    '',
+    "select b.name from trips a join trips b on b.id > a.id and b.id < a.id + 3 and b.value->>'at' > a.value->>'at' limit 2",
+    [],
+  ],
+  [
+    '',
+    "select b.name from trips a join trips b on b.id in (a.id + 1, a.id + 2) and b.value->>'at' > a.value->>'at' limit 2",
+    [],
+  ],
   [byAt, "select date(max(value->>'at')), name from trips", []],
   [byAt, "select min(value->>'at') from trips union all select max(value->>'at') from trips", []],
   [byAt, "select name from trips indexed by by_at where value->>'at' = ?", [new Date(start)]],
@@ -351,6 +358,62 @@ test('a deleted record leaves no conversion and no warning behind', () => {
   for (const i of [0, 1, 2]) view.remove(`odd${i}`)
   expect(view.conversionsOf(`${text} desc`)).toBe(0)
   expect(view.warnings).toEqual([])
+})
+
+test('min(distinct) gives the least time although a value repeats', () => {
+  using view = openTrips({}, `${byAt}; ${byUser}`)
+  const times = [spell.iso(start + dayMs), spell.tokyo(start), spell.iso(start + dayMs)]
+  for (const [i, at] of times.entries()) view.put(`t${i}`, { at, user: 1 })
+  expect(view.cells("select min(distinct value->>'at') from trips where value->>'user' = 1")).toEqual([times[1]])
+})
+
+test('distinct does not wait for the end of a table that only a limit ends', () => {
+  using view = openCounting(byAt)
+  // The malformed JSON stands for a table without an end.
+  const endless = `with recursive days(day, n) as (select ?, 0
+    union all select datetime(day, '+1 day'), iif(n > 9, json('{' || n), n + 1) from days)`
+  for (const rows of ['day from days', "value->>'at' from days cross join trips on date(value->>'at') = date(day)"])
+    expect(view.cells(`${endless} select distinct ${rows} limit 3`, '2033-03-09')).toHaveLength(3)
+})
+
+test('records that break a scan cause a warning, and no refusal', () => {
+  using view = openTrips()
+  for (const [i, body] of ['{', '{"at":1800000000}', `{"at":"${spell.iso(start)}"}`].entries())
+    view.put(`t${i}`, { body })
+  const text = "select name from trips where json_valid(value->>'body') and value->>'body'->>'at' > ?"
+  expect(view.cells(text, new Date(0))).toEqual(['t2'])
+  expect(view.warnings).toEqual(['time-not-compared'])
+})
+
+test('a rare spelling comes and goes without a scan, and a common one stays until its last row is deleted', () => {
+  using view = openTrips()
+  const text = "select name from trips order by value->>'at' limit 1"
+  for (let i = 0; i < 100; i++) view.put(`t${i}`, { at: spell.tokyo(start + i) })
+  view.put('utc', { at: spell.iso(start + hourMs) })
+  view.cells(text)
+  const prepare = vi.spyOn(view.database, 'prepare')
+  for (const at of [7, '15/01/2027', 7, null]) {
+    view.put('odd', { at })
+    view.cells(text)
+  }
+  const reads = prepare.mock.calls.flat().filter((sql) => sql.includes(' as row'))
+  expect(reads.map((sql) => sql.includes('(values ('))).toEqual([true, true, true, true])
+  view.remove('odd')
+  for (let i = 99; i > 0; i--) {
+    view.remove(`t${i}`)
+    expect(view.cells(text)).toEqual(['t0'])
+  }
+})
+
+test('an index gets a further twin when a further field of its expression needs a conversion', () => {
+  const length = "unixepoch(value->>'till') - unixepoch(value->>'at')"
+  using view = openTrips({}, `create index by_length on trips (${length})`)
+  const text = `select name from trips where ${length} = 3600`
+  for (const [i, till] of [spell.iso, spell.postgres].entries()) {
+    view.put(`t${i}`, { at: spell.postgres(start), till: till(start + hourMs) })
+    expect(view.cells(text)).toHaveLength(i + 1)
+    expect(view.cells(`explain query plan ${text}`).join()).toMatch(/SEARCH.*by_length/)
+  }
 })
 
 test('a join that no subquery can serve reads each time once', () => {

@@ -136,7 +136,8 @@ function checkNumber(draft: Draft, number: Operand, time: Operand, isOrdered: bo
   if (hasNumbers) draft.warnings.add('time-not-compared')
   const isUnseen = numbers.forms.has('unseen') && timeParameter !== undefined && time.uses.length === 0
   if (isOrdered && isCertain && (hasNumbers ? !hasTimes(numbers) : isUnseen))
-    draft.refuse(number, message, mayCountTime)
+    // A field is unseen if one record has made its scan fail, and the others may have times.
+    draft.refuse(number, !hasNumbers && number.facts.lookups.size > 0 ? undefined : message, mayCountTime)
 }
 
 /** Whether the operand is a `date` column, `time` or `expires`, under its own name. */
