@@ -29,7 +29,7 @@ export function keeps(old: unknown, now: unknown): boolean {
 }
 
 /** These numbers depend on how the commands were batched, and on how long the node was idle. */
-const varyingNumbers = /^(?:leaf|size|treeSize|command)$/
+const varyingNumbers = /^(?:leaf|treeSize|command)$/
 
 /** Replaces the texts that differ between two runs on one package. Programs keep their own times before 2026, so that those are compared. */
 function mask(text: string): string {
@@ -43,9 +43,11 @@ function mask(text: string): string {
 export function parseOutput(output: string): unknown[] {
   return (output.match(/.+/g) ?? []).map((line) => {
     if (!/^\{".*\}$/.test(line)) return mask(line)
-    return JSON.parse(line, (key, value: unknown) => {
+    return JSON.parse(line, function (this: object, key, value: unknown) {
       if (key === 'warnings') return undefined
-      if (typeof value === 'number' && varyingNumbers.test(key)) return '<number>'
+      // The size of a checkpoint varies too, but that of a file does not.
+      const varies = varyingNumbers.test(key) || (key === 'size' && 'rootHash' in this)
+      if (typeof value === 'number' && varies) return '<number>'
       return typeof value === 'string' ? mask(value) : value
     })
   })

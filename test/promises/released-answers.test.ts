@@ -1,7 +1,7 @@
 /** Programs get the answers from this checkout that they got from the releases. test/comparison/README.md describes the comparison. */
 import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { Answer } from '../comparison/answers.ts'
+import { keeps, parseOutput, type Answer } from '../comparison/answers.ts'
 import { compare, describeFault } from '../comparison/compare.ts'
 import { differences } from '../comparison/differences.ts'
 import { record, type Recording } from '../comparison/record.ts'
@@ -14,6 +14,11 @@ describe(`with the seed ${seed}`, () => {
 
   test('the checkout answers as each release did, unless the table gives a reason', () => {
     expect(compare(recording, 'checkout').faults.map(describeFault).join('\n\n')).toBe('')
+  })
+
+  test('the checkout gives each answer that its program knows, also where the releases agree on a wrong one', () => {
+    const wrong = recording.get('checkout')!.filter(({ right, value }) => right !== undefined && !keeps(right, value))
+    expect(wrong).toMatchObject([{ question: expect.stringMatching(/^times: without a unit /) as string }])
   })
 
   test('each row of the table explains a difference from each release that it names', () => {
@@ -45,6 +50,12 @@ describe(`with the seed ${seed}`, () => {
       expect.stringMatching(question),
     )
   })
+})
+
+test('parseOutput() masks the size of a checkpoint, and keeps the size of a file', () => {
+  expect(parseOutput('{"size":5,"checkpoint":{"size":27,"rootHash":"ab"}}')).toEqual([
+    { size: 5, checkpoint: { size: '<number>', rootHash: 'ab' } },
+  ])
 })
 
 describe('compare()', () => {
