@@ -114,7 +114,9 @@ export class Indexes {
       const textOf = ({ start, end }: Span): string => `(${statement!.slice(start, end)})`
       const keys = (columns.all(name) as { name: string | null; coll: string; desc: number }[]).map((column, i) => {
         const sql = column.name === null ? textOf(withoutCollation(parsed!.keys[i]!)) : quoted(column.name)
-        return { sql, words: wordsOf(sql), order: `collate ${column.coll}${column.desc ? ' desc' : ''}` }
+        // SQLite reads the value of an expression from an index only if the key names no collation.
+        const collation = column.name === null && column.coll === 'BINARY' ? '' : `collate ${column.coll}`
+        return { sql, words: wordsOf(sql), order: `${collation}${column.desc ? ' desc' : ''}` }
       })
       const terms = (parsed?.where ? termsOf(parsed.where) : []).map((term) => {
         const value = notNullIn(term)

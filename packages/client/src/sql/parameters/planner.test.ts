@@ -75,6 +75,7 @@ test.each<[string, SqlParameter[], number[], string?]>([
   ["value->>'ms' > ?", [start], [1, 2, 3]],
   ["value->>'typed' = ?", ['09/03/2033'], [1, 2, 3]],
   ["value->>'typed' > ?", ['2033-01-01'], [], 'time-not-compared'],
+  ["time < '2099'", [], [], 'time-not-compared'],
   ['time < ?', [Math.ceil(Date.now() / 1000)], [], 'time-not-compared'],
   ['time - ? < 30 * 86400000 and ? - time < 2592000000', [Date.now(), Date.now()], [1, 2, 3]],
   ["time - (value->>'recent') = 0", [], [], 'time-not-compared'],
@@ -296,6 +297,11 @@ test.each<[string, string, SqlParameter[]]>([
   [byAt, "select distinct value->>'at' from trips order by 1 desc limit 3", []],
   [byAt, "select distinct value->>'at' at from trips where at > ? order by at limit 3", [new Date(start)]],
   [byAt, "select distinct value->>'at' from trips limit 3", []],
+  [
+    `${byAt.slice(0, -1)}, name)`,
+    "select name from trips where (value->>'at', name) > (?, '') order by value->>'at', name limit 3",
+    [new Date(start + 90 * dayMs)],
+  ],
   [byUser, `select b.name from ${sameUser.replace(' = ', ' is ')} limit 2`, []],
   [
     '',

@@ -58,12 +58,12 @@ export function checkLookalikes(draft: Draft, operands: readonly Operand[], isOr
     draft.askConstant(each, looksLikeTime) ?? (isOrdered && hasOnly(each.facts, 'number'))
   if (stored.length > 0 && operands.some(isSuspect) && stored.some(({ facts }) => hasTimes(examine(facts))))
     draft.warnings.add('time-not-compared')
-  // As milliseconds, these would be days of early 1970. The result of `time - ?` can be such a duration.
-  const countsSeconds = (value: SqlValue): boolean => Number(value) >= 1e9 && Number(value) < 1e10
+  // As milliseconds, a year or seconds would be early in 1970. The result of `time - ?` can be such a duration.
+  const hasOtherUnit = (value: SqlValue): boolean => /^(?:(?:19|20|21)\d\d|\d{10}(?:\.\d+)?)$/.test(String(value))
   const hasLogTime = operands.some(
     ({ facts, node }) => hasOnly(facts, 'milliseconds') && !(node.kind === 'call' && node.word === '-'),
   )
-  if (hasLogTime && operands.some((each) => draft.askConstant(each, countsSeconds)))
+  if (hasLogTime && operands.some((each) => draft.askConstant(each, hasOtherUnit)))
     draft.warnings.add('time-not-compared')
 }
 
