@@ -32,7 +32,7 @@ const safeguards = new Set(
     'memory tls admitValue atomic start bundle command namespace',
   ].flatMap((names) => names.split(' ')),
 )
-/** Whoever passes one of these names relies on it, in any call. */
+/** A caller that passes one of these names relies on it, in any call. */
 const demands =
   /^(age ms max|ca file|delay ms max|dry run|expires at|keep|max age|max moves|not after|partition|policy chain|tenant|verify certificate|writer key)$/
 /**
