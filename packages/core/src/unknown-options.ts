@@ -82,7 +82,7 @@ export function screenUnknownOptions(
   })
 }
 
-/** Whether `name` stands in the place of a safeguard. The test is narrow, because such a name is often a common word. */
+/** Whether `name` is a misspelt safeguard. The test is narrow, because such a name is often a common word. */
 function isSafeguardMissed(option: string, name: string, object: Fields): boolean {
   if (object[option] !== undefined || !(safeguards.has(option) || restricting.test(wordsOf(option)))) return false
   const stemOf = (each: string): string =>

@@ -55,17 +55,6 @@ describe('the calls', () => {
     expect(await sql('select ?', {})).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'Parameter 1'))
   })
 
-  test('repeat the warning of a query in each answer', async () => {
-    await agent.call('PUT', '/v1/kv/orders/zoned?partition=sql', { body: { at: '2033-03-09T23:30:00-05:00' } })
-    const query = "select name from orders where value->>'at' > '2033-03-09 12:00'"
-    const warnings = [{ code: 'time-without-zone', message: expect.stringContaining('zone') as string }]
-    for (let i = 0; i < 2; i++)
-      expect((await agent.call('POST', '/v1/sql', { body: { query } })).json).toEqual({
-        rows: [{ name: 'zoned' }],
-        warnings,
-      })
-  })
-
   test('store JSON, text and bytes as the SDK reads them, under any name', async () => {
     const kv = cluster.log.kv('shop/items')
     const bytes = new Uint8Array(randomBytes(100_000))
@@ -416,6 +405,18 @@ describe('a bad request gets an error that names its cause', () => {
     expect(await text(connect(agent.socket).end('GET /v1/kv/a b HTTP/1.1\r\n\r\n'))).toMatch(/^HTTP\/1.1 400[^]*%20/)
     expect([await cluster.log.kv('shop/items').get('bad'), agent.printed()]).toEqual([undefined, ''])
   })
+})
+
+test('each answer repeats the warning of its query, which the agent prints once', async () => {
+  await agent.call('PUT', '/v1/kv/orders/zoned?partition=sql', { body: { at: '2033-03-09T23:30:00-05:00' } })
+  const query = "select name from orders where value->>'at' > '2033-03-09 12:00'"
+  const warnings = [{ code: 'time-without-zone', message: expect.stringContaining('zone') as string }]
+  for (let i = 0; i < 2; i++)
+    expect((await agent.call('POST', '/v1/sql', { body: { query } })).json).toEqual({
+      rows: [{ name: 'zoned' }],
+      warnings,
+    })
+  await expect.poll(() => agent.printed().match(/without a zone/g)).toHaveLength(1)
 })
 
 describe('access', () => {

@@ -1,4 +1,4 @@
-/** What the planner needs of a view's database, and the kinds of SQLite's errors. */
+/** The calls of a view's database that the planner needs, and the kinds of SQLite's errors. */
 import type { StatementSync } from 'node:sqlite'
 
 export interface Connection {

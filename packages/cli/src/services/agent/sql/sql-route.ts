@@ -33,7 +33,7 @@ export const sqlRoutes = [
         .array(z.strictObject({ code: z.string(), message: z.string() }))
         .optional()
         .describe(
-          'Why the rows may be wrong: `time-without-zone` or `time-not-compared`. Absent if there is no warning.',
+          'Why the rows may be wrong: `time-without-zone`, `time-not-compared` or `time-not-read`. Absent if there is no warning.',
         ),
     }),
     handle({ sql, query: { timeoutMs, linearizable }, body }) {
