@@ -162,6 +162,11 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
       .sort((a, b) => a - b)
     const paged = (await pageByTime(view, namespace)).filter(isKept).map(({ n }) => n)
     assert.deepEqual(paged, byTime, `the pages of ${namespace} by time`)
+    const streamed: Row[] = []
+    const add = ([position]: readonly unknown[]) => streamed.push({ position } as Row)
+    await view.each(`select position from ${namespace}`, [], add, { linearizable: false })
+    const all = rows.filter((row) => row.namespace === namespace)
+    assert.deepEqual(positionsOf(streamed), positionsOf(all), `the streamed rows of ${namespace}`)
     const partition = red[0]?.partition ?? 'nobody'
     const own = await view.search<Row>(namespace, 'red', { partition, linearizable: false })
     assert.deepEqual(
