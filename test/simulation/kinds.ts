@@ -39,6 +39,7 @@ export const kinds: readonly string[] = [
   'doubt settled',
   'trail removed',
   'state removed',
+  'stream beside a lasting fault',
   // of members and leaders
   'disk wiped',
   'cosigner set changed',

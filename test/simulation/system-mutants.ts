@@ -11,6 +11,21 @@ const segment = 'packages/storage/src/wal/segment.ts'
 
 export const systemMutants: readonly Mutant[] = [
   {
+    name: 'stream-stays-on-faulty-node',
+    about: 'a replica that cannot follow its log keeps its streams open and silent',
+    source: 'docs/coding/watch.md: a watch continues with another replica',
+    patches: [
+      {
+        file: pipeline('read/log-tip'),
+        find: 'const doubtMsMax = 3_000',
+        replace: 'const doubtMsMax = Infinity',
+      },
+    ],
+    caughtBy: 'system',
+    seeds: 6,
+    says: /no entry in an open stream/,
+  },
+  {
     name: 'interim-signed-before-sync',
     about: 'a replica sends its signature for an interim checkpoint while the head is still being written',
     source: 'docs/internals/checkpoints.md "Invariants": after a crash it could sign another root for that size',

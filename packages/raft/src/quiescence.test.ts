@@ -57,6 +57,18 @@ describe('an idle leader', () => {
     expect(off.sent('quiesce')).toEqual([])
   })
 
+  it('wakes for a read, but further reads do not keep it awake', () => {
+    const node = sleeper()
+    const quiesced = Array.from({ length: 5 }, (_, at) => {
+      node.step({ type: 'readIndex', context: at + 1 })
+      const { readContext } = node.sent('heartbeat').at(-1)!
+      for (const from of [b, c]) node.receive({ type: 'heartbeatResp', from, readContext, clockMs: 0 })
+      node.tick()
+      return node.status.quiesced
+    })
+    expect(quiesced).toEqual([false, false, false, false, true])
+  })
+
   it('wakes for a proposal, and wakes all followers', () => {
     const node = sleeper()
     node.take()

@@ -32,7 +32,8 @@ export class Quiescence {
   /** Called for every input before it is taken. */
   notice(input: Input): void {
     if (this.#core.config.quiesceTicks === 0 || !disturbs(input)) return
-    this.#idleTicks = 0
+    // A host may check with reads that it still follows an idle log, and those must not keep the group awake.
+    if (this.#asleep || (input.type === 'message' ? input.message : input).type !== 'readIndex') this.#idleTicks = 0
     if (this.#asleep) this.#wake(input)
   }
 

@@ -159,7 +159,9 @@ export async function* followLog<S extends Step>(
         return { ...start, leaf: next, commandsDone: next === firstLeaf ? commandsDone : 0 }
       }
       const isFull = code === 'ERR_BUSY' && (error as CipherlogError).details['limit'] === 'watches'
-      if (isFull || clock.monotonic() < askedAt + servedMsMin) full.add(address)
+      // Such a replica has room, and serves again when its fault ends.
+      const isBehind = error instanceof CipherlogError && error.details['because'] === 'not-following'
+      if (isFull || (!isBehind && clock.monotonic() < askedAt + servedMsMin)) full.add(address)
       else full.clear()
       // In a proven stream, one replica can also cause errors of the client, with true proofs of an earlier generation.
       const isClaim =

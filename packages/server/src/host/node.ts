@@ -199,7 +199,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     if (faults.length > 0) throw faults[0]
     isUp = true
     // This is the first step of a stop, because it needs the peers and the ticks.
-    opened.defer(async () => void (await Promise.all(groups.members.map(({ replica }) => replica.drain()))))
+    opened.defer(async () => void (await Promise.all(groups.members.map((each) => each.drain()))))
     const apiUrl = localUrl(api)
     logStarted(context, member, apiUrl)
     return {

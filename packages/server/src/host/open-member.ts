@@ -65,6 +65,7 @@ export function memberOptions(
     memberObserver: memberObserver(metrics),
     send: (to, header, bodies) => network.send(to, header, bodies),
     connected: (peerId) => network.connected(peerId),
+    isUnreachable: (peerId) => network.isUnreachable(peerId),
     isReceiving: (peerId) => network.isReceiving(peerId),
     snapshotBytesPerSecond: config.storage.snapshotBytesPerSecond,
     retention: {

@@ -73,6 +73,8 @@ export interface GroupMemberOptions extends ReplicaSettings {
   readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
   readonly connected: (peerId: string) => boolean
   readonly isReceiving?: IsReceiving
+  /** Whether the last attempt to connect to a peer has failed. Default: that is never known. */
+  readonly isUnreachable?: ((peerId: string) => boolean) | undefined
   /** The highest rate at which a snapshot is fetched. */
   readonly snapshotBytesPerSecond: number
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
@@ -130,6 +132,7 @@ export function createInstaller(
     send,
     connected,
     isReceiving,
+    isUnreachable,
     snapshotBytesPerSecond,
     diskReserve = new DiskReserve(),
     tickMs,
@@ -147,6 +150,7 @@ export function createInstaller(
     ledgerOptions,
     connected,
     isReceiving,
+    isUnreachable,
     send: (to, request) => send(to, request, []),
     reserve: diskReserve,
     bytesPerSecond: snapshotBytesPerSecond,

@@ -27,6 +27,7 @@ import { ManyLogs } from './actors/many-logs.ts'
 import { Poison } from './actors/poison.ts'
 import { epochMs, Scheduler, SimulatedProcess } from './world/scheduler.ts'
 import { useEachGroup } from './checkers/service-check.ts'
+import { checkStreams } from './checkers/stream-check.ts'
 import { SimulatedNetwork } from './world/simulated-network.ts'
 import { addressOf } from './world/simulated-replica.ts'
 import { olderSoftware, presentSoftware, type Software } from './world/software.ts'
@@ -333,6 +334,10 @@ class SimulationWorld {
       this.#fleet.living.filter(({ damaged }) => damaged),
     )
     await this.#finale()
+    await checkStreams(this.#operatorWorld(), this.#expectations, [
+      this.#client('watcher', 0),
+      this.#client('writer', 0),
+    ])
   }
 
   /** Trails rot on every node, during the usual faults and the faults of wear. No disk loses its log, so each leaf keeps a copy. */

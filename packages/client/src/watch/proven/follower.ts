@@ -23,7 +23,7 @@ export type { FollowedLeaf, FollowedScope } from './leaf-reading.ts'
 const barrierMsMax = 1000
 /** After this time, the follower checks whether the lacking parts of a transaction exist. */
 const partsMsMax = 500
-/** A replica that is cut off from its peers keeps a stream open and silent. Only a barrier notices that. */
+/** Up to 0.5.0, a replica that is cut off from its peers keeps a stream open and silent. Only a barrier notices that. */
 const withoutBarrierMsMax = 5000
 
 type Apply = (leaves: readonly FollowedLeaf[], cursor: string) => void | Promise<void>

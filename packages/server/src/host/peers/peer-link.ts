@@ -79,6 +79,7 @@ export class PeerLink {
   readonly #options: PeerLinkOptions
   #socket: TLSSocket | undefined
   #connected = false
+  #isUnreachable = false
   #closed = false
   #failures = 0
   #lastProblem: string | undefined
@@ -111,6 +112,11 @@ export class PeerLink {
 
   get connected(): boolean {
     return this.#connected
+  }
+
+  /** Whether the last dial has failed, and not just a connection has ended. */
+  get isUnreachable(): boolean {
+    return this.#isUnreachable
   }
 
   get queuedBytes(): number {
@@ -253,6 +259,7 @@ export class PeerLink {
     const { peer, timing, logger, onStateChange } = this.#options
     clearTimeout(this.#timer)
     this.#connected = true
+    this.#isUnreachable = false
     this.#failures = 0
     this.#lastProblem = undefined
     this.#ping.isAnswered = true
@@ -293,6 +300,7 @@ export class PeerLink {
     this.#socket = undefined
     const wasConnected = this.#connected
     this.#connected = false
+    this.#isUnreachable = !wasConnected
     if (!this.#closed) {
       // A random delay between half and all of the back-off, so that peers that lost their connections together do not
       // dial together.

@@ -95,6 +95,8 @@ export interface PeerTransport {
    */
   send(to: string, header: PeerMessageHeader, bodies?: readonly Uint8Array[]): boolean
   connected(peerId: string): boolean
+  /** Whether the last attempt to connect to the peer has failed. */
+  isUnreachable(peerId: string): boolean
   /** Whether a frame of the peer is arriving at the minimum rate, so that its answers may be waiting for the line. */
   isReceiving(peerId: string): boolean
   readonly origins: Pick<PeerOrigins, 'of' | 'problems'>
@@ -192,6 +194,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
     send: (to, header, bodies = []) => links.get(to)?.send(header, bodies) ?? false,
     isReceiving: (peerId) => running?.listener.isReceiving(peerId) ?? false,
     connected: (peerId) => links.get(peerId)?.connected ?? false,
+    isUnreachable: (peerId) => links.get(peerId)?.isUnreachable ?? false,
     origins,
     rulesVersionMax: (peerId) => rulesVersions.get(peerId),
     generation: (peerId) => introductions.get(peerId)?.generation,

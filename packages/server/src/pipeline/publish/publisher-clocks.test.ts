@@ -42,6 +42,18 @@ describe.each([
     expect(bench.sizes).toEqual([2, 2])
   })
 
+  it('renews the note of the root log at the first tick after the host has slept', async () => {
+    const clock = new SetClock(0)
+    const bench = new Bench('r1', { sets: alone, clock, isRenewed })
+    await bench.close(2)
+    clock.aheadMs = 90_000
+    for (let i = 0; i < 3; i++) {
+      bench.publisher.tick()
+      await turns()
+    }
+    expect([aheadIn(bench), bench.sizes]).toEqual(isRenewed ? [[90], [2, 2]] : [[0], [2]])
+  })
+
   it('replaces a note from the future that it finds on its disk', async () => {
     const before = new Bench('r1', { sets: alone, clock: new SetClock(hourMs), isRenewed })
     await before.close(2)

@@ -23,8 +23,9 @@ function leaderWith({
 }) {
   const logTime = 1_700_000_000_000
   const asked: string[] = []
+  let sleptMs = 0
   const clock: TimedClock = {
-    now: () => logTime + clockErrorMs,
+    now: () => logTime + clockErrorMs + sleptMs,
     monotonic: () => 5000,
     after: () => () => undefined,
   }
@@ -65,6 +66,7 @@ function leaderWith({
   return {
     asked,
     following,
+    sleep: (ms: number) => void (sleptMs += ms),
     async command(kind: number = entryKinds.commandBundle) {
       const proposal = { kind } as Proposal
       const args = [ledger, undefined, proposal] as unknown as Parameters<RootSync['admit']>
@@ -93,6 +95,13 @@ it.each([-10 * minute, 0, 10 * minute])(
     await expect.poll(() => asked).toEqual(['admit', 'attestation'])
   },
 )
+
+it('a command waits for a new attestation after the host has slept', async () => {
+  const { asked, command, sleep } = leaderWith({ ageMs: 1000 })
+  sleep(2 * minute)
+  await command()
+  await expect.poll(() => asked).toEqual(['attestation'])
+})
 
 it('a command for a group that has ended long ago waits for no attestation', async () => {
   const { asked, command } = leaderWith({ ageMs: 11 * minute, hasEnded: true })

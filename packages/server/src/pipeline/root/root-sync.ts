@@ -26,6 +26,7 @@ import {
 import { isRightOf } from '@cipherlog/registry'
 import type { GroupMove } from '../membership/group-move.ts'
 import { admit, isSecondLeaf, type Admitted } from '../propose/admission.ts'
+import { jumpMsMin, steadyNow } from '../steady-clock.ts'
 import type { RootLog } from './root-log.ts'
 
 /** While clients write, an attestation of this age is renewed. The root log is signed again at the same interval. */
@@ -65,7 +66,9 @@ export class RootSync {
   #retryAt = 0
   /** The newest log time, and the last moment at which this replica did not know it yet. */
   #newest = { logTime: 0, since: 0 }
-  #lookedAt: number
+  /** The time for which this object has existed, as of its last look at the log. */
+  #elapsedMs = 0
+  #lookedAt: { readonly monotonic: number; readonly steady: number }
   /** The newest order that this leader has synced. */
   #syncedOrder = 0
   /** The entry of the directory that this leader synced last. */
@@ -77,7 +80,7 @@ export class RootSync {
 
   constructor(options: RootSyncOptions) {
     this.#options = options
-    this.#lookedAt = options.clock.monotonic()
+    this.#lookedAt = { monotonic: options.clock.monotonic(), steady: steadyNow(options.clock) }
   }
 
   /** As `admit`, but a command first waits for a new attestation if the current one is stale. */
@@ -194,10 +197,13 @@ export class RootSync {
   get #age(): number {
     const { ledger, clock } = this.#options
     const { logTime, role } = ledger()
-    const now = clock.monotonic()
-    if (logTime !== this.#newest.logTime) this.#newest = { logTime, since: this.#lookedAt }
+    if (logTime !== this.#newest.logTime) this.#newest = { logTime, since: this.#elapsedMs }
+    const now = { monotonic: clock.monotonic(), steady: steadyNow(clock) }
+    const [ranMs, passedMs] = [now.monotonic - this.#lookedAt.monotonic, now.steady - this.#lookedAt.steady]
+    // The monotonic clock stops while the host sleeps, and log time does not.
+    this.#elapsedMs += passedMs > ranMs + jumpMsMin ? passedMs : ranMs
     this.#lookedAt = now
-    return logTime + now - this.#newest.since - (role.attestedAt ?? 0)
+    return logTime + this.#elapsedMs - this.#newest.since - (role.attestedAt ?? 0)
   }
 
   tick(): void {

@@ -59,6 +59,7 @@ describe('SnapshotFetcher', () => {
   let servers: Map<string, SnapshotServer>
   let fetcher: SnapshotFetcher
   let listed: string[]
+  let unreachable: string[]
   let check: (snapshot: StoredSnapshot) => Promise<boolean>
   /** Changes the messages of a peer on their way. */
   let spoil: (from: string, reply: SnapshotReply, body: Uint8Array) => Uint8Array | undefined
@@ -107,6 +108,7 @@ describe('SnapshotFetcher', () => {
     spoil = (_from, _reply, body) => body
     faults.length = 0
     listed = []
+    unreachable = []
     fetcher = new SnapshotFetcher({
       selfId: 'me',
       cluster,
@@ -114,6 +116,7 @@ describe('SnapshotFetcher', () => {
       snapshots: store,
       reserve: new DiskReserve(),
       connected: (name) => servers.has(name),
+      isUnreachable: (name) => unreachable.includes(name),
       listedWith: () => listed,
       send: (to, request) => {
         asked.push([to, request])
@@ -189,6 +192,48 @@ describe('SnapshotFetcher', () => {
       spoil = (_from, reply, body) =>
         reply.type === 'chunk' && (part === 'manifest' || reply.chunk !== undefined) ? new Uint8Array(0) : body
       expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'), false)).toBeLessThan(150)
+    })
+
+    it('waits once for a redial of an unreachable voter, also if the first snapshot is removed', async () => {
+      const made = await peers({ a: 0 })
+      unreachable = ['b']
+      const keep = spoil
+      spoil = (_from, reply, body) => (reply.type === 'chunk' ? new Uint8Array(0) : body)
+      const first = fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a')
+      for (let tick = 0; tick < 19; tick++) fetcher.tick()
+      expect(asked.filter(([, { type }]) => type === 'chunkRequest')).toEqual([])
+      expect(await ticksUntil(first, false)).toBeLessThan(20)
+      spoil = keep
+      expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'))).toBeLessThan(20)
+    })
+
+    it.each(['connected', 'being dialled'])('gives a voter that is %s the whole time in each fetch', async (state) => {
+      const made = await peers(state === 'connected' ? { a: 0, b: 1 } : { a: 0 })
+      unreachable = ['c']
+      spoil = (from, _reply, body) => (from === 'b' ? undefined : body)
+      check = () => Promise.resolve(false)
+      for (let round = 0; round < 2; round++)
+        expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b', 'c'), 'a'), false)).toBeGreaterThan(99)
+    })
+
+    it('takes no contradicted snapshot, and soon has asked often enough for the voters to repair theirs', async () => {
+      const made = await peers({ a: 0, b: 1 })
+      unreachable = ['c']
+      expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b', 'c'), 'a'), false)).toBeLessThan(100)
+      expect(asked.filter(([to]) => to === 'b').length).toBeGreaterThanOrEqual(30)
+      expect(asked.filter(([, { type }]) => type !== 'snapshotQuery')).toEqual([['a', { type: 'snapshotWish', group }]])
+    })
+
+    it.each(['before it is chosen', 'during the download'])('leaves a source that fails %s', async (when) => {
+      const made = await peers({ a: 0 })
+      spoil = (_from, reply, body) => {
+        if (when === 'during the download' && (reply.type !== 'chunk' || reply.chunk === undefined)) return body
+        servers.delete('a')
+        unreachable = ['a']
+        return undefined
+      }
+      const others = when === 'during the download' ? ['a'] : ['a', 'b']
+      expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, ...others), 'a'), false)).toBeLessThan(40)
     })
 
     it('waits for a slow source, although another has removed the snapshot', async () => {

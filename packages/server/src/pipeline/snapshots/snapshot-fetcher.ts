@@ -6,7 +6,8 @@
  * majority is honest.
  *
  * If too many voters are down or behind, there is no majority. After a while a voter then accepts the digest that all
- * answers agree on: without this voter the group might have no quorum.
+ * answers agree on: without this voter the group might have no quorum. The wait lets an honest voter contradict a forged
+ * offer. So a connected voter gets the whole time in each fetch, and an unreachable one gets a single redial.
  *
  * A snapshot that is taken again at one entry has another digest if a record has expired meanwhile. The offer keeps the
  * first digest, so all voters are asked again until the download begins.
@@ -34,6 +35,10 @@ const noRoomTicks = 50
 const giveUpTicks = 300
 /** Ticks after which a voter accepts the digest that all answers agree on, without a majority. */
 const unopposedTicks = 100
+/** Within this many ticks, the transport has dialled an unreachable peer again. */
+const redialTicks = 20
+/** Voters repair differing snapshots after a number of queries (own-snapshots.ts). A known dispute gets there this much sooner. */
+const disputePace = 5
 /** Chunks asked for and not answered. */
 const requestsMax = 4
 
@@ -50,6 +55,8 @@ export interface SnapshotFetcherOptions {
   /** Replicas that can be asked now. */
   readonly connected: (peerId: string) => boolean
   readonly isReceiving?: IsReceiving
+  /** Whether the last attempt to connect to a peer has failed. */
+  readonly isUnreachable?: ((peerId: string) => boolean) | undefined
   /** The replicas that the operators have listed together with a peer. */
   readonly listedWith?: ((peerId: string) => readonly string[]) | undefined
   readonly send: (to: string, request: SnapshotRequest | NewSnapshotRequest) => boolean
@@ -107,6 +114,8 @@ export class SnapshotFetcher {
   #fetch: Fetch | undefined
   #allowance = 0
   #restTicks = 0
+  /** Ticks in all fetches since the last one that succeeded. */
+  #waitedTicks = 0
   #stopped = false
 
   constructor(options: SnapshotFetcherOptions) {
@@ -163,13 +172,15 @@ export class SnapshotFetcher {
     if (fetch === undefined) return
     const { bytesPerSecond, tickMs, isReceiving } = this.#options
     this.#allowance = Math.min(bytesPerSecond, this.#allowance + (bytesPerSecond * tickMs) / 1000)
-    fetch.queryTicks++
-    if (++fetch.ticks >= unopposedTicks) this.#chooseUnopposed(fetch)
-    if (this.#hasNoSource(fetch)) return this.#end(fetch, false, 'its sources have removed it')
+    const isAnswered = ++this.#waitedTicks >= redialTicks && this.#haveReachableAnswered(fetch)
+    if (++fetch.ticks >= unopposedTicks || isAnswered) this.#chooseUnopposed(fetch)
+    if (this.#hasNoSource(fetch)) return this.#end(fetch, false, 'its sources have removed it, or are gone')
+    const pace = isAnswered && fetch.chosen === undefined && !isUnanimous(fetch) ? disputePace : 1
+    fetch.queryTicks += pace
     // The offer may have come with much else, and the first answer waits behind that.
     const awaited = [fetch.from, ...[...fetch.requests.values()].map(({ to }) => to)]
     const [idleBefore, tick] = [fetch.idleTicks, Math.min(...awaited.map((peer) => tickOfWaiting(peer, isReceiving)))]
-    if (fetch.working === 0 && (fetch.idleTicks += tick) > giveUpTicks) {
+    if (fetch.working === 0 && (fetch.idleTicks += tick * pace) > giveUpTicks) {
       // A voter that crashed while it wrote this snapshot never confirms it, and an idle log takes no other one by itself.
       if (fetch.chosen === undefined)
         this.#options.send(fetch.from, { type: 'snapshotWish', group: this.#options.group })
@@ -248,13 +259,17 @@ export class SnapshotFetcher {
       this.#options.selfId,
     )
     if (chosen !== undefined || !(isVoter || this.#haveRemainingAnswered(fetch))) return
-    const offered = answers.get(fetch.from)!
-    if ([...answers.values()].some((digest) => !equalBytes(digest, offered))) return
+    if (!isUnanimous(fetch)) return
     this.#options.logger.warn(
       { index: offer.index, confirmedBy: answers.size },
       'too few voters can confirm a snapshot: it is fetched because all voters that answered agree',
     )
-    fetch.chosen = offered
+    fetch.chosen = answers.get(fetch.from)
+  }
+
+  #haveReachableAnswered(fetch: Fetch): boolean {
+    const others = this.#electorates(fetch).flat()
+    return others.every((peer) => fetch.answers.has(peer) || this.#options.isUnreachable?.(peer) === true)
   }
 
   /**
@@ -299,20 +314,22 @@ export class SnapshotFetcher {
       .filter((peers) => peers.length > 0)
   }
 
-  /** The peers that have named the chosen snapshot. */
+  /** The peers that have named the chosen snapshot, or any while none is chosen. */
   #holders({ answers, chosen }: Fetch): string[] {
-    return [...answers].flatMap(([peer, digest]) => (equalBytes(digest, chosen!) ? [peer] : []))
+    return [...answers].flatMap(([peer, digest]) => (equalBytes(digest, chosen ?? digest) ? [peer] : []))
   }
 
   /**
-   * An erasure removes a snapshot even while it is being fetched. This fetch would then block the offer of the newer one,
-   * although the group may need this replica for its quorum.
+   * An erasure removes a snapshot even while it is being fetched, and a source can fail. This fetch would then block the offer of
+   * a newer one, although the group may need this replica for its quorum.
    */
   #hasNoSource(fetch: Fetch): boolean {
     // A peer that has taken the snapshot again names its new digest after the next query.
-    if (fetch.lacking.size === 0 || fetch.working > 0 || fetch.idleTicks < 2 * retryTicks) return false
-    // A download that has begun is worth the wait for a peer that reconnects.
-    const isAwaited = (peer: string): boolean => fetch.download !== undefined || this.#options.connected(peer)
+    if (fetch.working > 0 || fetch.idleTicks < 2 * retryTicks) return false
+    const { connected, isUnreachable } = this.#options
+    // A download that has begun, or a snapshot that nobody has removed, is worth the wait for a redial.
+    const isWorthWaiting = fetch.download !== undefined || fetch.lacking.size === 0
+    const isAwaited = (peer: string): boolean => connected(peer) || (isWorthWaiting && isUnreachable?.(peer) !== true)
     return this.#holders(fetch).every((peer) => fetch.lacking.has(peer) || !isAwaited(peer))
   }
 
@@ -467,7 +484,12 @@ export class SnapshotFetcher {
   #end(fetch: Fetch, ok: boolean, why?: string): void {
     if (this.#fetch !== fetch) return
     this.#fetch = undefined
+    if (ok) this.#waitedTicks = 0
     if (why !== undefined) this.#options.logger.warn({ index: fetch.offer.index }, `a snapshot is given up: ${why}`)
     fetch.settle(ok)
   }
+}
+
+function isUnanimous({ answers, from }: Fetch): boolean {
+  return [...answers.values()].every((digest) => equalBytes(digest, answers.get(from)!))
 }

@@ -66,6 +66,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
       group: options.group,
       connected: options.connected,
       isReceiving: options.isReceiving,
+      isUnreachable: options.isUnreachable,
       listedWith: options.listedWith,
       send: options.send,
       bytesPerSecond: options.bytesPerSecond,

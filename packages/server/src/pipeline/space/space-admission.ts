@@ -17,7 +17,7 @@ import type { Configuration } from '../../replicator.ts'
 import { admit, isSecondLeaf, type Reserve } from '../propose/admission.ts'
 import { inMegabytes, keptShares, regainedShare, type DiskReserve } from './disk-reserve.ts'
 import { purposeOf, storedBytes } from './entry-purpose.ts'
-import { LeaderExit, type LeaderExitOptions } from './leader-exit.ts'
+import { LeaderExit, type LeaderExitOptions } from '../consensus/leader-exit.ts'
 import type { KnownDisk, PeerDisks } from './peer-disks.ts'
 
 /**
@@ -67,11 +67,11 @@ export class SpaceAdmission {
    * while a replica with room takes over.
    */
   after(
-    { replicator, clock, onFatal }: Omit<LeaderExitOptions, 'hasRoom'>,
+    { replicator, clock, onFatal }: Omit<LeaderExitOptions, 'couldLead'>,
     others: typeof admit = admit,
   ): typeof admit {
     const own = this.#options.reserve
-    const exit = new LeaderExit({ replicator, clock, onFatal, hasRoom: (peer) => this.#couldLead(peer) })
+    const exit = new LeaderExit({ replicator, clock, onFatal, couldLead: (peer) => this.#couldLead(peer) })
     return async (ledger, verifier, proposal, reserve, context) => {
       let client = 'operators'
       const noteOwner: Reserve = (work) => {

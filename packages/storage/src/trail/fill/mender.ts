@@ -46,8 +46,6 @@ export class Mender {
   #isHeldChecked = false
   /** Full tiles of hashes in the gap that are here, by path, and those with all of their leaves. */
   readonly #brought = new Set<string>()
-  /** By tile: the leaves that have lacked a body since it was last whole. Unknown for a tile that was open at the start. */
-  readonly #lacking = new Map<number, Set<number>>()
 
   constructor(
     disk: Disk,
@@ -168,19 +166,20 @@ export class Mender {
   /** The mark that a tile deserves. Remembers for which leaves it is open. */
   markOf(tile: number, { wrong, lost, unjudged }: TileReport): TileMark | undefined {
     const { marks } = this
-    const isOpen = marks.marked.get(tile) === 'open'
     const missing = marks.unaccepted([...lost, ...unjudged.damaged])
     if (wrong !== undefined || missing.length > 0) {
-      if (!isOpen && !this.#lacking.has(tile)) this.#lacking.set(tile, new Set())
-      for (const { leaf } of missing) this.#lacking.get(tile)?.add(leaf)
+      marks.addLacking(
+        tile,
+        missing.map(({ leaf }) => leaf),
+      )
       return 'open'
     }
     // Members of 0.4.0 give no verdicts. Their upgrade must not wait for a repair that has nothing to fetch, nor for zeros that
     // only share a tile with something that has been repaired.
     const zeros = marks.unaccepted(unjudged.zeros)
-    if (isOpen && zeros.some(({ leaf }) => this.#lacking.get(tile)?.has(leaf) ?? true)) return 'open'
+    if (zeros.some(({ leaf }) => marks.isOpenFor(tile, leaf))) return 'open'
     if (zeros.length > 0 || marks.unaccepted(unjudged.zerosEverywhere).length > 0) return 'unjudged'
-    this.#lacking.delete(tile)
+    marks.forgetLacking(tile)
     return unjudged.intact.length > 0 ? 'intact' : undefined
   }
 

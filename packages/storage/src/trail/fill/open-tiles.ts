@@ -8,10 +8,10 @@ import { hash } from 'node:crypto'
 import {
   array,
   concatBytes,
-  constant,
   decode,
   DecodeError,
   encode,
+  enumeration,
   equalBytes,
   record,
   tuple,
@@ -34,12 +34,16 @@ export type TileMark = (typeof marks)[number]
 
 const [itemsMax, bytesMax, digestBytes] = [2 ** 22, 64 * 1024 * 1024, 32]
 
-const marker = record('trail-open', {
-  version: [0, constant(1)],
-  unchecked: [1, uint()],
-  marked: [2, array(tuple(uint(), uint(marks.length - 1)), itemsMax)],
-  accepted: [3, array(tuple(uint(), array(uint(commandsPerBundleMax - 1), commandsPerBundleMax)), itemsMax)],
-})
+const marker = record(
+  'trail-open',
+  {
+    version: [0, enumeration({ plain: 1, withLacking: 2 })],
+    unchecked: [1, uint()],
+    marked: [2, array(tuple(uint(), uint(marks.length - 1)), itemsMax)],
+    accepted: [3, array(tuple(uint(), array(uint(commandsPerBundleMax - 1), commandsPerBundleMax)), itemsMax)],
+  },
+  { lacking: [4, array(tuple(uint(), array(uint(), packSlots)), itemsMax)] },
+)
 
 export class OpenTiles implements TileMarks {
   unchecked: number
@@ -47,6 +51,8 @@ export class OpenTiles implements TileMarks {
   readonly accepted: Map<number, number[]> = new Map()
   readonly lost: Map<number, readonly ErasedBodies[]> = new Map()
   isStored = false
+  /** By tile: the leaves that have lacked a body since it was last whole. Unknown if an earlier release opened the tile. */
+  readonly #lacking = new Map<number, Set<number>>()
   readonly #counts = { open: 0, unjudged: 0, intact: 0 }
 
   constructor(unchecked: number) {
@@ -63,10 +69,11 @@ export class OpenTiles implements TileMarks {
     const content = bytes.subarray(digestBytes)
     if (!equalBytes(digestOf(content), bytes.subarray(0, digestBytes))) return undefined
     try {
-      const { unchecked, marked, accepted } = decode(marker, content, bytesMax)
+      const { unchecked, marked, accepted, lacking = [] } = decode(marker, content, bytesMax)
       const tiles = new OpenTiles(unchecked)
       for (const [tile, mark] of marked) tiles.mark(tile, marks[mark]!)
       for (const [leaf, commands] of accepted) tiles.accepted.set(leaf, [...commands])
+      for (const [tile, leaves] of lacking) tiles.#lacking.set(tile, new Set(leaves))
       tiles.isStored = true
       return tiles
     } catch (error) {
@@ -147,6 +154,24 @@ export class OpenTiles implements TileMarks {
     if (mark !== 'open') this.lost.delete(tile)
   }
 
+  /** Records why a tile is about to be marked as open. */
+  addLacking(tile: number, leaves: readonly number[]): void {
+    if (this.marked.get(tile) !== 'open' && !this.#lacking.has(tile)) this.#lacking.set(tile, new Set())
+    const lacking = this.#lacking.get(tile)
+    if (lacking === undefined || leaves.every((leaf) => lacking.has(leaf))) return
+    for (const leaf of leaves) lacking.add(leaf)
+    this.isStored = false
+  }
+
+  /** Whether a leaf is, or may be, a reason why its tile is open. */
+  isOpenFor(tile: number, leaf: number): boolean {
+    return this.marked.get(tile) === 'open' && (this.#lacking.get(tile)?.has(leaf) ?? true)
+  }
+
+  forgetLacking(tile: number): void {
+    this.#lacking.delete(tile)
+  }
+
   /** The first check runs from the newest tile to the oldest. */
   passed(tile: number): void {
     if (tile !== this.unchecked - 1) return
@@ -158,7 +183,11 @@ export class OpenTiles implements TileMarks {
   async store(disk: Disk): Promise<void> {
     if (this.isStored) return
     const marked = [...this.marked].map(([tile, mark]): [number, number] => [tile, marks.indexOf(mark)])
-    const content = encode(marker, { version: 1, unchecked: this.unchecked, marked, accepted: [...this.accepted] })
+    const open = [...this.#lacking].filter(([tile]) => this.marked.get(tile) === 'open')
+    const lacking = open.map(([tile, leaves]): [number, number[]] => [tile, [...leaves]])
+    // Releases up to 0.5.0 read only version 1, so it is written whenever it suffices.
+    const newer = lacking.length === 0 ? { version: 1 as const } : { version: 2 as const, lacking }
+    const content = encode(marker, { ...newer, unchecked: this.unchecked, marked, accepted: [...this.accepted] })
     await replaceFile(disk, openTilesPath, concatBytes(digestOf(content), content))
     this.isStored = true
   }

@@ -495,6 +495,7 @@ export class SimulatedReplica {
         return this.#sendFrame(to, withWrongRoot(header, keys, blueprint, Math.floor(clock.now() / 1000)), bodies)
       },
       connected: (peerId) => this.#isLinkedTo(peerId),
+      isUnreachable: (peerId) => !this.#isLinkedTo(peerId),
       diskReserve,
       snapshotBytesPerSecond,
       retention: { entriesMax: retainedEntriesMax, bytesMax: retainedBytesMax },
