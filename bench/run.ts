@@ -36,6 +36,7 @@ import { views } from './local/views.ts'
 import { describeMachine } from './machine.ts'
 import { memory } from './memory/memory.ts'
 import { placement } from './groups/placement.ts'
+import { pauses } from './pauses/pauses.ts'
 import { parsersBench } from './parsers.ts'
 import { profile } from './profile.ts'
 import { proofs } from './proofs.ts'
@@ -95,6 +96,7 @@ const benches: readonly Bench[] = [
   profile,
   stagesBench,
   failover,
+  pauses,
   wal,
   audit,
   follow,

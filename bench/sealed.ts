@@ -24,6 +24,8 @@ export interface SealedOptions extends Pick<NodeProcessOptions, 'startWith'> {
   readonly replicas?: number
   /** Default: the sources of the checkout. */
   readonly software?: Software
+  /** Changes the files of the nodes before their first start. */
+  readonly prepare?: ((nodes: readonly NodeFiles[]) => Promise<void>) | undefined
 }
 
 /** Creates a kv namespace under a new keyset, which the client of `log` can read. */
@@ -75,6 +77,7 @@ export class SealedCluster {
     const { createCluster, listNodes, registerOwnClient } = software.cluster
     const profile = await createCluster(directory, { name: 'bench.example', nodes: replicas, passphrase })
     const nodes = await listNodes(directory)
+    await options.prepare?.(nodes)
     const trustPolicy = await readTrustPolicy(profile.trustPolicyFile)
     const cluster = new SealedCluster(profile, passphrase, { nodes, trustPolicy, options })
     scope.defer(() => cluster.stop())

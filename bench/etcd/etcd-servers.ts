@@ -64,7 +64,7 @@ export async function buildEtcdLoad(
   return program
 }
 
-async function runs(program: string, argument: string): Promise<boolean> {
+export async function runs(program: string, argument: string): Promise<boolean> {
   try {
     await promisify(execFile)(program, [argument])
     return true
@@ -85,10 +85,12 @@ export async function fastestOf(
 }
 
 /** URLs of one server. */
-interface EtcdServer {
+export interface EtcdServer {
   readonly name: string
   readonly client: string
   readonly peer: string
+  /** Default: `peer`. */
+  readonly listenPeer?: string
   readonly metrics: string
 }
 
@@ -134,47 +136,11 @@ export class EtcdServers {
   }
 
   static async #create(directory: string, program: string, options: EtcdOptions): Promise<EtcdServers> {
-    const { members, tls, loadProgram, scope } = options
+    const { members, tls, loadProgram } = options
     const version = await versionOf(program)
     await mkdir(directory, { recursive: true })
-    const ports = await freePorts(members * 3)
-    const scheme = tls ? 'https' : 'http'
-    const servers = Array.from({ length: members }, (_, i): EtcdServer => {
-      const [client, peer, metrics] = ports.slice(i * 3, i * 3 + 3)
-      return {
-        name: `etcd-${i + 1}`,
-        client: `${scheme}://127.0.0.1:${client}`,
-        peer: `${scheme}://127.0.0.1:${peer}`,
-        metrics: `http://127.0.0.1:${metrics}`,
-      }
-    })
-    const children = await Promise.all(
-      servers.map(async ({ name, client, peer, metrics }) => {
-        const log = await open(join(directory, `${name}.log`), 'w')
-        const flags = {
-          name,
-          'data-dir': join(directory, name),
-          'listen-client-urls': client,
-          'advertise-client-urls': client,
-          'listen-peer-urls': peer,
-          'initial-advertise-peer-urls': peer,
-          'listen-metrics-urls': metrics,
-          'initial-cluster': servers.map((each) => `${each.name}=${each.peer}`).join(','),
-          'quota-backend-bytes': databaseBytesMax,
-          'auto-tls': tls,
-          'peer-auto-tls': tls,
-          ...options.flags,
-        }
-        const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)
-        const child = spawn(program, words, { stdio: ['ignore', log.fd, log.fd] })
-        scope.defer(() => end(child))
-        await log.close()
-        return child
-      }),
-    )
-    await Promise.all(
-      servers.map(({ name, metrics }, i) => untilHealthy(metrics, children[i]!, join(directory, `${name}.log`))),
-    )
+    const servers = await newEtcdServers(members, tls)
+    const children = await Promise.all(servers.map((server) => startEtcd(program, directory, server, servers, options)))
     return new EtcdServers(version, loadProgram, servers, children)
   }
 
@@ -233,6 +199,52 @@ export class EtcdServers {
     }
     throw new Error('etcd has no leader; the machine may be too busy for its election timeout')
   }
+}
+
+export async function newEtcdServers(count: number, tls: boolean): Promise<EtcdServer[]> {
+  const ports = await freePorts(count * 3)
+  const scheme = tls ? 'https' : 'http'
+  return Array.from({ length: count }, (_, i): EtcdServer => {
+    const [client, peer, metrics] = ports.slice(i * 3, i * 3 + 3)
+    return {
+      name: `etcd-${i + 1}`,
+      client: `${scheme}://127.0.0.1:${client}`,
+      peer: `${scheme}://127.0.0.1:${peer}`,
+      metrics: `http://127.0.0.1:${metrics}`,
+    }
+  })
+}
+
+/** Starts one of `servers`, and waits until it is healthy. */
+export async function startEtcd(
+  program: string,
+  directory: string,
+  { name, client, peer, listenPeer = peer, metrics }: EtcdServer,
+  servers: readonly EtcdServer[],
+  options: Pick<EtcdOptions, 'tls' | 'flags' | 'scope'>,
+): Promise<ChildProcess> {
+  const logFile = join(directory, `${name}.log`)
+  const log = await open(logFile, 'a')
+  const flags = {
+    name,
+    'data-dir': join(directory, name),
+    'listen-client-urls': client,
+    'advertise-client-urls': client,
+    'listen-peer-urls': listenPeer,
+    'initial-advertise-peer-urls': peer,
+    'listen-metrics-urls': metrics,
+    'initial-cluster': servers.map((each) => `${each.name}=${each.peer}`).join(','),
+    'quota-backend-bytes': databaseBytesMax,
+    'auto-tls': options.tls,
+    'peer-auto-tls': options.tls,
+    ...options.flags,
+  }
+  const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)
+  const child = spawn(program, words, { stdio: ['ignore', log.fd, log.fd] })
+  options.scope.defer(() => end(child))
+  await log.close()
+  await untilHealthy(metrics, child, logFile)
+  return child
 }
 
 async function versionOf(program: string): Promise<string> {

@@ -8,16 +8,14 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
 import { parse, stringify } from 'smol-toml'
 
-interface Link {
-  /** The numbers of the node that connects, and of its peer. */
-  readonly ends: readonly [number, number]
-  readonly server: Server
-  readonly sockets: Set<Socket>
-  isCut: boolean
-}
+/** Whether the first bytes of a connection show that this node has made it. */
+type IsFrom = (bytes: Buffer, node: number) => boolean
 
 export class Relays {
-  readonly #links: Link[] = []
+  readonly #servers: Server[] = []
+  /** Each with a function that tells whether its link is cut. */
+  readonly #sockets = new Map<Socket, () => boolean>()
+  #isolated: readonly number[] = []
 
   /** Replaces the addresses of peers in the configuration of a new cluster. */
   async prepare(nodes: readonly NodeFiles[]): Promise<void> {
@@ -26,7 +24,7 @@ export class Relays {
       const config = parse(await readFile(configFile, 'utf8'))
       for (const peer of config['peers'] as { id: string; address: string }[]) {
         const ends = [number, nodes[ids.indexOf(peer.id)]!.number] as const
-        peer.address = `127.0.0.1:${await this.#relay(ends, Number(peer.address.split(':')[1]))}`
+        peer.address = `127.0.0.1:${await this.add(ends, Number(peer.address.split(':')[1]))}`
       }
       await writeFile(configFile, stringify(config))
     }
@@ -34,44 +32,47 @@ export class Relays {
 
   /** Nothing passes between a node and its peers. Clients still reach it. */
   isolate(node: number): void {
-    for (const link of this.#links) link.isCut ||= link.ends.includes(node)
+    this.#isolated = [...this.#isolated, node]
   }
 
   /** All links work again. Connections that were cut have lost bytes, so they end. */
   heal(): void {
-    for (const link of this.#links.filter(({ isCut }) => isCut)) {
-      link.isCut = false
-      for (const socket of link.sockets) socket.destroy()
-    }
+    for (const [socket, isCut] of this.#sockets) if (isCut()) socket.destroy()
+    this.#isolated = []
   }
 
   close(): void {
-    for (const { server, sockets } of this.#links) {
-      server.close()
-      for (const socket of sockets) socket.destroy()
-    }
+    for (const server of this.#servers) server.close()
+    for (const socket of this.#sockets.keys()) socket.destroy()
   }
 
-  /** @returns the port of a new relay to `port`. */
-  async #relay(ends: Link['ends'], port: number): Promise<number> {
-    const link: Link = { ends, server: createServer({ noDelay: true }), sockets: new Set(), isCut: false }
-    const forward = (from: Socket, to: Socket): void => {
-      link.sockets.add(from)
-      from.on('data', (bytes) => link.isCut || to.write(bytes))
-      // 'close' follows.
-      from.on('error', () => {})
-      from.on('close', () => {
-        link.sockets.delete(from)
-        if (!link.isCut) to.destroy()
-      })
-    }
-    link.server.on('connection', (incoming) => {
+  /**
+   * @param ends - the nodes that all of its connections belong to.
+   * @param isFrom - for a relay that several nodes dial.
+   * @returns the port of a new relay to `port`.
+   */
+  async add(ends: readonly number[], port: number, isFrom: IsFrom = () => false): Promise<number> {
+    const server = createServer({ noDelay: true }, (incoming) => {
       const outgoing = connect({ host: '127.0.0.1', port, noDelay: true })
-      forward(incoming, outgoing)
-      forward(outgoing, incoming)
+      let first: Buffer = Buffer.alloc(0)
+      incoming.once('data', (bytes: Buffer) => (first = bytes))
+      const isCut = (): boolean => this.#isolated.some((node) => ends.includes(node) || isFrom(first, node))
+      this.#forward(incoming, outgoing, isCut)
+      this.#forward(outgoing, incoming, isCut)
     })
-    this.#links.push(link)
-    await once(link.server.listen(0, '127.0.0.1'), 'listening')
-    return (link.server.address() as AddressInfo).port
+    this.#servers.push(server)
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    return (server.address() as AddressInfo).port
+  }
+
+  #forward(from: Socket, to: Socket, isCut: () => boolean): void {
+    this.#sockets.set(from, isCut)
+    from.on('data', (bytes) => isCut() || to.write(bytes))
+    // 'close' follows.
+    from.on('error', () => {})
+    from.on('close', () => {
+      this.#sockets.delete(from)
+      if (!isCut()) to.destroy()
+    })
   }
 }
