@@ -30,7 +30,7 @@ export class LeaderExit {
   begin(): boolean {
     const { replicator, couldLead, clock, onFatal } = this.#options
     const { role, configuration, members, transferringTo } = replicator.status()
-    if (role !== 'leader' || transferringTo !== undefined) return true
+    if (role !== 'leader' || (transferringTo !== undefined && couldLead(transferringTo))) return true
     if (clock.monotonic() >= this.#attemptedAt + restMs) this.#attempts = 0
     // A voter that needs a snapshot is too far behind.
     const isAble = (peer: string): boolean => (members[peer]?.state ?? 'snapshot') !== 'snapshot' && couldLead(peer)
