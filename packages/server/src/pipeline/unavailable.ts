@@ -8,6 +8,11 @@ export function stopping(): CipherlogError {
   return new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; ask another one.')
 }
 
+export function notFollowing(): CipherlogError {
+  const message = 'The replica cannot follow its log, so it may lack newer entries; continue with another one.'
+  return new CipherlogError('ERR_UNAVAILABLE', message, { details: { because: 'not-following' } })
+}
+
 export function pausedError(entry: PausedEntry): CipherlogError {
   return new CipherlogError('ERR_UNAVAILABLE', `Ask another replica: ${pausedBefore(entry)}.`, {
     details: { index: entry.index },

@@ -22,9 +22,13 @@ test('a new group starts even if most nodes have previously lost log records of 
   const writer = await many.writer()
   const [first, second] = many.nodes as [MemoryNode, MemoryNode]
   for (const node of [first, second]) {
-    await many.write(writer, 'one more')
-    await loseRecords(node)
-    expect(node.logOf(new Uint8Array(16).fill(1)).recovery, 'of a group that nobody knows').toBeDefined()
+    const doubtOfUnknownGroup = () => node.logOf(new Uint8Array(16).fill(1)).recovery
+    // A log that has just begun a segment has no records there to lose.
+    for (let attempt = 0; attempt < 5 && doubtOfUnknownGroup() === undefined; attempt++) {
+      await many.write(writer, 'one more')
+      await loseRecords(node)
+    }
+    expect(doubtOfUnknownGroup()).toBeDefined()
   }
   const root = await leaderOf(many.nodes, ({ groups }) => groups.root)
   const { groups } = many.nodes.find((node) => node.groups.root === root)!

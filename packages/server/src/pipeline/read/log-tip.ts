@@ -3,6 +3,7 @@
  * idle, and if the replica is cut off, full, hanging or waiting for a snapshot. A read barrier tells these apart, and writes nothing.
  */
 import { CipherlogError, type Clock } from '@cipherlog/core'
+import { notFollowing } from '../unavailable.ts'
 
 /** The silence after which a barrier begins, and the time for which its success holds. */
 const quietMsMax = 2_000
@@ -40,12 +41,7 @@ export class LogTip {
     if (this.#doubtedSince === undefined && now < Math.max(waitingSince, this.#confirmedAt) + quietMsMax) return
     this.#doubtedSince ??= now
     this.#ask()
-    if (now < Math.max(waitingSince, this.#doubtedSince) + doubtMsMax) return
-    throw new CipherlogError(
-      'ERR_UNAVAILABLE',
-      'The replica cannot follow its log, so it may lack newer entries; continue with another one.',
-      { details: { because: 'not-following' } },
-    )
+    if (now >= Math.max(waitingSince, this.#doubtedSince) + doubtMsMax) throw notFollowing()
   }
 
   #ask(): void {

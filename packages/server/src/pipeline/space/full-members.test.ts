@@ -64,6 +64,22 @@ it('refuses data while both followers are full, names them, and commits a deleti
   await send(refused)
 })
 
+it('ends the streams and reads that wait on a full follower, and still serves its stored leaves', async () => {
+  const { leave, put, second } = await started()
+  await leave(full, second)
+  await send(put('a'))
+  const { replica, trail } = second.group!
+  const leaves: number[] = []
+  const stream = async (range: { lastLeaf?: number }): Promise<void> => {
+    const query = { fromLeaf: 0, namespace: undefined, generation: undefined, ...range }
+    for await (const { leaf } of replica.watch(query, new AbortController().signal)) leaves.push(leaf)
+  }
+  const ends = await Promise.allSettled([stream({}), stream({ lastLeaf: 1000 }), replica.caughtUp()])
+  const reason = { code: 'ERR_UNAVAILABLE', details: { because: 'not-following' } }
+  expect(ends).toMatchObject([{ reason }, { reason }, { reason }])
+  expect(leaves).toHaveLength(trail.size)
+})
+
 it.each(['leader', 'second'] as const)('continues without a full %s node, which later catches up', async (which) => {
   const { leave, put, [which]: node } = await started()
   await leave(full, node)

@@ -14,12 +14,19 @@ import type { Expectations } from './expectations.ts'
 const moveMsMax = 10_000
 /** Groups that can sleep do so by then. */
 const idleMsMax = 8_000
+/** A node measures its free space within this time. */
+const noticeMsMax = 2_000
 
 /** Each returns the function that ends it. */
 const faults: Readonly<Record<string, (node: SimulatedReplica, world: OperatorWorld) => () => void>> = {
   'is cut off': (node, world) => cut(node, world, 'both'),
   'hears no peer': (node, world) => cut(node, world, 'in'),
   'reaches no peer': (node, world) => cut(node, world, 'out'),
+  'has a full disk': ({ disk }) => {
+    // The node must keep its reserve, of which this is a small part.
+    disk.limit(100e9, 20e6)
+    return () => disk.removeLimit()
+  },
   'has a hanging disk': ({ disk }) => {
     disk.hung = true
     return () => disk.unhang()
@@ -66,6 +73,7 @@ export async function checkStreams(
   invariant(node !== undefined, 'No replica serves the stream.')
   const [name, begin] = prng.pick(Object.entries(faults))
   const end = begin(node, world)
+  await expectations.until(() => false, scheduler.now + prng.float() * noticeMsMax)
   // A node that cannot answer still gets some entries, until the leader's window is full.
   for (const round of ['first', 'second']) await deliver(`while its node ${name}, ${round} time,`)
   counts.add('stream beside a lasting fault')
