@@ -1,7 +1,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { Operator, type AppliedEvent } from '@cipherlog/client/operator'
 import { CipherlogError, errorCode, fromHex, toHex } from '@cipherlog/core'
-import { afterEach, beforeEach, describe, expect, it, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, test, vi } from 'vitest'
 import type { ClusterAdmin } from './admin.ts'
 import {
   bringIn,
@@ -11,6 +11,7 @@ import {
   requireQuorumWithout,
   requireReplaceable,
   requireRunning,
+  retireNode,
   type NewMember,
 } from './change-members.ts'
 
@@ -19,6 +20,17 @@ const key = new Uint8Array(32)
 const member = { peerId: fromHex(address.peerId), tlsKey: key, logKey: key, cosignerKey: key, answerKey: key }
 const added: NewMember = { member, answerPossession: new Uint8Array(64), address }
 const transitionSize = 40
+
+test('retireNode() retires a listed node that the registry of the first replica lacks', async () => {
+  const withNodes = (...nodes: object[]) => ({ registry: { nodes: () => nodes } })
+  const views = [withNodes(), withNodes({ member, retired: false })]
+  const find = (select: (view: object) => unknown) => Promise.resolve(views.map(select).find(Boolean))
+  const log = { view: { refresh: () => Promise.resolve(views[0]), find }, keyring: { operators: () => [] } }
+  const retire = vi.spyOn(Operator.prototype, 'retireNode').mockResolvedValue({} as AppliedEvent)
+  onTestFinished(() => retire.mockRestore())
+  await retireNode(log as unknown as Cipherlog, member.peerId)
+  expect(retire).toHaveBeenCalledExactlyOnceWith(member.peerId)
+})
 
 describe('listCosigner()', () => {
   const first = { ...member, peerId: fromHex('0b'.repeat(16)) }

@@ -274,8 +274,11 @@ export async function requireWithoutGroups(log: Cipherlog, peerId: string): Prom
 
 /** A listed node that leaves the cluster gets no group any more. */
 export async function retireNode(log: Cipherlog, peerId: Uint8Array): Promise<void> {
-  const { registry } = await log.view.refresh()
-  const node = registry.nodes().find(({ member }) => equalBytes(member.peerId, peerId))
+  await log.view.refresh()
+  // The registry of one replica may lack the node.
+  const node = await log.view.find(({ registry }) =>
+    registry.nodes().find(({ member }) => equalBytes(member.peerId, peerId)),
+  )
   if (node?.retired === false) await new Operator(log).retireNode(peerId)
 }
 
