@@ -1,5 +1,9 @@
-/** Creates keysets, and adds and activates their key versions (docs/reference/protocol.md "Keysets"). */
-import { CipherlogError, toHex } from '@cipherlog/core'
+/**
+ * Creates keysets, and adds and activates their key versions (docs/reference/protocol.md "Keysets").
+ *
+ * Invariant: no version is activated for a client that was revoked before the activation. A removal rotates only the active ones.
+ */
+import { CipherlogError, equalBytes, errorCode, RefusedError, toHex } from '@cipherlog/core'
 import { suites, type KeyOperation, type KeysetMember, type KeyVersion } from '@cipherlog/format'
 import {
   cellNamesSince,
@@ -18,6 +22,7 @@ import { kitsBeside } from './kit/coverage.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import {
   asOnlyRotation,
+  isAmong,
   localReaders,
   makeKeyVersion,
   memberOf,
@@ -45,14 +50,21 @@ export async function createKeyset(
   await log.view.refresh()
   const keyset = random.bytes(16)
   const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
-  members.push(...others)
+  members.push(...withoutRemoved(events.registry, keyrings, others))
   members.push(...kitsBeside(events.registry, suite, members))
   const readers = keyrings.map((keyring, member) => ({ keyring, member }))
   const shared = members.length > keyrings.length
   const version = await savedVersion(events, keyrings, { keyset, keyEpoch: 1, suite, members, readers, shared })
   const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
   await operator.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
-  return { keyset, event: await operator.activateKeyVersion({ keyset, keyEpoch: 1, readers: keyrings, graceMs: 0 }) }
+  const first = { keyset, readers: keyrings, graceMs: 0 }
+  try {
+    return { keyset, event: await operator.activateKeyVersion({ ...first, keyEpoch: 1 }) }
+  } catch (error) {
+    const hasLostMember = withoutRemoved(events.registry, keyrings, members).length < members.length
+    if (errorCode(error) !== 'ERR_REGISTRY_KEY_STATE' || !hasLostMember) throw error
+    return { keyset, event: (await operator.rotateKey(first)).event }
+  }
 }
 
 /** As {@link Operator.rotateKey}. */
@@ -73,12 +85,12 @@ export async function rotateKey(
   // The readers of the new version are those of the one that it follows. After another rotation, they would undo its changes.
   const activate = async () => {
     const operation = await activation(events, { keyset, keyEpoch, readers, graceMs })
-    await events.log.view.fresh()
-    const { current } = await events.keyset(keyset)
-    if (current.activatedBy !== undefined && current.keyEpoch !== follows) throw overtaken
+    const entry = await events.keyset(keyset)
+    if (entry.current.activatedBy !== undefined && entry.current.keyEpoch !== follows) throw overtaken
+    if (hasUnwantedReader(events.registry, entry, keyEpoch, options)) throw overtaken
     return operation
   }
-  const overtaken = new CipherlogError('ERR_BUSY', 'Other operators keep rotating this key; try again.')
+  const overtaken = new CipherlogError('ERR_BUSY', 'Other operators keep changing this key or its readers; try again.')
   return asOnlyRotation(events.log, readers, async () => {
     for (let attempt = 1; ; attempt++) {
       await operator.submit(addNext, { inGroups: false })
@@ -91,20 +103,58 @@ export async function rotateKey(
   })
 }
 
+/** The list of members of a keyset's next version. Undefined if the version keeps the previous list. */
+function nextMembers(
+  registry: Registry,
+  entry: KeysetEntry,
+  { readers: keyrings, members: chosen, recoverable = false }: Rotation,
+): readonly KeysetMember[] | undefined {
+  const present = localReaders(keyrings, registry.cluster, entry.members)
+  const staying = stayingMembers(entry, registry, present)
+  const wanted = typeof chosen === 'function' ? chosen(staying ?? [...entry.readers.values()]) : chosen
+  const unchanged = recoverable ? [...entry.readers.values()] : undefined
+  const allowed = wanted && withoutRemoved(registry, keyrings, wanted)
+  return withKits(entry, registry, present, allowed ?? staying ?? unchanged)
+}
+
+/** Whether an event has come after a pending version, and the rotation would now leave out one of its readers. */
+function hasUnwantedReader(registry: Registry, entry: KeysetEntry, keyEpoch: number, rotation: Rotation): boolean {
+  if (entry.versions.get(keyEpoch)!.addedBy === registry.head.number) return false
+  const wanted = nextMembers(registry, entry, rotation) ?? entry.members
+  return holdersOf(entry, keyEpoch).some((holder) => !isAmong(wanted, holder))
+}
+
+/** The members who get the secret of a version. */
+function holdersOf({ suite, versions }: KeysetEntry, keyEpoch: number): KeysetMember[] {
+  const { version, members } = versions.get(keyEpoch)!
+  return readersOf(suite, version).map((index) => members[index]!)
+}
+
+/** Leaves out the readers whose clients are all revoked. A reader who makes the change stays. */
+function withoutRemoved(
+  registry: Registry,
+  keyrings: readonly Keyring[],
+  members: readonly KeysetMember[],
+): KeysetMember[] {
+  const here = new Set(localReaders(keyrings, registry.cluster, members).map(({ member }) => member))
+  const all = registry.clients()
+  return members.filter((member, index) => {
+    const clients = all.filter(({ reader }) => reader !== undefined && equalBytes(reader.signingKey, member.signingKey))
+    return here.has(index) || clients.length === 0 || clients.some(({ revoked }) => revoked === undefined)
+  })
+}
+
 async function nextVersion(
   events: EventSender,
-  { keyset, readers: keyrings, members: chosen, recoverable = false }: Rotation,
+  rotation: Rotation,
 ): Promise<Extract<KeyOperation, { type: 'addKeyVersion' }>> {
+  const { keyset, readers: keyrings, recoverable = false } = rotation
   const { cluster } = events.log
   const entry = await events.keyset(keyset)
   checkNotOfTrustees(entry)
   const keyEpoch = entry.versions.size + 1
-  const present = localReaders(keyrings, cluster, entry.members)
-  const endorser = endorserOf(entry, present)
-  const staying = stayingMembers(entry, events.registry, present)
-  const wanted = typeof chosen === 'function' ? chosen(staying ?? [...entry.readers.values()]) : chosen
-  const unchanged = recoverable ? [...entry.readers.values()] : undefined
-  const named = withKits(entry, events.registry, present, wanted ?? staying ?? unchanged)
+  const endorser = endorserOf(entry, localReaders(keyrings, cluster, entry.members))
+  const named = nextMembers(events.registry, entry, rotation)
   const members = named ?? entry.members
   const readers = localReaders(keyrings, cluster, members)
   const { suite } = entry
@@ -162,9 +212,19 @@ export async function activateKeyVersion(
   events: EventSender,
   options: Parameters<Operator['activateKeyVersion']>[0],
 ): Promise<AppliedEvent> {
-  return operator.submit(await activation(events, options))
+  const { keyset, keyEpoch, readers } = options
+  return operator.submit(async () => {
+    const operation = await activation(events, options)
+    const holders = holdersOf(await events.keyset(keyset), keyEpoch)
+    if (withoutRemoved(events.registry, readers, holders).length === holders.length) return operation
+    throw new RefusedError(
+      'ERR_REGISTRY_KEY_STATE',
+      `A revoked client can open version ${keyEpoch}, so it was not activated; rotate the key instead.`,
+    )
+  })
 }
 
+/** Ends with the view that the event will follow, so that the caller can check it against that registry. */
 async function activation(
   events: EventSender,
   options: Parameters<Operator['activateKeyVersion']>[0],
@@ -185,6 +245,7 @@ async function activation(
     ready.push([member, readySignature(signingKey, { cluster, keyset, keyEpoch, version })])
   }
   if (ready.length === 0) throw keyMissing(`version ${keyEpoch} of keyset ${toHex(keyset)}, of any reader`)
+  await events.log.view.fresh()
   return { type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs }
 }
 

@@ -312,8 +312,8 @@ export class Operator {
    * that keyring holds the only copy of the secret, so back it up.
    * @param options.readers - the keyrings of its readers. Each receives its secrets and is saved before anything is
    *   sent.
-   * @param options.members - further readers, whose keyrings are elsewhere. They get the key as a share. Requires rules
-   *   3.
+   * @param options.members - further readers, whose keyrings are elsewhere. They get the key as a share, unless their
+   *   client is revoked before the key is active. Requires rules 3.
    * @param options.readyMin - number of readers that must have checked a version before use; default 1.
    * @returns the keyset's id, 16 bytes, and the event that activated it.
    */
@@ -339,7 +339,7 @@ export class Operator {
    * copy of the secret, so back it up.
    * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
    *   A function makes that list from the readers who would stay. It is called again if another operator was faster, so it
-   *   cannot undo that operator's change. Requires rules 3.
+   *   cannot undo that operator's change. Revoked clients are left out of the list. Requires rules 3.
    * @param options.graceMs - log time during which commands sealed under the old version are still applied.
    * @throws CipherlogError `ERR_KEY_MISSING` if none of `readers` reads the current version and so can endorse the
    *   next.
@@ -361,7 +361,10 @@ export class Operator {
     return this.#calls.warned(['rotateKey'], options, (operator, events) => rotateKey(operator, events, options))
   }
 
-  /** Activates a pending version. Those of `readers` that hold it sign that they are ready. */
+  /**
+   * Activates a pending version. Those of `readers` that hold it sign that they are ready.
+   * @throws RefusedError `ERR_REGISTRY_KEY_STATE` if another of its readers is a revoked client.
+   */
   activateKeyVersion(
     options: CallOptions & {
       readonly keyset: Uint8Array

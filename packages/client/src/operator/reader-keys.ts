@@ -59,6 +59,9 @@ export async function memberOf(keyring: Keyring, cluster: Uint8Array, random: Ra
   }
 }
 
+export const isAmong = (members: readonly KeysetMember[], { signingKey }: KeysetMember): boolean =>
+  members.some((member) => equalBytes(member.signingKey, signingKey))
+
 /** The readers among `keyrings` that are members, by their signing keys. */
 export function localReaders(
   keyrings: readonly Keyring[],

@@ -8,13 +8,21 @@ import {
   equalBytes,
   errorCode,
   foldLabel,
+  RefusedError,
   systemClock,
   toHex,
   type Warning,
 } from '@cipherlog/core'
 import { grant, roles, type Grant, type KeysetMember } from '@cipherlog/format'
 import type { InvitationContent } from '@cipherlog/format/invitation'
-import { endorseSignature, findGrant, possessionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import {
+  endorseSignature,
+  findGrant,
+  possessionOf,
+  type ClientEntry,
+  type KeysetEntry,
+  type Registry,
+} from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import type { Cipherlog } from '../cipherlog.ts'
@@ -88,6 +96,26 @@ function readableKeysets(registry: Registry, grants: readonly Grant[], logTime: 
     .namespaces()
     .filter(({ name, poll }) => poll === undefined && findGrant(grants, name, 'read', logTime) !== undefined)
   return registry.keysets().filter(({ id }) => readable.some(({ keyset }) => equalBytes(keyset, id)))
+}
+
+/**
+ * Whether a client's grants allow it to read a namespace of a keyset. A call that gives keys asks before each of its events.
+ * @throws RefusedError `ERR_REGISTRY_REVOKED` if the client has been revoked.
+ */
+export function mayStillRead(registry: Registry, client: Uint8Array, keyset: Uint8Array, logTime: number): boolean {
+  return readableKeysets(registry, activeClient(registry, client).grants, logTime).some(({ id }) =>
+    equalBytes(id, keyset),
+  )
+}
+
+/** @throws RefusedError `ERR_REGISTRY_REVOKED` */
+export function activeClient(registry: Registry, id: Uint8Array): ClientEntry {
+  const client = registry.client(id)!
+  if (client.revoked === undefined) return client
+  throw new RefusedError(
+    'ERR_REGISTRY_REVOKED',
+    `The client ${nameOfClient(client)} was revoked during this call, and gets no more keys. Add a new client if it is still needed.`,
+  )
 }
 
 /**
@@ -165,7 +193,7 @@ export async function invite(
       // Another call may have added the same client or reader meanwhile, or rotated a key. Each step is safe to repeat.
       const isOutdated =
         errorCode(error)?.startsWith('ERR_REGISTRY_') === true && log.view.current.registry.head.number > number
-      if (!isOutdated || attempt === invitationAttemptsMax) throw error
+      if (!isOutdated || errorCode(error) === 'ERR_REGISTRY_REVOKED' || attempt === invitationAttemptsMax) throw error
     }
   }
 }
@@ -243,12 +271,18 @@ async function inviteOnce(
   const keysets: InvitationContent['keysets'] = []
   const lacking: LackingKeyset[] = []
   for (const { id, suite } of reads ? readableKeysets(registry, granted, logTimeOf(log)) : []) {
-    const readSecrets = () => secretsOf(keyring, view.current.registry, id)
-    const why = (await readSecrets()).length === 0 ? 'notReader' : await addReader(operator, log, id, reader)
-    // A rotation may have come before the new reader.
-    if (why === undefined) keysets.push({ keyset: id, suite, secrets: await readSecrets() })
-    else lacking.push({ keyset: id, why })
+    const mayJoin = () => mayStillRead(view.current.registry, client, id, logTimeOf(log))
+    const hasSecrets = (await secretsOf(keyring, view.current.registry, id)).length > 0
+    const why = hasSecrets ? await addReader(operator, log, id, reader, mayJoin) : 'notReader'
+    // A rotation may have come before the new reader. The secret of one that has removed it must not follow.
+    const now = view.current.registry
+    if (!mayJoin()) continue
+    if (why !== undefined) lacking.push({ keyset: id, why })
+    else if (!now.readersChange || keysetsOf(now, reader).includes(now.keyset(id)!))
+      keysets.push({ keyset: id, suite, secrets: await secretsOf(keyring, now, id) })
   }
+  // The name keys of a later view could have been made without the client.
+  activeClient(view.current.registry, client)
   return {
     client,
     event,
@@ -264,10 +298,12 @@ export function joinGrants(present: readonly Grant[], others: readonly Grant[]):
   return [...present, ...others.filter((other) => !known.has(toHex(encode(grant, other))))]
 }
 
-/** Secrets of all versions that the keyring can open. */
+/** Secrets of all versions that the keyring can open. A pending version that names its readers reaches them by its shares. */
 async function secretsOf(keyring: Keyring, registry: Registry, keyset: Uint8Array): Promise<[number, Uint8Array][]> {
   const secrets: [number, Uint8Array][] = []
-  for (const keyEpoch of registry.keyset(keyset)!.versions.keys()) {
+  const { versions, current } = registry.keyset(keyset)!
+  for (const { keyEpoch, version } of versions.values()) {
+    if (keyEpoch > current.keyEpoch && version.members !== undefined) continue
     try {
       secrets.push([keyEpoch, await secretOfVersion(keyring, registry, keyset, keyEpoch)])
     } catch (error) {
@@ -279,6 +315,7 @@ async function secretsOf(keyring: Keyring, registry: Registry, keyset: Uint8Arra
 
 /**
  * Makes somebody a reader of a keyset, so that later versions reach it too. Under rules 1 and 2 nothing can be done.
+ * @param mayJoin - is asked whenever the event is built. If it says no, nothing is sent.
  * @returns why it is not possible, if it is not.
  */
 export async function addReader(
@@ -286,6 +323,7 @@ export async function addReader(
   { cluster, view, keyring }: Cipherlog,
   keyset: Uint8Array,
   reader: KeysetMember,
+  mayJoin: () => boolean,
 ): Promise<LackingKeyset['why'] | undefined> {
   const { registry } = view.current
   if (!registry.readersChange) return undefined
@@ -299,6 +337,15 @@ export async function addReader(
   const claim = { cluster, keyset, keyEpoch, version: { members: [reader] } }
   const signingKey = signingKeyOf(endorser, cluster, entry.members)
   const endorsement: [number, Uint8Array] = [endorser.member, endorseSignature(signingKey, claim)]
-  await operator.submit({ type: 'addReader', keyset, reader, endorsement })
+  const withdrawn = new Error('the reader may not join any more')
+  try {
+    await operator.submit(async () => {
+      await view.fresh()
+      if (!mayJoin()) throw withdrawn
+      return { type: 'addReader', keyset, reader, endorsement }
+    })
+  } catch (error) {
+    if (error !== withdrawn) throw error
+  }
   return undefined
 }

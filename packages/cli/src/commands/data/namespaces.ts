@@ -7,6 +7,7 @@ import {
   readPolicies,
   suiteNames,
   suites,
+  type KeysetMember,
   type NamespaceDefinition,
   type Retention,
   type Suite,
@@ -208,7 +209,7 @@ async function create(context: Context, name: string, options: CreateOptions): P
     if (machine === 'kv') await requireRule(log, parts)
     if (options.delete === false) await requireNoDeleteRules(log)
     const isolated = own && (await isolationOf(log, own, options.isolation !== false))
-    const chosen = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
+    const { members, ...chosen } = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
     const definition = { name, ...runs(isolated), ...chosen, ...(circuit === undefined ? {} : { circuit }), ...parts }
     await grantToOwnClient(log, operator, name, [
       ...(parts.readPolicy === readPolicies.granted ? ['read'] : []),
@@ -220,6 +221,7 @@ async function create(context: Context, name: string, options: CreateOptions): P
         await endIfExists(context, log, operator, wanted)
       throw error
     })
+    await (await import('@cipherlog/client/access')).takeBackKey(operator, log, definition, members)
     return { ...definition, number, leaf }
   })
   context.output.result(
@@ -421,14 +423,14 @@ async function chooseKeyset(
     keyset,
     vector,
   }: { name: string; machine: Machine; keyset: Uint8Array | undefined; vector: NamespaceDefinition['vector'] },
-): Promise<{ keyset: Uint8Array; suite: Suite }> {
+): Promise<{ keyset: Uint8Array; suite: Suite; members: readonly KeysetMember[] }> {
   if (keyset === undefined) {
     const suite = suiteOfMachine[machine]
     const { checkVector } = await import('@cipherlog/registry')
     // The log would refuse the namespace but keep the keyset.
     checkVector(suite, vector)
     const members = (await import('@cipherlog/client/access')).otherReadersFor(log, name, suite)
-    return { keyset: (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset, suite }
+    return { keyset: (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset, suite, members }
   }
   const entry = log.view.current.registry.keyset(keyset)
   if (entry === undefined) {
@@ -437,5 +439,5 @@ async function chooseKeyset(
       `There is no keyset ${toHex(keyset)}; \`cipherlog keys list\` shows all.`,
     )
   }
-  return { keyset, suite: entry.suite }
+  return { keyset, suite: entry.suite, members: [] }
 }

@@ -4,4 +4,4 @@ export { grantWarnings, resettableBy, unknownOperations } from './grant-warnings
 export { lockedOutByIndex, openedBy } from './held-keys.ts'
 export { KeyChange } from './key-change.ts'
 export { sharesOf } from './remove-client.ts'
-export { checkNewNamespace, otherReadersFor } from '../schema/namespaces.ts'
+export { checkNewNamespace, otherReadersFor, takeBackKey } from '../schema/namespaces.ts'

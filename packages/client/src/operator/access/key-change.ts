@@ -9,10 +9,11 @@ import { readPolicies, suites, type Grant, type KeysetMember, type NamespaceDefi
 import { decodeKeyEvent, findGrant, readersOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
+import type { EventSender } from '../event-sender.ts'
 import { namespacesOf } from '../kit/coverage.ts'
 import type { Operator } from '../operator.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
-import { joinGrants } from '../readers.ts'
+import { joinGrants, mayStillRead } from '../readers.ts'
 import { logTimeOf } from './findings.ts'
 import { openedBy, type NamedKeyset } from './held-keys.ts'
 
@@ -125,26 +126,34 @@ export class KeyChange {
     return this.#isReaderOf(entry) || (this.#wish.read && this.#wanted.some(({ id }) => equalBytes(id, keyset)))
   }
 
-  /** With `read`, rotates the wanted keysets that the client lacks. @returns all wanted keysets. */
-  async giveKeys(operator: Operator, warn: Warn): Promise<GivenKeyset[]> {
+  /**
+   * With `read`, rotates the wanted keysets that the client lacks.
+   * @returns all wanted keysets that it may still read.
+   * @throws as {@link mayStillRead}.
+   */
+  async giveKeys(operator: Operator, events: EventSender): Promise<GivenKeyset[]> {
     // The comparison of keys and grants reports only clients with reader keys.
     if (this.#reader === undefined && this.#wanted.length > 0) {
       const names = this.#wanted
         .flatMap(({ id }) => this.#named(id).namespaces)
         .filter((name) => this.#allows(this.#wish.named, name))
       const message = `${this.#name} gets no key, so its grants to read ${names.join(', ')} let it fetch only ciphertext. ${becomingReader}.`
-      warn({ code: 'grant-without-key', severity: 'info', message })
+      events.warn({ code: 'grant-without-key', severity: 'info', message })
     }
-    const members = (staying: readonly KeysetMember[]) => [
-      ...staying.filter((each) => !this.#isIt(each)),
-      this.#reader!,
-    ]
+    // Another call may take the grant away, or revoke the client, between any two events of this one.
+    const mayHave = ({ id }: KeysetEntry) => mayStillRead(events.registry, this.#wish.client, id, logTimeOf(this.#log))
     const wanted = this.#wish.read ? this.#wanted : []
     for (const entry of wanted.filter((each) => !this.#isReaderOf(each))) {
-      await operator.rotateKey({ keyset: entry.id, readers: [this.#log.keyring], members, graceMs: 0 })
+      const members = (staying: readonly KeysetMember[]) => [
+        ...staying.filter((each) => !this.#isIt(each)),
+        ...(mayHave(entry) ? [this.#reader!] : []),
+      ]
+      if (mayHave(entry))
+        await operator.rotateKey({ keyset: entry.id, readers: [this.#log.keyring], members, graceMs: 0 })
     }
     const given: GivenKeyset[] = []
-    for (const entry of wanted) given.push({ ...this.#named(entry.id), ...(await this.#olderData(entry, warn)) })
+    for (const entry of wanted.filter(mayHave))
+      given.push({ ...this.#named(entry.id), ...(await this.#olderData(entry, (warning) => events.warn(warning))) })
     return given
   }
 

@@ -74,7 +74,7 @@ export async function setGrants(
   const taken = await takeKeys(operator, events, { client, keysets, recoverable, tolerates: isRefusal })
   const closed = before.reader === undefined ? after.closedSince(before.grants) : []
   if (closed.length > 0) events.warn(keysUnknown(events, before, closed))
-  const given = await change.giveKeys(operator, (warning) => events.warn(warning))
+  const given = await change.giveKeys(operator, events)
   events.warn(...change.keysNotReturned(before.grants))
   events.warn(...grantWarnings(events.registry, named, (namespace) => change.willRead(namespace)))
   return { ...event, grants, ...taken, given }

@@ -19,7 +19,7 @@ import type { EventSender } from '../event-sender.ts'
 import { openRequest, requestToJoin } from '../invitation.ts'
 import type { Operator } from '../operator.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
-import { addReader, keysetsOf } from '../readers.ts'
+import { activeClient, addReader, keysetsOf } from '../readers.ts'
 import {
   gapOfKeyset,
   isKit,
@@ -82,13 +82,14 @@ export async function addRecoveryKit(
   const latest = view.current.registry.copy()
   await copySecrets(kit, log, latest)
   const own = () => events.registry.client(client) as KitEntry
+  const isActive = () => activeClient(events.registry, client) !== undefined
   const records = operatorGrants(kit, cluster)
   for (const keyset of latest.keysets()) {
     if (uncoveredVersions(keyset, own()).length === 0) continue
     if ((await unopenedVersions(kit, cluster, keyset)).length > 0) continue
     const isReader = keysetsOf(view.current.registry, reader).some(({ id }) => equalBytes(id, keyset.id))
     // A keyring that got its secrets from `keys share` cannot add a reader, so the kit holds only the present versions.
-    const hasJoined = !isReader && (await addReader(operator, log, keyset.id, reader)) === undefined
+    const hasJoined = !isReader && (await addReader(operator, log, keyset.id, reader, isActive)) === undefined
     if (!hasJoined) records.push(kitGrant('keyset', toHex(keyset.id), String(keyset.current.keyEpoch)))
   }
   const { grants } = own()

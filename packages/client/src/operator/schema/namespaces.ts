@@ -19,7 +19,7 @@ import { defaultCircuit } from '../../verify/namespaces.ts'
 import { logTimeOf } from '../access/findings.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
-import { localReaders, readersMax } from '../reader-keys.ts'
+import { isAmong, localReaders, readersMax } from '../reader-keys.ts'
 import { readersFor } from '../readers.ts'
 import { requireSame } from './compare.ts'
 
@@ -78,10 +78,12 @@ async function findOrCreate(
   await view.refresh()
   let existing = await find()
   if (existing === undefined) {
-    const keyset = wanted.keyset ?? (await newKeyset(operator, events, wanted))
+    const { keyset, members } =
+      wanted.keyset === undefined ? await newKeyset(operator, events, wanted) : { keyset: wanted.keyset, members: [] }
     const { suite = (await events.keyset(keyset)).suite, readPolicy = readPolicies.public } = wanted
     try {
       await operator.createNamespace({ ...wanted, suite, keyset, readPolicy })
+      await takeBackKey(operator, events.log, { name: wanted.name, keyset }, members)
       return { created: true, keyset }
     } catch (error) {
       // Another instance of the same deployment may have been faster.
@@ -93,11 +95,31 @@ async function findOrCreate(
   return { created: false, keyset: existing.keyset.slice() }
 }
 
-async function newKeyset(operator: Operator, events: EventSender, wanted: WantedNamespace): Promise<Uint8Array> {
+async function newKeyset(operator: Operator, events: EventSender, wanted: WantedNamespace) {
   const { log } = events
   const suite = await checkNewNamespace(log, wanted, events.registry)
   const members = otherReadersFor(log, wanted.name, suite, events.registry)
-  return (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset
+  const { keyset } = await operator.createKeyset({ suite, readers: [log.keyring], members })
+  return { keyset, members }
+}
+
+/**
+ * Rotates the key of a new namespace without those of {@link otherReadersFor} who have lost their grant since. The call that took
+ * the grant has left the key alone, because it served no namespace yet.
+ */
+export async function takeBackKey(
+  operator: Operator,
+  log: Cipherlog,
+  { name, keyset }: Pick<NamespaceDefinition, 'name' | 'keyset'>,
+  given: readonly KeysetMember[],
+): Promise<void> {
+  const isWrong = (reader: KeysetMember): boolean =>
+    isAmong(given, reader) && !isAmong(readersFor(log.view.current.registry, name, logTimeOf(log)), reader)
+  // A keyset that exists only in a draft has not been given to anybody.
+  const readers = log.view.current.registry.keyset(keyset)?.readers.values() ?? []
+  if (![...readers].some(isWrong)) return
+  const members = (staying: readonly KeysetMember[]) => staying.filter((reader) => !isWrong(reader))
+  await operator.rotateKey({ keyset, readers: [log.keyring], members, graceMs: 0, recoverable: true })
 }
 
 /** Throws if the log would refuse a namespace with a keyset of its own. @returns the suite of that keyset. */
