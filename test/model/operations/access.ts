@@ -74,15 +74,13 @@ async function regrant(
     if (older !== undefined && step.rewraps !== true) continue
     const log = await scene.serviceHandle()
     const namespace = step.reads.find((name) => namespaces.includes(name))!
-    if (older !== undefined) {
-      await scene.cluster.command(...older.split(' ').slice(1))
-      // The command has asked for a second reader's confirmation.
-      await log.rewrap(log.view.current.registry.namespace(namespace)!.keyset)
-    }
+    if (older !== undefined) await scene.cluster.command(...older.split(' ').slice(1))
     for (const stored of scene.model.values(namespace)) {
       const found = await kvOf(log, stored).get(stored.name)
       assert.deepEqual(found?.value, stored.value, 'an older value that a new reader is said to open')
     }
+    // The command has asked for a second reader's confirmation, which no read has needed.
+    if (older !== undefined) await log.rewrap(log.view.current.registry.namespace(namespace)!.keyset)
   }
 }
 

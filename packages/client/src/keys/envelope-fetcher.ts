@@ -18,6 +18,7 @@ import {
 } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
+import { keyBefore } from '../model/key-before.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
@@ -85,6 +86,26 @@ export class EnvelopeFetcher {
     throw new BehindError(
       'The replicas disagree on a key envelope; read again, and check the replicas if this persists.',
     )
+  }
+
+  /**
+   * The envelope with each rewrap that a member of a quorum holds for it, and that no second reader has confirmed.
+   * @param namespace - a namespace of the envelope's keyset.
+   */
+  async offersOf(id: Uint8Array, namespace: string): Promise<FetchedEnvelope[]> {
+    const query = { namespace, after: keyBefore(id).slice(0, id.length), max: 1, linearizable: true }
+    const offerOn = async (connection: Connection): Promise<FetchedEnvelope[]> => {
+      const [listed] = (await connection.envelopes?.(query))?.envelopes ?? []
+      if (listed?.offered === undefined || !equalBytes(envelopeIdOf(listed.fixed), id)) return []
+      return [decodeEnvelope({ fixed: listed.fixed, wraps: listed.offered.wraps })]
+    }
+    try {
+      return (await this.#singles.take(() => quorumRead(this.#log, 'quorum', offerOn))).flat()
+    } catch (error) {
+      // Replicas that cannot list envelopes have no rewraps.
+      if (errorCode(error) === 'ERR_UNIMPLEMENTED') return []
+      throw error
+    }
   }
 
   async #fetch(id: Uint8Array, namespace: string | undefined): Promise<FetchedEnvelope> {

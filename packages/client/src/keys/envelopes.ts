@@ -24,6 +24,7 @@ import {
 } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { commitContentKey, generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
 import {
   keyEnvelope,
   wrapInfo,
@@ -37,6 +38,7 @@ import {
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { withDeadline } from '../model/deadline.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
 import { keyringsOfSecrets } from './client-secret.ts'
 import { EnvelopeFetcher, envelopeIdOf, type FetchedEnvelope } from './envelope-fetcher.ts'
 import { secretOfVersion } from './key-shares.ts'
@@ -234,7 +236,7 @@ export class Envelopes {
     return this.#unwrapCount
   }
 
-  #fetchAndOpen(id: Uint8Array, log: OpenLog, namespace: string | undefined): Promise<CachedKey> {
+  async #fetchAndOpen(id: Uint8Array, log: OpenLog, namespace: string | undefined): Promise<CachedKey> {
     const { keyring, cluster } = this.#options
     const unwrap = ({ envelope, wraps }: FetchedEnvelope) =>
       this.#unwrapping.take(async () => {
@@ -247,7 +249,35 @@ export class Envelopes {
     const isStranger = ({ code, details }: CipherlogError) =>
       code === 'ERR_KEY_MISSING' &&
       !keyring.of('keyVersion', cluster).some(({ keyset }) => equalBytes(keyset, details['keyset'] as Uint8Array))
-    return this.#fetcherOf(log).fetchFor(id, namespace, unwrap, isStranger)
+    const fetcher = this.#fetcherOf(log)
+    try {
+      return await fetcher.fetchFor(id, namespace, unwrap, isStranger)
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_KEY_MISSING' || namespace === undefined || !(await this.#isReaderOf(namespace)))
+        throw error
+      // A confirmation only guards the deletion of the old wraps. The commitment shows whether a rewrap holds the right key.
+      for (const offer of await fetcher.offersOf(id, namespace)) {
+        try {
+          return await unwrap(offer)
+        } catch (problem) {
+          // The envelope's writer is not to blame for a wrong rewrap, and the next rewrap replaces it.
+          if (!isProblemOfValue(problem)) throw problem
+        }
+      }
+      throw error
+    }
+  }
+
+  /** Whether the keyring reads the current version of a namespace's keyset. It may have become a reader a moment ago. */
+  async #isReaderOf(namespace: string): Promise<boolean> {
+    const { keyring, cluster, view } = this.#options
+    const own = keyring.of('reader', cluster).map(({ signingKey }) => publicKeyOf(signingKey))
+    const isIn = ({ registry }: ProvenView): boolean => {
+      const keyset = registry.namespace(namespace)?.keyset
+      const readers = keyset === undefined ? [] : [...registry.keyset(keyset)!.readers.values()]
+      return readers.some(({ signingKey }) => own.some((key) => equalBytes(key, signingKey)))
+    }
+    return own.length > 0 && (isIn(view.current) || isIn(await view.refresh()))
   }
 
   #fetcherOf(log: OpenLog): EnvelopeFetcher {

@@ -9,8 +9,10 @@ export const listing =
   (log: TestLog): Dial =>
   (...args) => {
     const connection = log.dial(...args)
-    const envelopes: Connection['envelopes'] = async ({ after }) => {
+    const envelopes: Connection['envelopes'] = async ({ namespace, after }) => {
+      const { keyset } = log.ledger.registry.namespace(namespace)!
       for await (const { id, envelope, wraps, offered } of log.ledger.reads.envelopes(after)) {
+        if (!equalBytes(envelope.keyset, keyset)) continue
         return { envelopes: [{ fixed: encode(keyEnvelope, envelope), wraps, offered }], next: id }
       }
       return { envelopes: [], next: undefined }

@@ -5,6 +5,7 @@ import { suites, wraps as wrapsCodec, type Wrap } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import { Keyring } from '../keys/keyring.ts'
+import { acceptInvitation, requestToJoin } from '../operator/invitation.ts'
 import { Operator } from '../operator/operator.ts'
 import { memberOf } from '../operator/reader-keys.ts'
 import { envelopesNeeding, rewrapKeyset } from './rewrap.ts'
@@ -70,6 +71,52 @@ test('a handle drops the content keys of a version once it has proven that the v
   await operator.retireKeyVersion(keyset, 1)
   await operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
   expect([await fetchesOfGet(), await fetchesOfGet()]).toEqual([1, 0])
+})
+
+describe('a reader that has joined by a rotation, and may only read', () => {
+  const grants = [{ namespaces: '*', operations: ['read'] }]
+
+  async function joined() {
+    const { keyring, testLog } = world
+    const owner = await connect(keyring)
+    const operator = new Operator(owner, { signers: [testLog.genesis.operator], onWarning: () => undefined })
+    const own = new Keyring()
+    const { client, invitation } = await operator.invite(await requestToJoin(own, owner.cluster), { grants: [] })
+    await acceptInvitation(own, invitation)
+    const reader = await connect(own)
+    await owner.kv('orders').put('plain', 'of all')
+    await owner.kv('orders').put('personal', 'of ada', { subject: 'ada' })
+    await owner.log('audit').append('signed up', { subject: 'bob' })
+    const grant = async () => (await operator.setGrants(client, grants, { read: true })).given
+    expect(await grant()).toMatchObject([{ opensOlder: false }])
+    return { owner, reader, grant }
+  }
+
+  test('opens older values after one rewrap, and the old wraps stay', async () => {
+    const { owner, reader, grant } = await joined()
+    await expect(reader.kv('orders').get('plain')).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
+    expect(await owner.rewrap(world.keyset)).toMatchObject({ done: 0, unconfirmed: 3 })
+    expect(await reader.kv('orders').get('plain')).toMatchObject({ value: 'of all' })
+    expect(await reader.kv('orders').get('personal')).toMatchObject({ value: 'of ada' })
+    const { entries } = await reader.read({ namespace: 'audit' })
+    expect(entries.filter(({ op }) => op === 'append')).toMatchObject([{ value: 'signed up' }])
+    expect(await owner.envelopesUnder(world.keyset)).toEqual(new Map([[1, 3]]))
+    expect(await grant()).toMatchObject([{ opensOlder: true }])
+  })
+
+  test('takes no key from a wrong rewrap, and does not blame the writer', async () => {
+    const { owner, reader } = await joined()
+    await rewrapKeyset(owner, world.keyset, {}, { open: () => Promise.resolve(systemRandom.bytes(32)) })
+    await expect(reader.kv('orders').get('plain')).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
+  })
+
+  test('finds a rewrap that one replica hides', async () => {
+    const { owner, reader } = await joined()
+    await owner.rewrap(world.keyset)
+    const nothing = () => Promise.resolve({ envelopes: [], next: undefined })
+    Object.assign(reader.replicas.connection(reader.replicas.preferred), { envelopes: nothing })
+    expect(await reader.kv('orders').get('plain')).toMatchObject({ value: 'of all' })
+  })
 })
 
 describe('with two readers', () => {

@@ -139,6 +139,27 @@ export async function envelopesUnder(
   })
 }
 
+/** Whether a content key is encrypted for none but these versions of its keyset, even by a rewrap that is not confirmed. */
+export async function hasEnvelopesOnlyUnder(
+  { view }: Pick<Cipherlog, 'view'>,
+  keyset: Uint8Array,
+  keyEpochs: readonly number[],
+): Promise<boolean> {
+  const { registry } = await view.refresh()
+  const namespace = registry.namespaces().find((each) => equalBytes(each.keyset, keyset))
+  if (namespace === undefined) return false
+  const isOnlyUnder = (wraps: Uint8Array) =>
+    decode(wrapsCodec, wraps).every(({ wrapEpoch }) => keyEpochs.includes(wrapEpoch))
+  const isClosed = ({ copies, offered }: StoredEnvelope) =>
+    copies.some(({ wraps }) => isOnlyUnder(wraps)) && (offered === undefined || isOnlyUnder(offered.wraps))
+  return view.logs.unlessEnded(async () => {
+    for (const log of await view.logs.newestOf()) {
+      for await (const page of envelopePages(log, namespace.name)) if (page.some(isClosed)) return true
+    }
+    return false
+  })
+}
+
 /** The number of content keys that would be lost with a key version. Damaged envelopes count only beside sound ones. */
 export function envelopesNeeding(
   { view }: Pick<Cipherlog, 'view'>,

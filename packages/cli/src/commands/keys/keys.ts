@@ -237,7 +237,7 @@ export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, da
     ...(unconfirmed === 0
       ? []
       : [
-          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open, and new readers may not. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
+          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open. New readers can open the values already. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
         ]),
     ...(lacking === 0
       ? []

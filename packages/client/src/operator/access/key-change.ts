@@ -9,6 +9,7 @@ import { readPolicies, suites, type Grant, type KeysetMember, type NamespaceDefi
 import { decodeKeyEvent, findGrant, readersOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
+import { hasEnvelopesOnlyUnder } from '../../values/rewrap.ts'
 import type { EventSender } from '../event-sender.ts'
 import { namespacesOf } from '../kit/coverage.ts'
 import type { Operator } from '../operator.ts'
@@ -168,13 +169,18 @@ export class KeyChange {
       return { opensOlder: false, older }
     }
     const cannot = `${this.#name} cannot open ${isOfValues ? 'older values' : 'sums with older amounts'} of ${namespaces.join(', ')}.`
-    if (suite === suites.bfv2048) return advise(`${cannot} Only an invitation can give it their keys.`)
+    // Both roles in a rekey of vectors need the old key, so the client can take neither.
+    const others = [...entry.readers.values()].filter((reader) => !this.#isIt(reader))
+    if (suite === suites.bfv2048 || (suite === suites.bfv4096 && others.length < 2)) {
+      return advise(
+        `${cannot} Only an invitation can give it their keys: pass a new request of its \`cipherlog join\` to \`cipherlog clients add --read\`. Replace a client that runs from a secret.`,
+      )
+    }
     const older = `cipherlog keys ${isOfValues ? 'rewrap' : 'rekey'} ${namespaces[0]}`
     const hasIndexes = namespaces.some((name) => this.#registry.indexesOf(name)?.definitions !== undefined)
     const until = hasIndexes ? ' Until then it can neither write nor look up where there are indexes.' : ''
-    const second = isOfValues
-      ? `, and have a second reader confirm that by the same command. ${this.#name} can do so if it has the grant envelope there: in its folder, or in an empty one with its CIPHERLOG_SECRET`
-      : ''
+    const second =
+      suite === suites.bfv4096 ? ' together with a second reader of the older keys, or invite it again' : ''
     return advise(`${cannot} If it should, run \`${older}\`${second}.${until}`, older)
   }
 
@@ -184,9 +190,7 @@ export class KeyChange {
     // A keyset that exists only in a draft has no data.
     if (lacking.length === 0 || log.view.current.registry.keyset(entry.id) === undefined) return false
     try {
-      if (entry.suite === suites.hpkeXwing) {
-        return [...(await log.envelopesUnder(entry.id)).keys()].some((keyEpoch) => lacking.includes(keyEpoch))
-      }
+      if (entry.suite === suites.hpkeXwing) return await hasEnvelopesOnlyUnder(log, entry.id, lacking)
       for (const keyEpoch of lacking) if ((await log.sumsUnder(entry.id, keyEpoch)).length > 0) return true
       return false
     } catch (error) {

@@ -3,10 +3,10 @@ import { CipherlogError, errorCode, RefusedError, toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { Cipherlog } from '../../cipherlog.ts'
 import { testWorld } from '../../fixtures/test-world.fixture.ts'
 import { secretOfVersion } from '../../keys/key-shares.ts'
 import { Keyring } from '../../keys/keyring.ts'
+import { listing } from '../../values/rewrap.fixture.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import { Operator } from '../operator.ts'
 import { requestToOperate } from '../operators.ts'
@@ -36,7 +36,7 @@ async function scene(grants: Grant[]) {
     pay,
     emitted: () => emit.mock.calls.map(([, options]) => (options as { code: string }).code),
     operatorWith: async (keyring: Keyring) =>
-      new Operator(await world.connect({ keyring }), { signers: [testLog.genesis.operator] }),
+      new Operator(await world.connect({ keyring, dial: listing(testLog) }), { signers: [testLog.genesis.operator] }),
     async opened(): Promise<string[]> {
       const { registry } = testLog.ledger
       const names = []
@@ -90,10 +90,9 @@ test.each([
 })
 
 test('setGrants() gives a key only with read, and one that opens more only with force', async () => {
-  const { operator, client, opened, testLog } = await scene([])
-  // The log of this test cannot list envelopes.
-  const listing = vi.spyOn(Cipherlog.prototype, 'envelopesUnder').mockResolvedValue(new Map([[1, 1]]))
-  onTestFinished(() => listing.mockRestore())
+  const { operatorWith, keyring, connect, client, opened, testLog } = await scene([])
+  const operator = await operatorWith(keyring)
+  await (await connect()).kv('pay').put('old', 1)
   expect(codesOf(await operator.setGrants(client, reading('pay')))).toEqual(['grant-without-key'])
   const { head } = testLog.ledger.registry
   await expect(operator.setGrants(client, reading('orders'), { read: true })).rejects.toThrow('also opens audit')
@@ -103,6 +102,15 @@ test('setGrants() gives a key only with read, and one that opens more only with 
   expect(await opened()).toEqual(['orders', 'audit'])
   const { given } = await operator.setGrants(client, reading('pay'), { read: true })
   expect([await opened(), given]).toMatchObject([['pay'], [{ opensOlder: false, older: 'cipherlog keys rewrap pay' }]])
+})
+
+test('setGrants() advises an invitation for older vectors that only one other reader opens', async () => {
+  const { operator, client, keyring, connect } = await scene([])
+  await operator.ensureNamespace({ name: 'load', machine: 'vector', vector: { length: 2, maxAbs: 9, maxCount: 9 } })
+  await (await connect({ keyring })).vector('load').add([1, 2])
+  const { given, warnings } = await operator.setGrants(client, reading('load'), { read: true })
+  expect(given).toMatchObject([{ opensOlder: false, older: undefined }])
+  expect(warnings.find(({ code }) => code === 'older-data-closed')!.message).toContain('Only an invitation')
 })
 
 test('setGrants() refuses a misspelt option that would have kept a key or a grant, and changes nothing', async () => {
@@ -116,9 +124,6 @@ test('setGrants() refuses a misspelt option that would have kept a key or a gran
 test('a grant that returns without its key prints a warning, and both remedies in it work', async () => {
   const { operatorWith, keyring, client, opened, emitted } = await scene(reading('pay'))
   const operator = await operatorWith(keyring)
-  // The log of this test cannot list envelopes.
-  const listing = vi.spyOn(Cipherlog.prototype, 'envelopesUnder').mockResolvedValue(new Map())
-  onTestFinished(() => listing.mockRestore())
   await operator.setGrants(client, [])
   const { warnings } = await operator.setGrants(client, reading('pay'))
   expect([await opened(), emitted()]).toEqual([[], ['grant-without-key']])
