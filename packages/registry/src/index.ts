@@ -50,6 +50,7 @@ export {
   type SuccessorParts,
 } from './verify/group-orders.ts'
 export type { GroupSettings, NodeEntry } from './events/check-groups.ts'
+export { findEventTime } from './verify/event-time.ts'
 export { openPolicyChain, PolicyView, type PolicySet } from './verify/policy-chain.ts'
 export { isLostLeaf, isLostTree, openRescuedEnd, rescuedNote, tailOf, type Restores } from './verify/rescued-end.ts'
 export { policyChainBytesMax } from '@cipherlog/format/policy-chain'

@@ -1,7 +1,9 @@
 /** What the page proves about a cluster, against logs in memory that tell the truth, and others. */
-import { CipherlogError, decode, encode } from '@cipherlog/core'
-import { Operator } from '@cipherlog/client/operator'
+import { CipherlogError, concatBytes, decode, encode } from '@cipherlog/core'
+import { Keyring } from '@cipherlog/client'
+import { Operator, signRequest } from '@cipherlog/client/operator'
 import { batchRecord, type KeyOperation } from '@cipherlog/format'
+import { parseTilePath } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import type { TestLog } from '../../../packages/client/src/fixtures/test-log.fixture.ts'
@@ -122,6 +124,32 @@ test('wrong hashes from the node with the largest tree are not blamed on another
   await expect(proof.check(behind)).rejects.not.toBeInstanceOf(CipherlogError)
   await write(() => connect({ identity }), 'c')
   await expect(proof.check(wrong)).rejects.toMatchObject({ code: 'ERR_VERIFY_INCLUSION' })
+})
+
+test('the time of a key event is that of its leaf, however long the event was valid', async () => {
+  const { testLog, operator, keyset, identity, connect } = await testWorld()
+  const request = await operator.draft((drafting) => drafting.setKeyRules(keyset, { rotateAfterMs: 1000 }))
+  await write(() => connect({ identity }), ...Array.from({ length: 150 }, (_, i) => `name ${i}`))
+  testLog.clock.time += 3_600_000
+  const signer = new Keyring([{ type: 'operator', cluster: testLog.trustPolicy.cluster, ...testLog.genesis.operator }])
+  const [{ number }] = (await operator.submitSigned([signRequest(request, signer)])) as unknown as [{ number: number }]
+  testLog.clock.time += 3_600_000
+  await write(() => connect({ identity }), 'later')
+  const connection = testLog.dial(testLog.endpoints[0]!, () => undefined)
+  const trailFile = async (path: string) => {
+    const tile = parseTilePath(path)
+    if (tile.kind !== 'entries') return connection.tile(path)
+    const leaves = Array.from({ length: tile.width }, (_, i) => connection.leaf(tile.index * 256 + i))
+    const entries = (await Promise.all(leaves)).flatMap(({ record }) => [
+      Uint8Array.of(record.length >> 8, record.length),
+      record,
+    ])
+    return concatBytes(...entries)
+  }
+  const proof = new RootProof(testLog.trustPolicy, memoryStore())
+  await proof.check(nodeOf(testLog, { trailFile }))
+  expect([await proof.findTime(number), await proof.findTime(number)]).toEqual([true, false])
+  expect(proof.timeOf(number)).toBe(testLog.ledger.registry.keyset(keyset)!.rules!.since)
 })
 
 test('a lagging node does not roll back the known key events', async () => {

@@ -1,6 +1,9 @@
+import { CipherlogError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import type { KeyAge } from './key-ages.ts'
+import { Keyring } from '../keys/keyring.ts'
+import { signRequest } from '../operator/signing-requests.ts'
+import { keyAges, type KeyAge } from './key-ages.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 
@@ -25,6 +28,43 @@ test('onKeyDue warns a writer each hour while a key is due, and again when the k
   await expect.poll(() => told.slice(1)).toMatchObject([{ day: 91, key: { hasEnded: false } }])
   await expect(writeOn(100)).rejects.toMatchObject({ code: 'ERR_REJECTED_EPOCH' })
   await expect.poll(() => told.slice(2)).toMatchObject([{ day: 100, key: { keyset, keyEpoch: 1, hasEnded: true } }])
+})
+
+/** A key that a signing request has activated on its third day, after other writes. */
+async function signedRotation() {
+  const world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { operator, keyring, keyset, testLog, connect } = world
+  await operator.setKeyRules(keyset, { rotateAfterMs: 30 * day, endAfterMs: day })
+  const request = await operator.draft((drafting) => drafting.rotateKey({ keyset, readers: [keyring], graceMs: 0 }))
+  const writer = await connect()
+  for (let i = 0; i < 40; i++) await writer.log('audit').append(i)
+  testLog.clock.time += 2 * day
+  const signer = new Keyring([{ type: 'operator', cluster: testLog.trustPolicy.cluster, ...testLog.genesis.operator }])
+  await operator.submitSigned([signRequest(request, signer)])
+  for (let i = 0; i < 10; i++) await writer.log('audit').append(i)
+  const { activatedAt, endsAt } = testLog.ledger.registry.keyset(keyset)!.current
+  return { ...world, times: { dueAt: activatedAt! + 30 * day, endsAt } }
+}
+
+test.each([false, true])('a key of a signing request is due when the log says so (groups: %s)', async (hasGroups) => {
+  const { operator, testLog, connect, times } = await signedRotation()
+  if (hasGroups) await operator.enableGroups()
+  testLog.clock.time = times.dueAt - 60_000
+  expect(await keyAges(await connect())).toMatchObject([{ keyEpoch: 2, isDue: false, ...times }])
+  testLog.clock.time = times.dueAt
+  const told: KeyAge[] = []
+  await connect({ onKeyDue: (key) => void told.push(key) })
+  await expect.poll(() => told).toMatchObject([{ keyEpoch: 2, isDue: true, hasEnded: false, ...times }])
+})
+
+test('the time of a key is estimated only while no replica has the leaf of its activation', async () => {
+  const { testLog, connect, times } = await signedRotation()
+  const [log, { intercept }] = [await connect(), testLog]
+  testLog.intercept = ({ method }, answer) =>
+    method === 'receipt' ? Promise.reject(new CipherlogError('ERR_NOT_FOUND', 'No such leaf.')) : answer()
+  expect((await keyAges(log))[0]!.dueAt).toBeGreaterThan(times.dueAt)
+  testLog.intercept = intercept
+  expect(await keyAges(log)).toMatchObject([times])
 })
 
 test('an application that is operator and reader replaces its keys by itself', async () => {

@@ -9,17 +9,20 @@ import {
   decodeKeyEvent,
   dueAt,
   endsAt,
+  findEventTime,
   isDueByUse,
   type KeysetEntry,
   type KeyVersionEntry,
   type Registry,
 } from '@cipherlog/registry'
 import type { Identity } from '../keys/identity.ts'
-import { keyMissing, noResult } from '../model/errors.ts'
+import { noResult } from '../model/errors.ts'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
 import type { Replicas } from '../transport/replicas.ts'
+import { generationOfOrigin } from './positions.ts'
 import type { RegistryView } from './registry-view.ts'
+import { fetchRecord } from './stored-command.ts'
 
 /** An event is applied within this log time, or refused. */
 export const eventMsMax = 600_000
@@ -117,21 +120,49 @@ async function timesOf(
   return { dueAt: dueAt(keyset, version), endsAt: endsAt(keyset, version) }
 }
 
+/** With more requests in flight, a replica could look frozen. */
+const receiptsAtOnceMax = 16
+
+/** The proven times of key events for each connection, by the digest of the event. */
+const knownTimes = new WeakMap<RegistryView, Map<string, number>>()
+
 /**
- * The approximate time at which a key event was applied. A client knows the order of proven events but not their times.
- * However, each event carries its expiry, which is ten minutes later, or up to a week later if operators signed on
- * several machines.
+ * The log time at which a key event was applied. If no replica serves its leaf, as after a fast restore, the time is estimated
+ * from the event's expiry. That is up to a week late for a signing request.
  */
-async function timeOf({ view, replicas }: Pick<KeyLog, 'view' | 'replicas'>, number: number): Promise<number> {
+async function timeOf(log: KeyLog, number: number): Promise<number> {
+  const { view } = log
   const { registry } = view.current
-  return replicas.read(async (connection) => {
-    const [signed] = await connection.keyEvents(number, 1)
-    const opened = signed === undefined ? undefined : decodeKeyEvent(signed)
-    if (opened === undefined || !equalBytes(opened.digest, registry.eventDigest(number)!)) {
-      throw keyMissing(`key event ${number}`)
-    }
-    return opened.event.notAfter - eventMsMax
-  })
+  if (!knownTimes.has(view)) knownTimes.set(view, new Map())
+  const [times, id] = [knownTimes.get(view)!, toHex(registry.eventDigest(number)!)]
+  const signed = registry.signedEvent(number)
+  const time = times.get(id) ?? (await provenTimeOf(log, signed).catch(noResult))
+  if (time === undefined) return decodeKeyEvent(signed).event.notAfter - eventMsMax
+  times.set(id, time)
+  return time
+}
+
+async function provenTimeOf(log: KeyLog, signed: Uint8Array): Promise<number | undefined> {
+  const { policy, checkpoint } = log.view.current
+  const restored = policy.groupStarts.map(({ start }) => ({ origin: start.oldOrigin, size: start.end.treeSize }))
+  for (const { origin, size } of [checkpoint, ...restored.toReversed()]) {
+    const generation = generationOfOrigin(policy, origin)!
+    const time = await findEventTime(signed, {
+      size,
+      recordsFrom: (first) => provenRecords(log, generation, first, size),
+    })
+    if (time !== undefined) return time
+  }
+  return undefined
+}
+
+/** Reads receipts, because the root log of a cluster with many logs streams no leaves. Most batches are short. */
+async function* provenRecords({ view, replicas }: KeyLog, generation: number, first: number, size: number) {
+  const recordAt = async (index: number) =>
+    (await replicas.read((connection) => fetchRecord(view, connection, { index, generation }))).record
+  for (let [next, count] = [first, 1]; next < size; next += count, count = Math.min(2 * count, receiptsAtOnceMax)) {
+    yield* await Promise.all(Array.from({ length: Math.min(count, size - next) }, (_, i) => recordAt(next + i)))
+  }
 }
 
 const pollMs = 60_000

@@ -8,11 +8,24 @@ import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'
 import { tableView } from '../shell/table.ts'
 import { countOfText, dateText } from '../shell/text.ts'
+import type { RootProof } from '../watch/root-proof.ts'
 import { accessView } from './access-view.ts'
 import { clientRights, keyLives, type ClientRights } from './key-lives.ts'
 import { lifeView } from './life-view.ts'
 
 export function mountKeys(element: HTMLElement, shell: Shell): void {
+  let isSearching = false
+  /** Replaces the estimated times of these events, one after the other. */
+  const findTimes = async (proof: RootProof, events: ReadonlySet<number>): Promise<void> => {
+    if (isSearching) return
+    isSearching = true
+    for (const event of events) {
+      if (element.hidden) break
+      // A node may lack old leaves. The estimate stays then, and the next drawing tries again.
+      if (await proof.findTime(event).catch(() => false)) draw()
+    }
+    isSearching = false
+  }
   const draw = (): void => {
     if (element.hidden) return
     const proof = shell.watch?.proof
@@ -26,14 +39,16 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
       return
     }
     const { registry } = proven
-    const lives = keyLives(registry, (event) => proof.timeOf(event))
+    const shown = new Set<number>()
+    const timeOf = (event: number) => (shown.add(event), proof.timeOf(event))
+    const lives = keyLives(registry, timeOf)
     const now = proven.batchRecord.logTime
     render(
       html`<h1>Keys and clients</h1>
         <p class="about">From ${countOfText(registry.head.number + 1, 'key event')}, each verified in this browser.</p>
         <section aria-labelledby="keys-title">
           <h2 id="keys-title">Keys and rotation</h2>
-          ${nameKeyView(registry, (event) => proof.timeOf(event))}
+          ${nameKeyView(registry, timeOf)}
           ${
             lives.length === 0
               ? html`<p>There are no keys yet.</p>`
@@ -52,6 +67,7 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
         </section>`,
       element,
     )
+    void findTimes(proof, shown)
   }
   shell.onChange(draw)
   draw()

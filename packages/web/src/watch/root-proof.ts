@@ -5,9 +5,10 @@
 import { decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
 import type { PublishedCheckpoint } from '@cipherlog/api'
 import { batchRecord as batchRecordCodec, type BatchRecord, type TrustPolicy } from '@cipherlog/format'
-import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
+import { leafHash, tileWidthMax, verifyInclusion } from '@cipherlog/merkle/verify'
 import {
   decodeKeyEvent,
+  findEventTime,
   openPolicyChain,
   verifyRegistryProof,
   type PolicyView,
@@ -16,6 +17,8 @@ import {
 } from '@cipherlog/registry'
 import type { TextStore } from '../shell/pinned-trust.ts'
 import { checkEventsAhead, checkGenesisAhead } from './check-ahead.ts'
+import { folderOf, knownLogs } from './known-logs.ts'
+import { provenRecords } from './log-ends.ts'
 import type { NodeClient } from './node-client.ts'
 import { SeenTrees } from './seen-trees.ts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
@@ -46,7 +49,11 @@ export class RootProof {
   /** Also holds the trees of groups. */
   readonly trees: SeenTrees
   #proven: Proven | undefined
+  /** The node that has shown it. */
+  #node: ProofSource | undefined
   #policyChain: Uint8Array | undefined
+  /** The log times of the events that were searched for; undefined if no leaf has these signed bytes. */
+  readonly #times = new WeakMap<Uint8Array, number | undefined>()
   /** Signed, the genesis first. */
   #events: readonly Uint8Array[] = []
   /** Checks one node at a time, so that the next can reuse the result. */
@@ -64,13 +71,39 @@ export class RootProof {
   }
 
   /**
-   * Estimates when a key event was applied, in milliseconds, from its deadline, which is usually ten minutes later.
-   * Undefined if the event is not verified.
+   * When a key event was applied, in milliseconds. Until {@link findTime} has found its leaf, this is an estimate from its
+   * deadline, which is usually ten minutes later. Undefined if the event is not verified.
    */
   timeOf(event: number): number | undefined {
     if (event === 0) return this.#proven?.registry.genesis.createdAt
     const signed = this.#events[event]
-    return signed && decodeKeyEvent(signed).event.notAfter - eventMsMax
+    return signed && (this.#times.get(signed) ?? decodeKeyEvent(signed).event.notAfter - eventMsMax)
+  }
+
+  /**
+   * Searches the root logs for the leaf of a key event, once.
+   * @returns whether {@link timeOf} has changed.
+   * @throws any error of fetching. The caller retries later.
+   */
+  async findTime(event: number): Promise<boolean> {
+    const [signed, proven, node] = [this.#events[event], this.#proven, this.#node]
+    if (signed === undefined || proven === undefined || node === undefined || this.#times.has(signed)) return false
+    const [current, ...restored] = knownLogs(proven, [], [])
+    for (const log of [current!, ...restored.toReversed()]) {
+      const trailFile = (path: string) => node.trailFile(log === current ? path : `${folderOf(log.origin)}/${path}`)
+      const recordsFrom = async function* (leaf: number) {
+        for (let tile = Math.floor(leaf / tileWidthMax); tile * tileWidthMax < log.size; tile++) {
+          const records = await provenRecords({ node: { trailFile }, checkpoint: log }, tile)
+          yield* records.slice(Math.max(0, leaf - tile * tileWidthMax))
+        }
+      }
+      const time = await findEventTime(signed, { size: log.size, recordsFrom })
+      if (time === undefined) continue
+      this.#times.set(signed, time)
+      return true
+    }
+    this.#times.set(signed, undefined)
+    return false
   }
 
   /**
@@ -94,6 +127,7 @@ export class RootProof {
       (policy.generation === last.policy.generation && checkpoint.size >= last.checkpoint.size)
     if (isNewest) {
       this.#proven = proven
+      this.#node = node
       this.#policyChain = published.policyChain
     }
     return checkpoint
