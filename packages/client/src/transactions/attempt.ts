@@ -268,7 +268,9 @@ export class Attempt {
     return entries
       .filter(({ read }) => read !== undefined)
       .map(async ({ kv, name, found }) => {
-        const check = await Kv.commandOf(kv, 'check', name, noContent, { ifPosition: found?.position })
+        // The subject ties the check to the writes that may hold a copy of the value.
+        const read = { ifPosition: found?.position, subjectId: found?.subjectId }
+        const check = await Kv.commandOf(kv, 'check', name, noContent, read)
         // Writers no longer keep the entry once its index is dropped or rebuilt.
         const indexes = this.#indexEvents.get(kv.namespace)
         return indexes === undefined ? check : { ...check, args: { ...check.args, indexes } }

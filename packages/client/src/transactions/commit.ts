@@ -13,12 +13,14 @@ import { logEnded } from '../model/errors.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
+import { withoutEffect } from '../write/delivery.ts'
 import { doneOf, provenReceipt } from '../write/done.ts'
 import { sizeOf } from '../write/seal-bundle.ts'
 import { isIndexed } from '../write/seal-context.ts'
+import type { SealedWrite } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import { namesMax, tooManyNames, type Commands } from './attempt.ts'
-import { Conflict, conflictOf, outcomeUnknown, withoutEffect, type Committed, type Part } from './outcomes.ts'
+import { Conflict, conflictOf, outcomeUnknown, type Committed, type Part } from './outcomes.ts'
 import { SharedCommits } from './shared-commits.ts'
 
 /** Room for the fields of a bundle beside its commands, and for the descriptor of a transaction. */
@@ -44,33 +46,36 @@ export class Committer {
     const { all, writeCount } = own.all.some(({ place }) => isIndexed(registry, place))
       ? await (await this.#writer.indexes).withEntries(own, deadline)
       : own
-    const indexesByLog = await this.#divide(all, deadline)
-    const isOneLog = indexesByLog.size === 1
-    const parts = await Promise.all(
-      [...indexesByLog].map(async ([log, indexes]): Promise<Part> => {
-        const commands = indexes.map((index) => all[index]!)
-        const writes = commands.map((write, i) =>
-          isOneLog && i === 0 && all.length > 1 ? { ...write, args: { ...write.args, atomic: all.length } } : write,
-        )
-        const sealed = await this.#writer.seal(writes, { log, isAtomic: !isOneLog, deadline })
-        return { log, sealed, commands, indexes }
-      }),
+    const logs = await this.#logsOf(all, deadline)
+    const isOneLog = logs.every((log) => log === logs[0])
+    const writes = all.map((write, i) =>
+      isOneLog && i === 0 && all.length > 1 ? { ...write, args: { ...write.args, atomic: all.length } } : write,
     )
+    let sealed: SealedWrite[]
+    try {
+      sealed = await this.#writer.seal(writes, logs, { isAtomic: !isOneLog, deadline })
+    } catch (error) {
+      if (errorCode(error) === logEnded) return new Conflict('ended')
+      throw error
+    }
+    const parts = [...new Set(logs)].map((log): Part => {
+      const indexes = [...logs.keys()].filter((index) => logs[index] === log)
+      return { log, sealed: indexes.map((i) => sealed[i]!), commands: indexes.map((i) => all[i]!), indexes }
+    })
     const bytes = this.#checkedSize(parts)
     if (isOneLog) return this.#inOneLog(parts[0]!, { writeCount, isBulk: own.isBulk }, deadline)
     return this.#acrossGroups.commit({ parts, writeCount, bytes, deadline }, mayShare)
   }
 
-  /** The indexes of the commands for each log. */
-  async #divide(all: readonly AtomicWrite[], deadline: Deadline | undefined): Promise<Map<OpenLog, number[]>> {
+  /** The log of each command. */
+  async #logsOf(all: readonly AtomicWrite[], deadline: Deadline | undefined): Promise<OpenLog[]> {
     const { view, contexts } = this.#writer
-    const indexesByLog = new Map<OpenLog, number[]>()
-    for (const [index, { namespace, place }] of all.entries()) {
+    const logs: OpenLog[] = []
+    for (const { namespace, place } of all) {
       const routingKey = () => routingKeyOf(namespace, place.key)
-      const log = view.logs.at(routingKey) ?? (await contexts.beforeSending(deadline, () => view.logs.find(routingKey)))
-      if (indexesByLog.get(log)?.push(index) === undefined) indexesByLog.set(log, [index])
+      logs.push(view.logs.at(routingKey) ?? (await contexts.beforeSending(deadline, () => view.logs.find(routingKey))))
     }
-    return indexesByLog
+    return logs
   }
 
   /** The limit is that of one part, so that a split or a merge does not decide whether a transaction fits. */
@@ -120,6 +125,6 @@ export class Committer {
         throw outcomeUnknown(error)
       })
     }
-    return conflictOf(this.#writer, part, outcomes)
+    return conflictOf(this.#writer, part, outcomes, deadline)
   }
 }

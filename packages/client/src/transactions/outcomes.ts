@@ -1,12 +1,13 @@
 /** The ends of an attempt to commit, in one log and across groups. */
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { verdictName, verdicts } from '@cipherlog/format'
-import type { CallOptions } from '../model/deadline.ts'
+import type { CallOptions, Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
 import type { Done } from '../write/done.ts'
+import { warnOfCopies } from '../write/erasure-guard.ts'
 import type { SealedWrite } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 
@@ -59,7 +60,9 @@ export async function conflictOf(
   writer: Writer,
   { sealed, commands, indexes }: Part,
   outcomes: readonly CommandOutcome[],
+  deadline: Deadline | undefined,
 ): Promise<Conflict> {
+  await warnOfCopies(sealed, outcomes, deadline)
   let conflict: Conflict | undefined
   for (const [i, outcome] of outcomes.entries()) {
     const { log, verdict, leaf, command } = outcome
@@ -89,14 +92,4 @@ export function appendsUnconfirmed({ id }: Committed, cause: unknown): ProposalO
     'The transaction has committed, but a group has not confirmed its appends, so later appends may come before them. Do not run it again. To keep the order, read each of its partitions before you append to it.',
   )
   return Object.assign(error, { cause, details: { committed: true, transaction: id } })
-}
-
-/** The error for a part without an answer, if that part alone cannot change a value. */
-export function withoutEffect(error: unknown): unknown {
-  if (!(error instanceof ProposalOutcomeUnknownError)) return error
-  const { cause } = error
-  if (cause instanceof CipherlogError && ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(cause.code)) return cause
-  const message =
-    'A log has not answered in time, so the transaction has not committed and nothing was written. Try again.'
-  return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
 }

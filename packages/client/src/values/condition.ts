@@ -12,6 +12,7 @@ import { isGone } from '../read/proven-put.ts'
 import { factsOf, type Reader } from '../read/reader.ts'
 import type { Logs } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
+import { neverHolds } from '../write/erasure-guard.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
@@ -76,9 +77,6 @@ export function conditionOf(
   }
   return { position: { generation, leaf, command }, otherKey }
 }
-
-/** The position of the genesis, which no value has. The log thus rejects the write, wherever its keys are by then. */
-const neverHolds: Condition = { position: { generation: 0, leaf: 0, command: 0 } }
 
 /**
  * Rewrites a condition so that the log can check it. After a rotation of the name key, the old value may be in another

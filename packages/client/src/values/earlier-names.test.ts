@@ -1,5 +1,7 @@
 /** A name key that is replaced in a cluster with many logs: names under the two keys stand in different ones. */
-import { entryKinds } from '@cipherlog/format'
+import type { Proposal } from '@cipherlog/api'
+import { decode } from '@cipherlog/core'
+import { commandBundle, entryKinds, signedCommandBundle } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
@@ -22,6 +24,10 @@ beforeEach(async () => {
   ;[ada, ben] = [await connect(), await connect()]
 })
 afterEach(() => Promise.all([ada!.close(), ben!.close()]))
+
+const hasValue = ({ kind, signed }: Proposal): boolean =>
+  kind === entryKinds.commandBundle &&
+  decode(commandBundle, decode(signedCommandBundle, signed)[0]).heads.some(({ op }) => op !== 'envelope')
 
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
@@ -90,12 +96,12 @@ describe('under rules 5, a write that depends on a value under the earlier key',
     await replaceNameKey()
   })
 
-  /** Runs `meanwhile` before the next bundle reaches the group of the new key. */
+  /** Runs `meanwhile` before the next bundle with a value reaches the group of the new key. */
   function beforeNextBundle(meanwhile: () => Promise<unknown>): void {
     const { testLog } = world
     const { intercept } = testLog
     testLog.intercept = async ({ group, method, args }, next) => {
-      if (group === upper && method === 'propose' && (args[0] as { kind: number }).kind === entryKinds.commandBundle) {
+      if (group === upper && method === 'propose' && hasValue(args[0] as Proposal)) {
         testLog.intercept = intercept
         await meanwhile()
       }

@@ -36,6 +36,7 @@ import { subjectAndExpiryAfter, updateOptionKinds, type UpdateOptions } from '..
 import type { WriteCallOptions, WriteTarget } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
+import { ValueBasis } from './basis.ts'
 import {
   withCheckableCondition,
   conditionOf,
@@ -123,8 +124,8 @@ type KvOperation = 'put' | 'delete' | 'check'
 type WithSubject<T> = T & Pick<WriteTarget, 'findSubject'>
 
 interface KvWrite extends AtomicWrite {
-  /** The position that its condition names, if it has one. */
-  readonly ifPosition: string | undefined
+  /** The value that its condition names, if it has one. */
+  readonly basis: ValueBasis | undefined
   /** Whether the log can check its condition only after a read. */
   readonly needsRead: boolean
 }
@@ -539,7 +540,11 @@ export class Kv<T = Value> {
     const { ifPosition } = options
     const needsRead =
       condition !== undefined && (this.#unknownLogOf(ifPosition) !== undefined || this.#mayBeElsewhere(condition))
-    return { namespace, partition, name, place, content, args, now, ifPosition, needsRead }
+    const basis =
+      ifPosition === undefined
+        ? undefined
+        : new ValueBasis({ reader: this.#reader, writer: this.#writer }, this, name, ifPosition)
+    return { namespace, partition, name, place, content, args, now, basis, needsRead }
   }
 
   #checkMayRemove(): void {
@@ -554,7 +559,7 @@ export class Kv<T = Value> {
 
   /** The write with a condition that the log can check. */
   #asChecked(write: KvWrite): AtomicWrite | Promise<AtomicWrite> {
-    const origin = this.#unknownLogOf(write.ifPosition)
+    const origin = this.#unknownLogOf(write.basis?.position)
     if (origin !== undefined) return this.#writer.view.logs.require(origin).then(() => this.#asChecked(write))
     const condition = write.args?.condition
     if (condition === undefined || !this.#mayBeElsewhere(condition)) return write

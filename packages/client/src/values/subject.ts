@@ -109,21 +109,31 @@ export async function eraseSubject(writer: Writer, subject: string, options: Cal
  * The blinded subject of a name's value, for its deletion. Undefined if there is no value with a subject, or if this
  * client cannot look it up. Such a client may still delete.
  */
-export async function subjectOfValue(
+export function subjectOfValue(
   { reader, writer }: { readonly reader: Reader; readonly writer: Writer },
   scope: NameScope,
   name: string,
   deadline: Deadline | undefined,
 ): Promise<Uint8Array | undefined> {
+  return ifReadable(writer, scope, deadline, async () => {
+    const newest = await reader.newestByQuorum(scope, name)
+    return newest === undefined || isGone(newest.put) ? undefined : reader.subjectOf(newest.put)
+  })
+}
+
+/** Runs a read that a write depends on. Undefined if this client cannot make it. */
+export async function ifReadable<T>(
+  writer: Writer,
+  scope: NameScope,
+  deadline: Deadline | undefined,
+  read: () => Promise<T>,
+): Promise<T | undefined> {
   const mayRead = ({ registry, batchRecord }: ProvenView): boolean =>
     registry.namespace(scope.namespace)?.readPolicy === readPolicies.public ||
     registry.grantFor(writer.client, scope.namespace, 'read', batchRecord.logTime) !== undefined
   if (!mayRead(writer.view.current)) return undefined
   try {
-    return await writer.contexts.beforeSending(deadline, async () => {
-      const newest = await reader.newestByQuorum(scope, name)
-      return newest === undefined || isGone(newest.put) ? undefined : reader.subjectOf(newest.put)
-    })
+    return await writer.contexts.beforeSending(deadline, read)
   } catch (error) {
     // The keyring may lack an earlier name key.
     if (isErasure(error) || isProblemOfValue(error)) return undefined

@@ -265,3 +265,12 @@ export function outcomeUnknown(last: CipherlogError): ProposalOutcomeUnknownErro
   )
   return Object.assign(error, { cause: last })
 }
+
+/** The error for a proposal without an answer, if that proposal alone cannot change a value. */
+export function withoutEffect(error: unknown): unknown {
+  if (!(error instanceof ProposalOutcomeUnknownError)) return error
+  const { cause } = error
+  if (cause instanceof CipherlogError && ['ERR_TIMEOUT', 'ERR_ABORTED'].includes(cause.code)) return cause
+  const message = 'A log has not answered in time, so nothing was written. Try again.'
+  return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+}

@@ -24,6 +24,7 @@ import {
   type ActiveVersion,
 } from '../verify/namespaces.ts'
 import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
+import { needsGuard } from './erasure-guard.ts'
 import { HeadTemplate } from './head-template.ts'
 import type { Command } from './seal-bundle.ts'
 import type { SealedCommand } from './session.ts'
@@ -66,7 +67,7 @@ export class SealContexts {
 
   /** The write with the context of an earlier one. Undefined if anything must be looked up first. */
   resolveIfReady(write: Write): ResolvedWrite | undefined {
-    if (write.needsRead === true || write.place.findSubject !== undefined) return undefined
+    if (write.needsRead === true || write.place.findSubject !== undefined || needsGuard(write)) return undefined
     const context = this.#cached(write.place)
     if (context === undefined || missingRulesOf(write, context.proven) !== undefined) return undefined
     return { write, context, args: argsOf(write) }

@@ -30,6 +30,15 @@ export interface WriteTarget {
   readonly limits?: Deadline | undefined
 }
 
+/** The value that a condition names. The contents of the call may have been made from it. */
+export interface Basis {
+  readonly position: string
+  /** Whether the name no longer has the value. It never returns then. */
+  isGone(deadline: Deadline | undefined): Promise<boolean>
+  /** Warns if the value is erased, and the rejected command at this position is not. */
+  warnIfOutlivedBy(position: string, deadline: Deadline | undefined): Promise<void>
+}
+
 /** One command as its caller describes it. The released `AtomicWrite` is such a record, and gives the fields their names. */
 export interface Write {
   readonly place: WriteTarget
@@ -45,6 +54,7 @@ export interface Write {
   readonly encodedArgs?: Uint8Array | undefined
   /** Rebuilds the write under the current name key, with a condition that the log can check. */
   readonly now?: () => Write | Promise<Write>
+  readonly basis?: Basis | undefined
   /** Whether `now` must read from a log before the write can be sent for the first time. */
   readonly needsRead?: boolean
   /** Builds a command whose bodies are not a sealed content, such as an amount or a ballot with its proof. */
@@ -59,6 +69,10 @@ export interface ResolvedWrite {
   readonly args: Uint8Array | undefined
   /** On the first write of a call with an idempotency key. `turn` is that of its claim, if it has one. */
   readonly keyed?: (KeyedArguments & { readonly turn?: number }) | undefined
+  /** The only content key that an erasure of the basis is sure to reach. */
+  readonly pinnedKey?: ContentKey | undefined
+  /** Whether the log will reject the call, so that nobody needs the key of this content. */
+  readonly isVoid?: boolean | undefined
 }
 
 export interface SealedWrite extends ResolvedWrite {
