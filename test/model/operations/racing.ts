@@ -1,7 +1,11 @@
 /** Writers that race or time out. Some serial order must explain each outcome. */
 import assert from 'node:assert/strict'
-import { CommandOutcomeUnknownError, type Done, type Value } from '@cipherlog/client'
+import { isDeepStrictEqual } from 'node:util'
+import { Cipherlog, CommandOutcomeUnknownError, type Done, type Value } from '@cipherlog/client'
 import { claimsSince, partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'
+import { noResult } from '../../../packages/client/src/model/errors.ts'
+import type { StoredEntry } from '../../../packages/client/src/watch/log-entry.ts'
+import { readLog } from '../../../packages/client/src/watch/read-log.ts'
 import { targetOf, type Write } from '../model.ts'
 import { sleep } from '../world/sleep.ts'
 import { rulesOf } from './cluster.ts'
@@ -12,6 +16,19 @@ import { checkGet } from './reads.ts'
 import { putOf, record } from './writes.ts'
 
 const timeoutMs = 2000
+
+/** What a reader can decrypt of the rejected puts that the replicas still serve. */
+async function rejectedValues(log: Cipherlog, namespace: string): Promise<unknown[]> {
+  const context = { ...Cipherlog.contextOf(log), withStored: true } as const
+  const values: unknown[] = []
+  for (const entry of (await readLog(context, { namespace, limit: 10_000 }, 60_000)).entries) {
+    const { head, bodies } = (entry as StoredEntry).stored
+    if (entry.op !== 'put' || entry.verdictName === 'applied' || bodies?.ciphertext === undefined) continue
+    const open = (reader: typeof context.reader) => reader.open(entry.client, head, bodies.ciphertext!)
+    values.push((await context.reader.at(namespace, head.key!, open).catch(noResult))?.value)
+  }
+  return values
+}
 
 export const racing = {
   /** A record is erased after `update` has read it, and before its write arrives. In either order it is gone. */
@@ -44,9 +61,13 @@ export const racing = {
         erased(scene, subject ?? targetOf(found), done)
         return send()
       })
-      const done = await kvOf(log, found).update(found.name, (value) => value && scene.value())
+      const copy = scene.value()
+      const done = await kvOf(log, found).update(found.name, (value) => value && copy)
       assert.equal(done?.position, undefined, 'an update writes an erased record back')
       await checkGet(scene, admin, found)
+      if (subject === undefined) return
+      const opened = await rejectedValues(admin, found.namespace)
+      assert.ok(!opened.some((value) => isDeepStrictEqual(value, copy)), 'a rejected update outlives its subject')
     },
   ),
 
