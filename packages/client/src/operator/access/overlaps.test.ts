@@ -5,6 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { testWorld } from '../../fixtures/test-world.fixture.ts'
 import { secretOfVersion } from '../../keys/key-shares.ts'
 import { Keyring } from '../../keys/keyring.ts'
+import { listing } from '../../values/rewrap.fixture.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import { Operator } from '../operator.ts'
 
@@ -18,17 +19,19 @@ async function scene() {
   const request = await requestToJoin(own, testLog.trustPolicy.cluster)
   const { client, invitation } = await operator.invite(request, { grants: reading('new/*') })
   await acceptInvitation(own, invitation)
-  const other = new Operator(await world.connect({ keyring: new Keyring(keyring.entries) }), {
-    signers: [testLog.genesis.operator],
-    onWarning: () => undefined,
-  })
+  const operatorWith = async (held: Keyring) =>
+    new Operator(await world.connect({ keyring: held, dial: listing(testLog) }), {
+      signers: [testLog.genesis.operator],
+      onWarning: () => undefined,
+    })
   return {
     ...world,
     pay,
     own,
     request,
     client,
-    other,
+    operator: await operatorWith(keyring),
+    other: await operatorWith(new Keyring(keyring.entries)),
     reader: testLog.ledger.registry.client(client)!.reader!,
     /** Lets `first` overtake the proposal with this number. */
     before(number: number, first: () => Promise<unknown>): void {
