@@ -186,7 +186,7 @@ export async function invite(
   for (let attempt = 1; ; attempt++) {
     const { number } = log.view.current.registry.head
     try {
-      const invited = await inviteOnce(operator, log, line, options)
+      const invited = await inviteOnce(operator, events, line, options)
       events.warn(...invitationWarnings(events.registry, invited, options))
       return invited
     } catch (error) {
@@ -225,10 +225,11 @@ function invitationWarnings(
 
 async function inviteOnce(
   operator: Pick<Operator, 'submit'>,
-  log: Cipherlog,
+  events: EventSender,
   line: string,
   { grants, label, reads = true }: InviteOptions,
 ): Promise<Invited> {
+  const { log } = events
   const { cluster, view, keyring } = log
   const request = openRequest(line)
   const { client, publicKey, possession, reader } = request
@@ -271,18 +272,18 @@ async function inviteOnce(
   const keysets: InvitationContent['keysets'] = []
   const lacking: LackingKeyset[] = []
   for (const { id, suite } of reads ? readableKeysets(registry, granted, logTimeOf(log)) : []) {
-    const mayJoin = () => mayStillRead(view.current.registry, client, id, logTimeOf(log))
+    const mayJoin = () => mayStillRead(events.registry, client, id, logTimeOf(log))
     const hasSecrets = (await secretsOf(keyring, view.current.registry, id)).length > 0
     const why = hasSecrets ? await addReader(operator, log, id, reader, mayJoin) : 'notReader'
     // A rotation may have come before the new reader. The secret of one that has removed it must not follow.
-    const now = view.current.registry
+    const now = events.registry
     if (!mayJoin()) continue
     if (why !== undefined) lacking.push({ keyset: id, why })
     else if (!now.readersChange || keysetsOf(now, reader).includes(now.keyset(id)!))
-      keysets.push({ keyset: id, suite, secrets: await secretsOf(keyring, now, id) })
+      keysets.push({ keyset: id, suite, secrets: await secretsOf(keyring, view.current.registry, id) })
   }
   // The name keys of a later view could have been made without the client.
-  activeClient(view.current.registry, client)
+  activeClient(events.registry, client)
   return {
     client,
     event,

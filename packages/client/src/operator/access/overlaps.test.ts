@@ -108,6 +108,15 @@ test.each([1, 2])('a client that is removed before event %i of rotateKey() gets 
   expect(await at.opened()).toEqual([])
 })
 
+test('a drafted invitation has the keys of a client that exists only in the draft', async () => {
+  const { operator, testLog, pay } = await scene()
+  const request = await requestToJoin(new Keyring(), testLog.trustPolicy.cluster)
+  await operator.draft(async (drafting) => {
+    const { keysets } = await drafting.invite(request, { grants: reading('pay') })
+    expect(keysets).toEqual([{ keyset: pay, keyEpochs: [1] }])
+  })
+})
+
 test('a version that an interrupted call has left pending is not activated for a removed client', async () => {
   const at = await scene()
   const stop = new AbortController()
