@@ -28,6 +28,8 @@ import {
 } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { logTimeOf } from './access/findings.ts'
+import { widenedByRules } from './access/grant-warnings.ts'
 import { keyMissing } from '../model/errors.ts'
 import { groupsSynced } from '../verify/following.ts'
 import { eventMsMax } from '../verify/key-ages.ts'
@@ -196,6 +198,8 @@ export class EventSender {
     const { published = true, inGroups = true, onGroup } = options
     const { view } = this.log
     const { event, digest } = decodeKeyEvent(signed)
+    if (event.operation.type === 'setRules')
+      this.warn(...widenedByRules(view.current.registry, event.operation.rulesVersion, logTimeOf(this.log)))
     const { leaf, signedAnswer } = await this.#send({ kind: entryKinds.keyEvent, signed })
     this.report?.noteEvent(event.operation)
     const applied = { number: event.number, leaf, digest }

@@ -17,7 +17,7 @@ const features: readonly (readonly [rules: string, adds: string])[] = [
   ['4', 'transactions; files; polls; your own circuits; counters without a ceremony'],
   ['5', 'indexes; replicated machines; idempotency keys that hold across groups; namespaces without deletion'],
   ['6', 'logs whose ends operators have signed in a rescue; only a rescue leads to these rules'],
-  ['7', 'erasing a whole partition'],
+  ['7', 'erasing a whole partition, which every grant of erase then allows'],
 ]
 
 const aboutRules = `
@@ -38,8 +38,10 @@ export function addClusterRules(cluster: CliCommand): void {
     .onClosedPipe('finish')
     .handle(async (context, version: number | undefined, { yes = false }: { readonly yes?: boolean }) => {
       if (version === undefined) return showRules(context)
-      const raised = await withOperator(context, async (operator, log) => {
+      const raised = await withOperator(context, async (operator, log, warn) => {
         if (log.view.current.registry.rulesVersion >= version) return undefined
+        const { logTimeOf, widenedByRules } = await import('@cipherlog/client/access')
+        for (const warning of widenedByRules(log.view.current.registry, version, logTimeOf(log))) warn(warning)
         await confirmRaise(context, log, version, yes)
         return raise(operator, version)
       })
