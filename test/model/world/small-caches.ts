@@ -14,7 +14,7 @@ export function useSmallCaches(wanted: boolean): void {
 }
 
 /** The client's cache of bundles has an option of its own. */
-export const bundleCacheBytesMax = (): number | undefined => (areSmall ? 600 : undefined)
+export const bundleCacheBytesMax = (): number | undefined => (areSmall ? 4600 : undefined)
 
 const areOfCrypto = new WeakMap<object, boolean>()
 

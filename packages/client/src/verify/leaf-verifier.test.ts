@@ -40,3 +40,12 @@ test('small bundles do not evict a large one from the known leaves that a get se
   const { listed } = await verifier.ask('orders', (listed) => Promise.resolve({ values: [], listed }), [undefined])
   expect(listed).toEqual([leaves[0]!.leaf, leaves[3]!.leaf])
 })
+
+test('the cache holds a full bundle in little more than the bytes of its heads', async () => {
+  const { view, connection, fetchLeaves } = await withBundles([256])
+  const [leaf] = await fetchLeaves()
+  const verifier = new LeafVerifier({ view, random: systemRandom }, 1.07 * leaf!.signed.length)
+  expect((await verifier.verify(connection, 'orders', leaf!))!.record.verdicts).toHaveLength(256)
+  const { listed } = await verifier.ask('orders', (listed) => Promise.resolve({ values: [], listed }), [undefined])
+  expect([listed, verifier.usesExcerpts]).toEqual([[leaf!.leaf], false])
+})

@@ -23,7 +23,7 @@ const parsedTiles = new BoundedCache<string, ParsedTile>(16 * 1024 * 1024)
 /** Verified tiles of hashes. They take 16 MiB. */
 const verifiedTiles = new BoundedCache<string, Uint8Array>(2048)
 /** The memory that the view of one record takes. */
-const viewBytes = 100
+const viewBytes = 120
 let trailCount = 0
 
 export class Tiles {

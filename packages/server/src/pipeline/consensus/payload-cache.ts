@@ -6,6 +6,9 @@ import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { EntryRef } from '@cipherlog/raft'
 
+/** The memory that the objects of an entry take. A bundle of one command is about as large. */
+const entryOverheadBytes = 400
+
 export class PayloadCache {
   readonly #bytesMax: number
   /** By index, with the term they belong to; oldest first. */
@@ -23,10 +26,10 @@ export class PayloadCache {
     const before = this.#payloads.get(index)
     if (before !== undefined) {
       this.#payloads.delete(index)
-      this.#bytes -= before.payload.length
+      this.#bytes -= entryOverheadBytes + before.payload.length
     }
     this.#payloads.set(index, { term, payload, carried })
-    this.#bytes += payload.length
+    this.#bytes += entryOverheadBytes + payload.length
     // A map keeps the slots of deleted entries for a while, and an iterator has to step over them all.
     if (this.#bytes > this.#bytesMax) this.#dropOldest()
   }
@@ -36,7 +39,7 @@ export class PayloadCache {
     for (const [oldest, { payload: dropped }] of this.#payloads) {
       if (this.#bytes <= this.#bytesMax - this.#bytesMax / 64) break
       this.#payloads.delete(oldest)
-      this.#bytes -= dropped.length
+      this.#bytes -= entryOverheadBytes + dropped.length
     }
   }
 
