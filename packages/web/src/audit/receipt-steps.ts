@@ -6,6 +6,7 @@ import { CipherlogError, decode, equalBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
+  erasesPartition,
   groupReceipt,
   leafRecord,
   partitionIdBytes,
@@ -49,7 +50,7 @@ export interface CheckedReceipt {
   readonly position: string | undefined
   /** The verdict of each command. */
   readonly verdicts: readonly { readonly applied: boolean; readonly says: string }[]
-  /** The partitions of the applied appends. Only a valid receipt with its bundle has them. */
+  /** The partitions of the applied appends and erasures. Only a valid receipt with its bundle has them. */
   readonly partitions: readonly ReceiptPartition[]
 }
 
@@ -58,6 +59,8 @@ export interface ReceiptPartition {
   readonly namespace: string
   /** One bundle can hold the events of several tenants, and each tenant knows the number of its own command. */
   readonly commands: number[]
+  /** Those of the commands that erase the whole partition. */
+  readonly erasures: number[]
 }
 
 /** Codes of what can be wrong with a signed checkpoint. */
@@ -114,10 +117,14 @@ function partitionsIn(read: (command?: number) => VerifiedReceipt): ReceiptParti
   const { verdicts: decided = [] } = read().leafRecord
   for (const command of decided.keys()) {
     const { head, verdict } = read(command)
-    if (verdict !== verdicts.applied || head?.op !== appendOperation || head.key?.length !== partitionIdBytes) continue
+    if (verdict !== verdicts.applied || head?.key?.length !== partitionIdBytes) continue
+    const isErasure = erasesPartition(head)
+    if (head.op !== appendOperation && !isErasure) continue
     const id = toHex(head.key)
-    if (!found.has(id)) found.set(id, { id, namespace: head.namespace, commands: [] })
-    found.get(id)!.commands.push(command)
+    const name = `${id} ${head.namespace}`
+    if (!found.has(name)) found.set(name, { id, namespace: head.namespace, commands: [], erasures: [] })
+    found.get(name)!.commands.push(command)
+    if (isErasure) found.get(name)!.erasures.push(command)
   }
   return [...found.values()]
 }

@@ -54,6 +54,7 @@ const partitionsView = (partitions: readonly ReceiptPartition[]): TemplateResult
     <h2>Partition id</h2>
     <ul>
       ${partitions.map((each) => html`<li>${commandsText(each)}: <code>${each.id}</code></li>`)}
+      ${partitions.flatMap(({ id, namespace, erasures }) => erasures.map((command) => html`<li>Command ${command} erases the whole partition <code>${id}</code> in ${namespace}.</li>`))}
     </ul>
     <p class="about">Drop an export now, and the page fills in this id.</p>
   </section>`

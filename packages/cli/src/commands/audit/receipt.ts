@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { CipherlogError, decode, DecodeError, PolicyError, toHex } from '@cipherlog/core'
 import {
   appendOperation,
+  erasesPartition,
   partitionIdBytes,
   verdictName,
   verdicts as verdictNumbers,
@@ -110,8 +111,9 @@ export function addReceipt(program: CliCommand): void {
             ]),
         ...(lostInRestore === true ? ['a restore has removed this leaf from the log'] : []),
       ]
-      const partitionId =
-        head?.op === appendOperation && head.key?.length === partitionIdBytes ? toHex(head.key) : undefined
+      const isErasure = head !== undefined && verdict === verdictNumbers.applied && erasesPartition(head)
+      const key = isErasure || head?.op === appendOperation ? head.key : undefined
+      const partitionId = key?.length === partitionIdBytes ? toHex(key) : undefined
       const value = {
         position,
         logTime,
@@ -121,6 +123,7 @@ export function addReceipt(program: CliCommand): void {
         ...(verdict === undefined ? {} : { verdict: verdictName(verdict) }),
         ...(head === undefined ? {} : { namespace: head.namespace, operation: head.op }),
         ...(partitionId === undefined ? {} : { partitionId }),
+        ...(isErasure ? { erasesPartition: true } : {}),
         checkpoint: {
           origin: checkpoint.origin,
           size: checkpoint.size,
@@ -134,6 +137,7 @@ export function addReceipt(program: CliCommand): void {
         `verdicts  ${leafRecord.verdicts?.map(inWords).join(', ') || 'none'}`,
         ...(head === undefined ? [] : [`command   ${head.op} in ${head.namespace}: ${inWords(verdict!)}`]),
         ...(partitionId === undefined ? [] : [`partition ${partitionId}`]),
+        ...(isErasure ? [`effect    erases the whole partition ${partitionId} in ${head.namespace}`] : []),
         ...[...new Set(rejected)].map((each) => `reason    ${verdictTexts(each)[0]}.`),
         `tree      ${checkpoint.size} leaves, ${checkpoint.rescued ? 'signed by operators in a rescue' : 'cosigned'} ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,
         caveats.length === 0 ? 'valid' : `valid, but ${caveats.join(', and ')}`,
