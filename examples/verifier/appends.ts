@@ -25,22 +25,31 @@ export const isBefore = (a: Order, b: Order): boolean => (a[0] - b[0] || a[1] - 
 const contains = ({ from, to }: Range, key: Buffer): boolean => from.compare(key) <= 0 && (!to || key.compare(to) < 0)
 const routingKey = (namespace: string, key: Buffer = Buffer.alloc(0)): Buffer =>
   Buffer.concat([Buffer.from(`${namespace}\0`), key])
+const add = <T>(lists: Map<string, T[]>, key: string, item: T) => lists.set(key, [...(lists.get(key) ?? []), item])
+const nameOf = ({ key }: format.CommandHead, subject?: Buffer): string =>
+  (key ? hex(key) : '') + (subject ? `/${hex(subject)}` : '')
+const timeOf = ({ logTime, order }: Append): Order => [logTime, order[0], order[1]]
+/** Negative if `a` is the older append. */
+export const compareAge = (a: Append, b: Append): number =>
+  a.logTime - b.logTime || (isBefore(a.order, b.order) ? -1 : 1)
 
 export class Appends {
   /** By position. */
   readonly owed = new Map<string, Append>()
-  readonly restores: (Range & { startedAt: number; subjects: Buffer[] })[] = []
+  readonly restores: (Range & { startedAt: number; generation: number; subjects: Buffer[] })[] = []
   readonly #chain: PolicyChain
   readonly #scope: Scope
   /** The namespaces of applications' own state machines, whose `erase` erases nothing. */
   readonly #ofApplications = new Set<string>()
   readonly #clientKeys = new Map<string, Buffer[]>()
-  /** `at` and the values of `#erasures` are a log time, a generation and a leaf. */
+  /** `at` and each item of `#erasures` are a log time, a generation and a leaf. */
   readonly #envelopes = new Map<string, { keyset: Buffer; subject: Buffer; at: Order }>()
-  readonly #erasures = new Map<string, Order>()
+  readonly #erasures = new Map<string, Order[]>()
   readonly #erasedInBatch = new Set<string>()
-  /** By partition id: the generation, leaf and command of its newest erasure. */
-  readonly #erasedPartitions = new Map<string, Order>()
+  /** By partition id: the generation, leaf and command of each erasure. */
+  readonly #erasedPartitions = new Map<string, Order[]>()
+  /** The first append that the export shows of a partition, and of each subject in it. */
+  readonly #firstShown = new Map<string, Append>()
   readonly #periods: { from: number; keepMs: number | undefined }[] = []
   /** The lists of `listErasures` events, by the group that begins with them. */
   readonly #listed = new Map<string, format.ListedErasures[]>()
@@ -80,23 +89,46 @@ export class Appends {
     )
   }
 
-  excuseOf({ head, logTime, order }: Append): 'erased' | 'expired' | undefined {
-    if (head.key && isBefore(order, this.#erasedPartitions.get(hex(head.key)) ?? order)) return 'erased'
-    const envelope = head.envelope && this.#envelopes.get(hex(head.envelope))
-    if (envelope) {
-      const { keyset, subject, at } = envelope
-      const erasure = this.#erasures.get(hex(keyset) + hex(subject))
-      if (erasure && isBefore(at, erasure)) return 'erased'
-      const later = this.restores.filter(
-        (each) => each.startedAt >= at[0] && contains(each, routingKey(head.namespace, head.key)),
-      )
-      if (later.some(({ subjects }) => subjects.some((each) => each.equals(subject)))) return 'erased'
+  /** Call it for each append whose content the export shows, before `excuseOf`. */
+  seeShown(append: Append): void {
+    const { head, order } = append
+    for (const name of [nameOf(head), nameOf(head, this.#envelopeOf(head)?.subject)]) {
+      if (!isBefore(this.#firstShown.get(name)?.order ?? order, order)) this.#firstShown.set(name, append)
     }
+  }
+
+  excuseOf(append: Append): 'erased' | 'expired' | undefined {
+    if (this.#isPartitionErased(append) || this.#isSubjectErased(append)) return 'erased'
+    const { logTime } = append
     const syncMs = this.#directories.length > 0 ? 3_600_000 : 0
     const endOf = (period: number) => Math.min(this.#now, (this.#periods[period + 1]?.from ?? Infinity) + syncMs)
     return this.#periods.some(({ keepMs = Infinity }, period) => logTime + keepMs <= endOf(period))
       ? 'expired'
       : undefined
+  }
+
+  /** An erasure takes all that it covers, so it counts only if it precedes the first shown append. */
+  #isPartitionErased({ head, order }: Append): boolean {
+    const shown = this.#firstShown.get(nameOf(head))
+    const erasures = this.#erasedPartitions.get(nameOf(head)) ?? []
+    return erasures.some((erasure) => isBefore(order, erasure) && !(shown && isBefore(shown.order, erasure)))
+  }
+
+  #isSubjectErased({ head }: Append): boolean {
+    const envelope = this.#envelopeOf(head)
+    if (!envelope) return false
+    const { keyset, subject, at } = envelope
+    const shown = this.#firstShown.get(nameOf(head, subject))
+    const erasures = this.#erasures.get(hex(keyset) + hex(subject)) ?? []
+    if (erasures.some((erasure) => isBefore(at, erasure) && !(shown && isBefore(timeOf(shown), erasure)))) return true
+    return this.restores
+      .filter((each) => each.startedAt >= at[0] && contains(each, routingKey(head.namespace, head.key)))
+      .filter(({ generation }) => !(shown && shown.order[0] < generation))
+      .some(({ subjects }) => subjects.some((each) => each.equals(subject)))
+  }
+
+  #envelopeOf({ envelope }: format.CommandHead) {
+    return envelope && this.#envelopes.get(hex(envelope))
   }
 
   #verifyDirectory(directory: readonly Buffer[]): format.GroupEntry[] {
@@ -144,9 +176,7 @@ export class Appends {
       "A group knows key events that the root log's trail lacks. Copy that trail last.",
     )
     const at = [logTime, leaf.generation, leaf.index] as const
-    for (const subject of this.#erasedInBatch) {
-      if (!isBefore(at, this.#erasures.get(subject) ?? at)) this.#erasures.set(subject, at)
-    }
+    for (const subject of this.#erasedInBatch) add(this.#erasures, subject, at)
     this.#erasedInBatch.clear()
     this.#now = Math.max(this.#now, logTime)
     if (this.#isOfRoot(leaf) && stateRoot?.[0] === format.directoryAlgorithm) this.#directories.push(stateRoot[1])
@@ -186,8 +216,7 @@ export class Appends {
     } else if (setRetention?.namespace === this.#scope.namespace) {
       this.#periods.push({ from: logTime, keepMs: setRetention.retention.keepMs })
     } else if (listErasures) {
-      const group = hex(listErasures.group)
-      this.#listed.set(group, [...(this.#listed.get(group) ?? []), listErasures.erasures])
+      add(this.#listed, hex(listErasures.group), listErasures.erasures)
     } else if (restoreGroup) {
       const start = decode(format.successorStart, restoreGroup.start)
       this.#readRestore(start, [...(this.#listed.get(hex(start.group)) ?? []), restoreGroup.erasures])
@@ -205,8 +234,7 @@ export class Appends {
   }
 
   #erasePartition(namespace: string, id: Buffer, at: Order): void {
-    if (namespace === this.#scope.namespace && !isBefore(at, this.#erasedPartitions.get(hex(id)) ?? at))
-      this.#erasedPartitions.set(hex(id), at)
+    if (namespace === this.#scope.namespace) add(this.#erasedPartitions, hex(id), at)
   }
 
   #readBundle({

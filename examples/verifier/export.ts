@@ -1,6 +1,6 @@
 /** Writes each line of an export again from the trail, and compares it (docs/reference/protocol.md "Exports with proofs"). */
 import { isUtf8 } from 'node:buffer'
-import { Appends, isBefore, type Order } from './appends.ts'
+import { type Append, Appends, compareAge, isBefore, type Order } from './appends.ts'
 import { type Check, checksOf, fromBase64, sha256 } from './primitives.ts'
 import type { Trails } from './trail.ts'
 import { openValue, toJson } from './value.ts'
@@ -25,7 +25,8 @@ export function verifyExport(file: Buffer, trails: Trails, options: ExportOption
   const appends = new Appends(trails, scope, options.directory ?? [])
   const unshown = new Map(appends.owed)
   const [latest, partitions] = [new Map<number, Order>(), new Map<string | undefined, string | undefined>()]
-  const counts = { records: 0, erased: 0, expired: 0, unreadable: 0 }
+  const counts = { records: 0, erased: 0, expired: 0, expiredAfterShown: 0, unreadable: 0 }
+  let oldest: Append | undefined
   let [digest, binding] = [sha256(Buffer.alloc(32), `${header}\n`), 'committed']
   let line = lines.next().value
   for (; line?.startsWith('{"position":"'); line = lines.next().value) {
@@ -69,11 +70,14 @@ export function verifyExport(file: Buffer, trails: Trails, options: ExportOption
     partitions.set(id, partition)
     if (head.valueFormat !== 2) binding = 'writer'
     counts.records++
+    appends.seeShown(append)
+    if (!oldest || compareAge(append, oldest) < 0) oldest = append
   }
   for (const [position, append] of unshown) {
     const excuse = appends.excuseOf(append)
     check(excuse, `The record at ${position} is missing.`)
     counts[excuse]++
+    if (excuse === 'expired' && oldest && compareAge(oldest, append) < 0) counts.expiredAfterShown++
   }
   const last = {
     records: counts.records,

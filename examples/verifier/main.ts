@@ -87,6 +87,7 @@ function reportExport(file: string, policy: Buffer, args: string[]): Report {
     'that witnesses have seen the newest leaves of groups',
     result.binding === 'writer' && secondContent,
     result.unreadable > 0 && 'that the withheld records are unreadable',
+    result.expiredAfterShown > 0 && 'that no expired record was cut out, although the file shows an older one',
     result.restores.length > 0 && 'which records a restore has lost',
   ]
   const facts = { ...result, since: new Date(result.since), until: new Date(result.until) }

@@ -142,6 +142,26 @@ test('values, histories, proven watches and exports lose the earlier records, an
   expect((await all(events.exportWithProof())).at(-1)).toMatch(/"records":1,"leftOut":1/)
 })
 
+test.each([
+  ['partition', (name: string) => log.erasePartition(name, { namespaces: ['audit'] })],
+  ['subject', (name: string) => log.eraseSubject(name)],
+])('an export that meets the erasure of a %s halfway fails, and can be repeated', async (kind, erase) => {
+  const name = `raced ${kind}`
+  const events = log.log('audit', { partition: name })
+  const subject = kind === 'subject' ? name : undefined
+  // The stream's buffers must not hold all records.
+  for (let i = 0; i < 40; i++) await events.append(new Uint8Array(1_000_000), { subject })
+  const lines = events.exportWithProof()
+  for (const start of ['{"cipherlogExport"', '{"position"'])
+    expect((await lines.next()).value).toSatisfy((line: string) => line.startsWith(start))
+  await erase(name)
+  await expect(all(lines)).rejects.toMatchObject({
+    code: 'ERR_EXPORT_INCOMPLETE',
+    message: expect.stringContaining('repeat the export') as string,
+  })
+  expect((await all(events.exportWithProof())).at(-1)).toMatch(/"records":0,"leftOut":40/)
+})
+
 describe('files', () => {
   const namespaces = ['scans']
 

@@ -90,6 +90,7 @@ export const tenantsLeave: Scenario = {
     { op: 'raiseRules' },
     { op: 'raceErasure', value: 0, erases: 'partition' },
     { op: 'erasePartition', by: 'fresh', partition: 'acme', namespaces },
+    ...['veteran', 'admin'].map((by) => ({ op: 'tenantAppend', by, namespace: 'events', ...bank })),
     { op: 'eraseTenant', ...bank, namespaces, killedAfter: 60 },
     put('people', 'bob', bank),
     { op: 'rewrap', namespace: 'people' },

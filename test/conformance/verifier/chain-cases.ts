@@ -87,6 +87,8 @@ export const chainCases: Cases = {
       linkOf(eventOf({ ...setOperators, possessions: [] } as format.KeyOperation)),
     ),
     'genesis-without-a-recovery-set': withGenesis({ recovery: undefined }),
+    'rules-7': withGenesis({ rulesVersion: 7 }),
+    'rescue-under-rules-7': { links: (tree) => [rescueOf(tree, undefined, undefined, 7)], note: 'rescue' },
   },
   'policy-chains ERR_VERIFY_GENESIS_POSSESSION': {
     'other-genesis-with-the-same-proofs': {

@@ -159,13 +159,14 @@ export function rescueOf(
   end: format.Seen,
   groupEnd?: format.Seen,
   change = (log: RescuedLog) => [log],
+  rules: 6 | 7 = 6,
 ): format.PolicyChainLink {
   const tail = { cosigned: 2, held: 4, partsFrom: 4, checkpoints: [] }
   const logs = [
     ...change({ ...tail, origin: originOf(), end }),
     ...(groupEnd ? [{ ...tail, origin: originOf(2, group), end: groupEnd }] : []),
   ]
-  return startOf({ end, rescue: { rules: 6, logs }, groups: groupEnd && [{ group, end: groupEnd }] })
+  return startOf({ end, rescue: { rules, logs }, groups: groupEnd && [{ group, end: groupEnd }] })
 }
 
 /** Signs any text as a note of a log. Each signer is a peer and the replica whose keys it uses; the first signs for the log too. */

@@ -29,8 +29,8 @@ function setUp(cluster: FixtureCluster) {
 }
 
 /** A log whose writer has a session and an envelope. */
-export async function startLog() {
-  const cluster = await FixtureCluster.build({ rulesVersion: 5, setUp })
+export async function startLog(rulesVersion = 5) {
+  const cluster = await FixtureCluster.build({ rulesVersion, setUp })
   const root = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
   const envelope = alice.envelope({ namespace: 'events' })
@@ -38,8 +38,13 @@ export async function startLog() {
   await root.apply(alice.bundle([envelope]))
 
   /** Appends a record that is sealed for a partition, under any partition id. @returns its line in an export. */
-  async function append(to: string, key: Uint8Array | undefined, partition: string): Promise<string> {
-    const { head } = alice.append(envelope.id, { namespace: to, key, valueFormat: 2 })
+  async function append(
+    to: string,
+    key: Uint8Array | undefined,
+    partition: string,
+    under = envelope.id,
+  ): Promise<string> {
+    const { head } = alice.append(under, { namespace: to, key, valueFormat: 2 })
     const context = labelledHash(labels.context, contextBytes(cluster.id, alice.id, head))
     const sealing = { contentKey: opaque('content key', 32), context, valueFormat: 2 } as const
     const value = 'caf\ufffd'

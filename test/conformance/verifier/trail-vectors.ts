@@ -42,7 +42,7 @@ const other = opaque('other', 32)
 const range = { since: createdAt, until: createdAt + 1 }
 const ofExport = (code: string) => ['exports', `ERR_EXPORT_${code}`] as const
 const invalid = (step: string) => [step, 'ERR_AUDIT_INVALID'] as const
-const policyOf = ({ cluster }: Log, changes: Partial<format.TrustPolicy> = {}) =>
+const policyOf = ({ cluster }: Pick<Log, 'cluster'>, changes: Partial<format.TrustPolicy> = {}) =>
   encode(format.trustPolicy, trustPolicyOf({ cluster: cluster.id, ...changes }))
 
 function exportOf(namespace: string, records: string[] = [], partitionId?: string, changes = {}) {
@@ -193,6 +193,17 @@ async function ofGroups({ cluster, root }: Log): Promise<Record<string, Case>> {
   }
 }
 
+/** The files of a log, and of the generation that a restore of all its leaves begins. */
+async function withRestore({ cluster, root }: Pick<Log, 'cluster' | 'root'>, erasures: format.ListedErasures) {
+  const older = Object.entries(await filesOf(root))
+  const next = await root.restored(cluster.groupStart(root.ledger, endOf(root), ['n1', 'n2', 'n3'], { erasures }))
+  return {
+    ...Object.fromEntries(older.map(([path, bytes]) => [path.replace('trail', 'trail-0'), bytes])),
+    ...(await filesOf(next)),
+    'trail/checkpoint': checkpointOf(next, { cosigners: ['n1', 'n2'] }),
+  }
+}
+
 /** The erasures of `zenith` excuse nothing: one is rejected, and the other names another namespace. */
 async function ofErasedPartitions({ cluster, root, append }: Log): Promise<Record<string, Case>> {
   await append('events', idOf('acme'), 'acme')
@@ -208,12 +219,7 @@ async function ofErasedPartitions({ cluster, root, append }: Log): Promise<Recor
   await root.mark()
   const files = await filesOf(root)
   const erasures: format.ListedErasures = { names: [], subjects: [], partitions: [['events', idOf('zenith')]] }
-  const next = await root.restored(cluster.groupStart(root.ledger, endOf(root), ['n1', 'n2', 'n3'], { erasures }))
-  const restored = {
-    ...Object.fromEntries(Object.entries(files).map(([path, bytes]) => [path.replace('trail', 'trail-0'), bytes])),
-    ...(await filesOf(next)),
-    'trail/checkpoint': checkpointOf(next, { cosigners: ['n1', 'n2'] }),
-  }
+  const restored = await withRestore({ cluster, root }, erasures)
   const showing = (...records: string[]): Case => ({
     replaces: true,
     files,
@@ -225,6 +231,104 @@ async function ofErasedPartitions({ cluster, root, append }: Log): Promise<Recor
     'dropped-record-after-an-erased-partition': { ...showing(ofZenith), refused: ofExport('INCOMPLETE') },
     'dropped-record-beside-an-erased-partition': { ...showing(later), refused: ofExport('INCOMPLETE') },
     'partition-that-a-restore-lists': { ...showing(later), files: restored, result: counts(1, 2) },
+  }
+}
+
+/** Writes a log under rules 7 step by step, and then makes exports that lack some of its records. */
+async function startHistory() {
+  const { cluster, root, alice, append } = await startLog(7)
+  await root.apply(keyEvent(cluster.event(cluster.addClient('bob', [{ namespaces: '*', operations: ['erase'] }]))))
+  const bob = new Writer(cluster, 'bob')
+  await root.apply(bob.open())
+  const records: string[] = []
+  const erase = async (command: ReturnType<typeof erasureOf>) => {
+    await root.apply(bob.bundle([command]))
+    await root.mark()
+  }
+  return {
+    cluster,
+    root,
+    /** Each record with a subject gets an envelope of its own. */
+    async append(tenant: string, subject?: string) {
+      const envelope = alice.envelope({ namespace: 'events', subject, contentKey: String(records.length) })
+      if (subject !== undefined) await root.apply(alice.bundle([envelope]))
+      records.push(await append('events', idOf(tenant), tenant, subject === undefined ? undefined : envelope.id))
+    },
+    erasePartition: (tenant: string) => erase(erasureOf(bob, 'events', tenant)),
+    eraseSubject(subject: string) {
+      const args = encode(format.commandArguments, { subject: utf8(subject) })
+      const head = { namespace: 'events', op: 'erase', keyset: idOf('records'), suite: format.suites.hpkeXwing, args }
+      return erase(bob.command(head, {}))
+    },
+    /** @param listed - the log is restored, and its start repeats these erasures. */
+    async end(listed?: Partial<format.ListedErasures>) {
+      root.now += 60_000
+      await root.apply(keyEvent(cluster.event(createLog('later'))))
+      await root.mark()
+      let files = await filesOf(root)
+      if (listed !== undefined) files = await withRestore({ cluster, root }, { names: [], subjects: [], ...listed })
+      const policy = policyOf({ cluster })
+      /** Without `gaps`, the export is refused. */
+      return (shown: number[], gaps?: Partial<Case['result']>): Case => {
+        const lines = exportOf(
+          'events',
+          records.filter((_, at) => shown.includes(at)),
+        ).lines.slice(0, -1)
+        const counts = { records: shown.length, erased: 0, expired: 0, expiredAfterShown: 0, unreadable: 0 }
+        return {
+          replaces: true,
+          files: { ...files, policy },
+          lines: withTrailer(lines, records.length - shown.length),
+          ...(gaps === undefined ? { refused: ofExport('INCOMPLETE') } : { result: { ...counts, ...gaps } }),
+        }
+      }
+    },
+  }
+}
+
+/** An erasure excuses nothing in a partition of which the file shows a record that it covers. */
+async function ofContradictions(): Promise<Record<string, Case>> {
+  const returned = await startHistory()
+  for (const tenant of ['acme', 'acme', 'zenith']) await returned.append(tenant)
+  await returned.erasePartition('acme')
+  for (const subject of [undefined, 'ada', undefined]) await returned.append('acme', subject)
+  await returned.eraseSubject('ada')
+  await returned.erasePartition('acme')
+  const ofTenant = await returned.end()
+
+  const person = await startHistory()
+  for (const tenant of ['acme', 'acme', 'zenith']) await person.append(tenant, 'ada')
+  await person.eraseSubject('ada')
+  for (const subject of ['ada', 'ada', 'ben']) await person.append('acme', subject)
+  for (const subject of ['ada', 'ben']) await person.eraseSubject(subject)
+  const ofSubject = await person.end()
+
+  const restored = await startHistory()
+  for (const subject of [undefined, undefined]) await restored.append('acme', subject)
+  for (const subject of ['ada', 'ada']) await restored.append('zenith', subject)
+  const ofList = await restored.end({ subjects: [utf8('ada')], partitions: [['events', idOf('acme')]] })
+
+  const brief = await startHistory()
+  const retention = { type: 'setRetention', namespace: 'events', retention: { keepMs: 60_000 } } as const
+  await brief.root.apply(keyEvent(brief.cluster.event(retention)))
+  for (const tenant of ['acme', 'acme', 'zenith']) await brief.append(tenant)
+  await brief.erasePartition('acme')
+  const ofExpiry = await brief.end()
+  return {
+    'export-before-any-erasure': ofTenant([0, 1, 2, 3, 4, 5], {}),
+    'returned-tenant-that-is-erased-again': ofTenant([2, 3, 5], { erased: 3 }),
+    'dropped-last-record-of-an-erased-partition': ofTenant([0, 2, 3, 4, 5]),
+    'dropped-first-record-of-an-erased-partition': ofTenant([1, 2, 3, 4, 5]),
+    'dropped-record-of-a-returned-tenant': ofTenant([2, 3, 4]),
+    'returned-subject-that-is-erased-again': ofSubject([3, 4], { erased: 4 }),
+    'subject-that-only-another-partition-shows': ofSubject([2, 3, 4, 5], { erased: 2 }),
+    'dropped-record-of-an-erased-subject': ofSubject([1, 2, 3, 4, 5]),
+    'dropped-record-of-a-returned-subject': ofSubject([3, 5]),
+    'erasures-that-a-restore-lists': ofList([], { erased: 4 }),
+    'dropped-record-of-a-listed-partition': ofList([0]),
+    'dropped-record-of-a-listed-subject': ofList([3]),
+    'expired-records-before-a-shown-one': ofExpiry([1, 2], { expired: 1 }),
+    'expired-records-after-a-shown-one': ofExpiry([0], { expired: 2, expiredAfterShown: 2 }),
   }
 }
 
@@ -249,6 +353,7 @@ export async function makeTrailVectors(): Promise<ExportVectors> {
     ...(await ofLeaves(log)),
     ...(await ofGroups(log)),
     ...(await ofErasedPartitions(await startLog())),
+    ...(await ofContradictions()),
   }
   const inBase64 = (files: Files) =>
     Object.fromEntries(Object.entries(files).map(([name, bytes]) => [name, toBase64(bytes)]))

@@ -40,7 +40,7 @@ export interface ExportVector {
   readonly directory?: string[]
   /** Without a code, Cipherlog does not need the faulty input, and gives the result. */
   readonly refused?: Refused | readonly [step: string]
-  readonly result?: { records: number; erased: number; expired: number; unreadable: number }
+  readonly result?: { records: number; erased: number; expired: number; expiredAfterShown?: number; unreadable: number }
 }
 
 export interface ExportVectors {

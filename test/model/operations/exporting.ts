@@ -36,12 +36,15 @@ export const exporting = {
   ),
 }
 
-/** Compares an export with the model. @returns a function that audits the export, whole and without a record. */
+/**
+ * Compares an export with the model.
+ * @returns a function that audits the export, whole and without a record. `isErased`: the partition was erased since.
+ */
 export async function provenExport(
   scene: Scene,
   log: Cipherlog,
   scope: Scope,
-): Promise<(trail: string) => Promise<void>> {
+): Promise<(trail: string, isErased?: boolean) => Promise<void>> {
   const { namespace } = scope
   const hasPartitions = await log.view.find(
     ({ registry }) => registry.rulesVersion >= partitionedAppendsSince || undefined,
@@ -64,7 +67,7 @@ export async function provenExport(
 
   const id = allPartitions ? [] : ['--partition-id', await handle.partitionId()]
   const owed = appends.find(isOwed)?.position
-  return async (trail) => {
+  return async (trail, isErased = false) => {
     const file = join(scene.folder, 'proven-export')
     // A cluster may have begun under rules whose values have no commitment.
     const words = ['audit', 'export', file, trail, ...id, '--namespace', namespace, '--trust-writer']
@@ -81,7 +84,8 @@ export async function provenExport(
     assert.deepEqual([verdicts, report.erased], ['recomputed', 0], 'the replay of heads behind an export')
     if (scene.taken.includes('restore')) assert.ok(restores.length > 0, 'the restores that an audited export names')
     assert.deepEqual([records, erased + expired], [rows.length, appends.length - rows.length], 'an audited export')
-    if (owed !== undefined) {
+    // An erasure explains the absence of all records, but not that of one among others.
+    if (owed !== undefined && (!isErased || rows.length > 1)) {
       writeFileSync(file, lines.filter((line) => !line.includes(`"${owed}"`)).join(''))
       const namesIt = ({ message }: Error): boolean => message.includes('lacks 1 record') && message.includes(owed)
       await assert.rejects(scene.cluster.command(...words), namesIt, 'an export without one of its records')

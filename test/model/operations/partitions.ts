@@ -1,12 +1,16 @@
 /** A tenant leaves. Its records and files go from the namespaces that are named, and nothing else changes. */
 import assert from 'node:assert/strict'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Done } from '@cipherlog/client'
 import { partitionErasuresSince } from '@cipherlog/registry'
 import { filesNamespace, isInPartition, type WholePartition } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
+import { untilHistoryIsWhole } from './bases.ts'
 import { rulesOf } from './cluster.ts'
 import { erased } from './erasing.ts'
+import { provenExport } from './exporting.ts'
 import { killedAfter, oneOf, operation, skipped, type Taken } from './operation.ts'
 import { isOwed } from './reads.ts'
 
@@ -19,8 +23,20 @@ const target = {
 export const partitions = {
   erasePartition: operation('write', 6, { by: oneOf('admin', 'veteran', 'fresh'), ...target }, erasePartition),
 
-  /** The command counts first. If it is killed, it is run again. */
-  eraseTenant: operation('alone', 3, { ...target, killedAfter }, erasePartition),
+  /** The command counts first. If it is killed, it is run again. The tenant's last export is audited afterwards. */
+  eraseTenant: operation('alone', 3, { ...target, killedAfter }, async (scene, step) => {
+    if (!step.namespaces.includes('events') || (await rulesOf(scene)) < partitionErasuresSince)
+      return erasePartition(scene, step)
+    const scope = { namespace: 'events', partition: step.partition }
+    const audit = await provenExport(scene, await scene.handle('admin'), scope)
+    await erasePartition(scene, step)
+    // No restore uses this backup.
+    const backup = join(scene.folder, 'backup-after-erasure')
+    await untilHistoryIsWhole(scene)
+    await scene.cluster.command('backup', backup)
+    await audit(backup, true)
+    rmSync(backup, { recursive: true })
+  }),
 }
 
 /** @param step.by - default: the command. */

@@ -3,6 +3,7 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, sta
 import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
 import { Cipherlog, createKeyringFile, decodeTrustPolicy, encodeTrustPolicy, inMemory } from '@cipherlog/client'
@@ -24,6 +25,7 @@ import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
 import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
 import { reportPage, savedReport } from '../../../packages/web/src/audit/saved-report.ts'
+import { collect, withTrailer } from '../../conformance/verifier/live-cluster.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
 /** The texts name files, apart from `namespace`. */
@@ -41,6 +43,8 @@ interface Row {
   readonly policyChain?: string
   readonly requireSignature?: true
 }
+
+const withGap = 'valid, but 1 expired record may have been cut out, because the file shows an older one'
 
 /** The backup `old` has the record `kept`, and `full` also has `lost`. The cluster was restored from `old`, and is now `new`. */
 const table: readonly (readonly [verdict: string, row: Row])[] = [
@@ -62,6 +66,12 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
   ['ERR_AUDIT_INVALID', { exported: 'kept.jsonl', trail: 'with-policy', policy: 'other.policy' }],
   ['ERR_EXPORT_SCOPE', { exported: 'kept.jsonl', trail: 'new', namespace: 'orders' }],
   ['ERR_EXPORT_INCOMPLETE', { exported: 'shortened.jsonl', trail: 'new' }],
+  ...['partition', 'subject'].flatMap((kind) => [
+    ['valid', { exported: `${kind}.jsonl`, trail: 'erased' }] as const,
+    ['ERR_EXPORT_INCOMPLETE', { exported: `${kind}.cut.jsonl`, trail: 'erased' }] as const,
+  ]),
+  ['valid', { exported: 'retention.jsonl', trail: 'erased' }],
+  [withGap, { exported: 'retention.cut.jsonl', trail: 'erased' }],
   ['valid', { receipt: 'kept.receipt', bundle: 'kept.bundle' }],
   ['ERR_VERIFY_BUNDLE', { receipt: 'kept.receipt', bundle: 'lost.bundle' }],
   ['ERR_VERIFY_INCLUSION', { receipt: 'changed.receipt' }],
@@ -85,6 +95,7 @@ const groupsIn = (name: string): string[] =>
     ? readdirSync(at(`${name}/groups`)).map((group) => `${name}/groups/${group}/trail`)
     : []
 const verdictOf = ({ valid, problems }: AuditReport): string => (valid ? 'valid' : problems[0]!.code)
+const verdictOfExport = ({ expiredAfterShown }: { expiredAfterShown: number }) => ['valid', withGap][expiredAfterShown]
 
 async function attempt(...words: string[]) {
   const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
@@ -107,7 +118,8 @@ async function byCommand({ trail, exported, policy = 'own.policy', ...row }: Row
     ...(row.writerKey === undefined ? [] : ['--writer-key', toHex(read(row.writerKey))]),
     ...(row.requireSignature ? ['--require-signature'] : []),
   )
-  return code === 0 ? 'valid' : /ERR_\w+/.exec(out + err)?.[0]
+  if (code !== 0) return /ERR_\w+/.exec(out + err)?.[0]
+  return exported === undefined ? 'valid' : verdictOfExport(JSON.parse(out) as { expiredAfterShown: number })
 }
 
 const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
@@ -116,13 +128,14 @@ const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
   requireSignature,
 })
 
-async function byLibrary(row: Row): Promise<string> {
+async function byLibrary(row: Row): Promise<string | undefined> {
   const { trail, exported, receipt, disclosure, namespace } = row
   const trustPolicy = decodeTrustPolicy(read(row.policy ?? 'own.policy'))
   const earlier = row.earlier === undefined ? [] : checkpointsIn(read(row.earlier), trustPolicy)
   if (receipt !== undefined) verifyReceipt({ receipt: read(receipt), trustPolicy, bundle: optional(row.bundle) })
   else if (disclosure !== undefined) verifyDisclosure({ disclosure: read(disclosure), trustPolicy, ...demandsOf(row) })
-  else if (exported !== undefined) await auditExport(at(exported), at(trail!), { trustPolicy, earlier, namespace })
+  else if (exported !== undefined)
+    return verdictOfExport(await auditExport(at(exported), at(trail!), { trustPolicy, earlier, namespace }))
   else {
     const open = (names: string[]) =>
       names
@@ -167,7 +180,7 @@ async function byPage(row: Row): Promise<string | undefined> {
       file: found.exports[0]!.file,
       demands: { namespace: row.namespace },
     }))!
-    return checked.tone === 'critical' ? codeIn(checked) : 'valid'
+    return checked.tone === 'critical' ? codeIn(checked) : checked.headline.replace('This export is ', '')
   }
   if (row.trail !== undefined) {
     const { report, failure } = await auditor.audit(request)
@@ -205,6 +218,30 @@ async function record(name: string, backup: string): Promise<void> {
   await writeFile(at(`${name}.report`), reportPage(saved, 'good'))
 }
 
+/** Exports three records of each namespace, whole and without the second, and then gives the log a reason for their absence. */
+async function exportAndErase(): Promise<void> {
+  const namespaces = ['partition', 'subject', 'retention']
+  for (const name of namespaces) await cipherlog('namespaces', 'create', name, '--machine', 'log')
+  await using log = await Cipherlog.open(at('cluster'), { passphrase, memory: inMemory() })
+  for (const name of namespaces) {
+    const subject = name === 'subject' ? 'ada' : undefined
+    for (const value of [1, 2, 3]) await log.log(name, { partition: 'acme' }).append(value, { subject })
+    const lines = await collect(log.log(name).exportWithProof({ allPartitions: true }))
+    await writeFile(at(`${name}.jsonl`), lines)
+    await writeFile(at(`${name}.cut.jsonl`), withTrailer(lines.slice(0, -1).toSpliced(2, 1), 1))
+  }
+  await log.eraseSubject('ada')
+  const [erasure] = await log.erasePartition('acme', { namespaces: ['partition'] })
+  const { bytes, bundle } = await erasure!.receipt({ published: true })
+  await writeFile(at('erasure.receipt'), bytes)
+  await writeFile(at('erasure.bundle'), bundle)
+  await writeFile(at('acme.id'), await log.log('partition', { partition: 'acme' }).partitionId())
+  await cipherlog('namespaces', 'keep', 'retention', '1s')
+  await setTimeout(1000)
+  await (await log.log('retention').append('later')).receipt({ published: true })
+  await cipherlog('backup', at('erased'))
+}
+
 /** @param offset - of the byte whose lowest bit is flipped. */
 function change(from: string, to: string, offset: (bytes: Buffer) => number): void {
   const bytes = readFileSync(at(from))
@@ -226,6 +263,7 @@ beforeAll(async () => {
   await cipherlog('up', '--detach')
   await cipherlog('cluster', 'status', '--wait')
   await record('new', 'new')
+  await exportAndErase()
 
   const trustPolicy = decodeTrustPolicy(read('own.policy'))
   writeFileSync(at('other.key'), new Uint8Array(32).fill(9))
@@ -256,6 +294,34 @@ test.each(table)('every entrance says %s of %j', async (verdict, row) => {
     page: await byPage(row),
   }
   expect(verdicts).toEqual({ command: verdict, library: verdict, page: verdict })
+})
+
+test('every entrance says when the partition of an export was erased', async () => {
+  const trustPolicy = decodeTrustPolicy(read('own.policy'))
+  const { logTime } = verifyReceipt({ receipt: read('erasure.receipt'), trustPolicy }).leafRecord
+  const [partitionId, time] = [readFileSync(at('acme.id'), 'utf8'), new Date(logTime).toISOString()]
+  expect(await auditExport(at('partition.jsonl'), at('erased'), { trustPolicy })).toMatchObject({
+    erasedPartitions: 1,
+    partitionErasures: [{ partitionId, logTime }],
+  })
+  const { out } = await attempt('audit', 'export', at('partition.jsonl'), at('erased'))
+  expect(JSON.parse(out)).toMatchObject({ partitionErasures: [{ partitionId, logTime: time }] })
+  const { auditor, found, request } = await dropOnPage({ exported: 'partition.jsonl', trail: 'erased' })
+  const checked = await auditor.export({ ...request, file: found.exports[0]!.file, demands: {} })
+  expect(checked!.facts).toContainEqual(['erasure', `of the whole partition ${partitionId} at ${time}`])
+})
+
+test('the command and the page name the partition that a receipt erases', async () => {
+  const id = readFileSync(at('acme.id'), 'utf8')
+  const words = ['receipt', 'verify', at('erasure.receipt'), '--bundle', at('erasure.bundle'), '--command', '0']
+  expect(JSON.parse((await attempt(...words)).out)).toMatchObject({ partitionId: id, erasesPartition: true })
+  const io = testIo({})
+  await run(['--dir', at('cluster'), ...words], io)
+  expect(io.out()).toContain(`erases the whole partition ${id}`)
+  const { auditor, found, request } = await dropOnPage({ receipt: 'erasure.receipt', bundle: 'erasure.bundle' })
+  expect(auditor.receipt(found.receipts[0]!.bytes, request.policy, found.others[0]!.bytes).partitions).toEqual([
+    { id, namespace: 'partition', commands: [0], erasures: [0] },
+  ])
 })
 
 test("the library meets the command's other demands, or refuses their names", async () => {

@@ -2,7 +2,8 @@
  * Collects, during an audit, the appends that an export must account for (docs/reference/protocol.md "Exports with proofs").
  * It reads only heads. Nothing here is proven before the audit has ended with a valid report.
  *
- * Invariant: leaves that a restore has lost count for nothing, neither as appends nor as erasures or changes of retention.
+ * Invariants: leaves that a restore has lost count for nothing, neither as appends nor as erasures or changes of retention.
+ * An erasure takes all that it covers, so it excuses nothing in a partition of which the export shows such an append.
  */
 import { CipherlogError, compareBytes, decode, DecodeError, encode, equalBytes, fromBase64 } from '@cipherlog/core'
 import { fromHex, toBase64, toHex, VerificationError } from '@cipherlog/core'
@@ -24,7 +25,6 @@ import {
   type CommandHead,
   type GroupEntry,
   type ListedErasures,
-  type NamespaceDefinition,
 } from '@cipherlog/format'
 import { envelopeOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
 import {
@@ -70,10 +70,14 @@ type Order = readonly number[]
 type StoredAppend = Omit<OwedAppend, 'index' | 'client' | 'head'> & { readonly client: string; readonly head: string }
 
 /** The erasures that a restore has carried over, for the keys in a range. */
-interface Listed extends Pick<GroupEntry, 'from' | 'to'> {
+interface Listed extends Pick<GroupEntry, 'from' | 'to' | 'generation'> {
   readonly startedAt: number
   readonly subjects: ReadonlySet<string>
 }
+
+type ShownAppend = Pick<OwedAppend, 'order' | 'logTime'>
+
+const partitionErasuresMax = 100
 
 /** Stands for the namespace of an erasure that a rescue has carried over, which names none. */
 const ofRescue = { name: '' }
@@ -93,10 +97,18 @@ export class OwedAppends implements AuditObserver {
   readonly #bundles: TableMap<(number | string)[]>
   /** By id: the subject, and the log time, generation and leaf at which the envelope was first put on a log. */
   readonly #envelopes: TableMap<{ readonly subject: string; readonly keyset: string; readonly at: Order }>
-  /** The end of the last batch that erased a subject. Times come first, because generations do not order parallel groups. */
-  readonly #erasures: TableMap<Order>
-  /** By partition id: the position of its newest erasure in the namespace. Generations order the logs of one partition. */
-  readonly #erasedPartitions: TableMap<Order>
+  /** The ends of the batches that erased a subject. Times come first, because generations do not order parallel groups. */
+  readonly #erasures: TableMap<Order[]>
+  /** By partition id: the positions of its erasures in the namespace. Generations order the logs of one partition. */
+  readonly #erasedPartitions: TableMap<Order[]>
+  /** The first append that the export shows of a partition, and of each subject in it. */
+  readonly #firstShown: TableMap<ShownAppend>
+  /** The log time and the order of the earliest append that the export shows. */
+  #earliestShown: Order = [Infinity]
+  /** The number of erasures of the export's partitions since the start of the range. */
+  erasedPartitions = 0
+  /** Up to 100 of those erasures. */
+  readonly partitionErasures: { readonly partitionId: string; readonly logTime: number }[] = []
   readonly #retention = new RetentionPeriods()
   readonly #logs = new Map<string, { readonly number: number; readonly size: number; logTime: number }>()
   /** The namespaces in which the partition id has an applied append, at any time. */
@@ -120,6 +132,7 @@ export class OwedAppends implements AuditObserver {
     this.#envelopes = new TableMap(tables.create())
     this.#erasedPartitions = new TableMap(tables.create())
     this.#erasures = new TableMap(tables.create())
+    this.#firstShown = new TableMap(tables.create())
   }
 
   ofLog(origin: string, size: number, unreplayed?: Registry): (leaf: TrailLeaf) => void {
@@ -136,9 +149,7 @@ export class OwedAppends implements AuditObserver {
         this.#retention.seeBatch(batch)
         if (unreplayed !== undefined && batch.registryHead.number > unreplayed.head.number) this.#aheadOfRoot ??= origin
         const at = [batch.logTime, generation, index]
-        for (const subject of erasedInBatch) {
-          if (isBefore(this.#erasures.get(subject) ?? [-1], at)) this.#erasures.set(subject, at)
-        }
+        for (const subject of erasedInBatch) this.#erasures.set(subject, [...(this.#erasures.get(subject) ?? []), at])
         erasedInBatch.clear()
         return
       }
@@ -149,7 +160,7 @@ export class OwedAppends implements AuditObserver {
       }
       const { subjects, partitions, listed } = erasuresOf(leaf)
       for (const { namespace, key, command = 0 } of listed === undefined ? partitions : [])
-        this.#seeErasedPartition(namespace, key, [generation, index, command])
+        this.#seeErasedPartition(namespace, key, [generation, index, command], logTime)
       // The lists of restores name no keyset, and are taken at the end.
       for (const { namespace = ofRescue.name, keyset, subject } of subjects)
         if (keyset !== undefined) erasedInBatch.add(`${namespace} ${toHex(keyset)}/${toHex(subject)}`)
@@ -201,9 +212,12 @@ export class OwedAppends implements AuditObserver {
     }
   }
 
-  #seeErasedPartition(namespace: string, id: Uint8Array, at: Order): void {
-    if (namespace !== this.#range.namespace) return
-    if (isBefore(this.#erasedPartitions.get(toHex(id)) ?? [-1], at)) this.#erasedPartitions.set(toHex(id), at)
+  #seeErasedPartition(namespace: string, id: Uint8Array, at: Order, logTime: number): void {
+    const partitionId = toHex(id)
+    if (namespace !== this.#range.namespace || partitionId !== (this.#range.partitionId ?? partitionId)) return
+    this.#erasedPartitions.set(partitionId, [...(this.#erasedPartitions.get(partitionId) ?? []), at])
+    if (logTime >= this.#range.since && ++this.erasedPartitions <= partitionErasuresMax)
+      this.partitionErasures.push({ partitionId, logTime })
   }
 
   seeEnd(end: AuditEnd): void {
@@ -223,15 +237,12 @@ export class OwedAppends implements AuditObserver {
     }
   }
 
-  #seeListed(
-    start: Omit<Listed, 'subjects'> & { readonly generation: number },
-    erasures: ListedErasures | undefined,
-  ): void {
+  #seeListed(start: Omit<Listed, 'subjects'>, erasures: ListedErasures | undefined): void {
     if (erasures === undefined) return
     this.#listed.push({ ...start, subjects: new Set(erasures.subjects.map(toHex)) })
     for (const [namespace, id] of erasures.partitions ?? []) {
       if (rangeContains(start, routingKeyOf(namespace, id)))
-        this.#seeErasedPartition(namespace, id, [start.generation, 0, 0])
+        this.#seeErasedPartition(namespace, id, [start.generation, 0, 0], start.startedAt)
     }
   }
 
@@ -340,35 +351,73 @@ export class OwedAppends implements AuditObserver {
     return { ...stored, index, client: fromHex(stored.client), head: decode(commandHead, fromBase64(stored.head)) }
   }
 
-  /** Why an export may lack an append. Only log times count, and never the auditor's clock. */
-  excuseOf({ head, logTime, order }: OwedAppend): 'erased' | 'expired' | undefined {
+  /** Notes an append whose content the export shows. Call it for each of them before {@link excuseOf}. */
+  seeShown({ head, order, logTime }: OwedAppend): void {
+    for (const name of new Set([nameOf(head), nameOf(head, this.#envelopeOf(head)?.subject)])) {
+      if (isBefore(order, this.#firstShown.get(name)?.order ?? [Infinity]))
+        this.#firstShown.set(name, { order, logTime })
+    }
+    if (!this.followsShown({ order, logTime })) this.#earliestShown = [logTime, ...order]
+  }
+
+  /** Whether the export shows an earlier append. Retention takes the oldest appends first. */
+  followsShown({ order, logTime }: ShownAppend): boolean {
+    return isBefore(this.#earliestShown, [logTime, ...order])
+  }
+
+  /**
+   * Why an export may lack an append. Only log times count, and never the auditor's clock.
+   * @returns `contradicted` if each erasure that covers the append also covers one that the export shows.
+   */
+  excuseOf({ head, logTime, order }: OwedAppend): 'erased' | 'expired' | 'contradicted' | undefined {
+    const erasures = [...this.#erasuresOfPartition(head, order), ...this.#erasuresOfSubject(head)]
     // `requireCoverage` has checked that the namespace is a built-in log, and that its trails were read.
     const verdict = judgeBody(head, {
       canErase: true,
-      isErased: this.#isErased(head, order),
+      isErased: erasures.some(({ coversShown }) => !coversShown),
       isComplete: true,
       lifetime: { writtenAt: logTime, endedAt: logTime },
       retention: this.#retention,
       hasGroups: this.#end!.ledger.directory !== undefined,
     })
-    return verdict === 'erased' || verdict === 'expired' ? verdict : undefined
+    if (verdict === 'erased' || verdict === 'expired') return verdict
+    return erasures.length > 0 ? 'contradicted' : undefined
   }
 
-  #isErased(head: CommandHead, order: Order): boolean {
-    const ofPartition = head.key && this.#erasedPartitions.get(toHex(head.key))
-    if (ofPartition !== undefined && isBefore(order, ofPartition)) return true
-    const envelope = head.envelope && this.#envelopes.get(toHex(head.envelope))
-    if (envelope === undefined) return false
+  #erasuresOfPartition(head: CommandHead, order: Order): { coversShown: boolean }[] {
+    const shown = this.#firstShown.get(nameOf(head))?.order ?? [Infinity]
+    return (this.#erasedPartitions.get(nameOf(head)) ?? [])
+      .filter((erasure) => isBefore(order, erasure))
+      .map((erasure) => ({ coversShown: isBefore(shown, erasure) }))
+  }
+
+  /** A shown append counts by its own leaf, because a group can get an older envelope after it has erased the subject. */
+  #erasuresOfSubject(head: CommandHead): { coversShown: boolean }[] {
+    const envelope = this.#envelopeOf(head)
+    if (envelope === undefined) return []
     const { subject, keyset, at } = envelope
+    const { order, logTime } = this.#firstShown.get(nameOf(head, subject)) ?? { order: [Infinity], logTime: Infinity }
     const routingKey = routingKeyOf(head.namespace, head.key)
-    const covers = (listed: Listed): boolean =>
-      listed.subjects.has(subject) && at[0]! <= listed.startedAt && rangeContains(listed, routingKey)
+    const ofRestores = this.#listed
+      .filter((each) => each.subjects.has(subject) && at[0]! <= each.startedAt && rangeContains(each, routingKey))
+      .map(({ generation }) => ({ coversShown: order[0]! < generation }))
     // In an application's own machine, an operation of the same name erases nothing.
-    const erases = ({ name, application }: Pick<NamespaceDefinition, 'name' | 'application'>): boolean =>
-      application === undefined && isBefore(at, this.#erasures.get(`${name} ${keyset}/${subject}`) ?? [-1])
-    return [ofRescue, ...this.#end!.ledger.registry.namespaces()].some(erases) || this.#listed.some(covers)
+    const builtIn = this.#end!.ledger.registry.namespaces().filter(({ application }) => application === undefined)
+    const ofBatches = [ofRescue, ...builtIn]
+      .flatMap(({ name }) => this.#erasures.get(`${name} ${keyset}/${subject}`) ?? [])
+      .filter((erasure) => isBefore(at, erasure))
+      .map((erasure) => ({ coversShown: isBefore([logTime, ...order], erasure) }))
+    return [...ofRestores, ...ofBatches]
+  }
+
+  #envelopeOf({ envelope }: CommandHead) {
+    return envelope && this.#envelopes.get(toHex(envelope))
   }
 }
+
+/** Names the partition of an append, or a subject in that partition. */
+const nameOf = ({ key }: CommandHead, subject?: string): string =>
+  (key === undefined ? '' : toHex(key)) + (subject === undefined ? '' : `/${subject}`)
 
 function isSigned(signed: Uint8Array, registry: Registry): boolean {
   const [bytes, signature] = decode(signedCommandBundle, signed)

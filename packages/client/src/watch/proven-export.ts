@@ -4,11 +4,13 @@
  * Invariant: before the first line, each log that serves the export has published a leaf from the end of the range or later.
  * Log time never decreases, so no later append can fall into the range.
  */
-import { CipherlogError, errorCode, sleep, toHex, utf8 } from '@cipherlog/core'
-import { appendOperation, verdicts } from '@cipherlog/format'
+import { BoundedCache, CipherlogError, emptyBytes, errorCode, sleep, toHex, utf8 } from '@cipherlog/core'
+import { appendOperation, erasesPartition, verdicts } from '@cipherlog/format'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
+import { EnvelopeFetcher } from '../keys/envelope-fetcher.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import type { NameScope } from '../keys/names.ts'
+import { isErasure } from '../model/value-problems.ts'
 import { disclosableOperation, notDisclosable } from '../verify/disclosure/verify-disclosure.ts'
 import { headerLine, recordLine, Trailer, unreadableLine } from '../verify/export-lines.ts'
 import { findNamespace } from '../verify/namespaces.ts'
@@ -32,6 +34,8 @@ export interface ExportContext {
 const waitMsMax = 5_000
 /** A new leader repeats the last log time until a quorum has answered. */
 const stampsMax = 4
+/** The partitions and envelopes that an export remembers. The audit also notices an erasure of the others. */
+const shownMax = 16_384
 
 /** @param scope - without a partition, all partitions are exported. */
 export async function* provenExport(
@@ -62,6 +66,8 @@ export async function* provenExport(
   if (since >= until) throw new RangeError('since must be earlier than until, which is the present by default')
   await inEachLog((each) => cover(each, whole, until))
 
+  // The caller's clock may be a little ahead of log time.
+  const races = new ErasureRaces(log, namespace, Math.max(until, log.clock.now() - waitMsMax))
   const trailer = new Trailer()
   const added = (line: string): string => {
     trailer.add(utf8(line))
@@ -74,29 +80,92 @@ export async function* provenExport(
   for await (const entry of follow(log, { namespace, since, until, proven: true }, signal, whole.readMsMax)) {
     if (entry.caughtUp === true || entry.op !== appendOperation) continue
     if (entry.verdict !== verdicts.applied) continue
-    if (entry.problem === 'ERR_ERASED') {
-      leftOut++
-    } else if (entry.problem !== undefined) {
+    if (entry.problem !== undefined && entry.problem !== 'ERR_ERASED') {
       const isOfAll = await opensForNobody(log, whole.keyring, entry as StoredEntry)
       if (!isOfAll) throw incomplete(describeRecord(entry), entry.problem)
       if (version === 1) throw notReadable(entry as StoredEntry)
       unreadable++
       yield added(unreadableLine(entry))
     } else {
-      const line = await lineOf(log, entry as StoredEntry)
-      if (line === undefined) leftOut++
-      else {
+      const line = entry.problem === undefined ? await lineOf(log, entry as StoredEntry) : undefined
+      if (line === undefined) {
+        leftOut++
+        await races.seeGap(entry as StoredEntry)
+      } else {
         records++
+        races.seeShown(entry as StoredEntry)
         yield added(line)
       }
     }
   }
+  await races.finish(signal, whole.readMsMax)
   // An iteration that was stopped ends as if there were no more.
   replicas.connection()
   signal.throwIfAborted()
   // The auditor needs a checkpoint that covers the erasures, and the time at which retention has dropped a record.
   if (leftOut > 0) await inEachLog((each) => stamp(each, whole))
   yield trailer.line(records, leftOut, version === 1 ? undefined : unreadable)
+}
+
+/** Notices an erasure that has taken a record and also an earlier one in the file. An audit would refuse that file. */
+class ErasureRaces {
+  readonly #log: LogContext
+  readonly #namespace: string
+  readonly #startedAt: number
+  /** The partitions of the shown records, and in each of them the envelopes that have a subject. */
+  readonly #shown = new BoundedCache<string, true>(shownMax)
+  /** By partition: a record that is left out after a shown one. */
+  readonly #gaps = new BoundedCache<string, string>(shownMax)
+
+  /** @param startedAt - a log time after the range, and before the first record was read. */
+  constructor(log: LogContext, namespace: string, startedAt: number) {
+    this.#log = log
+    this.#namespace = namespace
+    this.#startedAt = startedAt
+  }
+
+  seeShown(entry: StoredEntry): void {
+    this.#shown.set(partitionOf(entry), true)
+    const { subject } = this.#log.reader.envelopes.known(entry.stored.head.envelope!) ?? {}
+    if (subject !== undefined) this.#shown.set(envelopeOf(entry), true)
+  }
+
+  /** The subject of an erased envelope is unknown, so only a shown record with the same envelope reveals its erasure. */
+  async seeGap(entry: StoredEntry): Promise<void> {
+    if (!this.#shown.get(partitionOf(entry))) return
+    this.#gaps.set(partitionOf(entry), describeRecord(entry))
+    if (!this.#shown.get(envelopeOf(entry))) return
+    const { envelope, key } = entry.stored.head
+    try {
+      await this.#log.view.logs.reading(
+        () => routingKeyOf(this.#namespace, key),
+        (log) => new EnvelopeFetcher(log).fetchFor(envelope!, undefined, () => undefined),
+      )
+    } catch (error) {
+      throw isErasure(error) ? raced(describeRecord(entry)) : error
+    }
+  }
+
+  /** Looks for an erasure of a partition with a gap, up to the present. */
+  async finish(signal: AbortSignal, readMsMax: number): Promise<void> {
+    if (this.#gaps.size === 0) return
+    const range = { namespace: this.#namespace, since: this.#startedAt, caughtUp: true }
+    for await (const entry of follow(this.#log, range, signal, readMsMax)) {
+      if (entry.caughtUp === true) return
+      if (entry.verdict !== verdicts.applied || !erasesPartition((entry as StoredEntry).stored.head)) continue
+      const gap = this.#gaps.get(partitionOf(entry as StoredEntry))
+      if (gap !== undefined) throw raced(gap)
+    }
+  }
+}
+
+const partitionOf = ({ stored: { head } }: StoredEntry): string => (head.key === undefined ? '' : toHex(head.key))
+const envelopeOf = (entry: StoredEntry): string =>
+  `${partitionOf(entry)}/${toHex(entry.stored.head.envelope ?? emptyBytes)}`
+
+function raced(what: string): CipherlogError {
+  const message = `The export is not complete: an erasure during the export has taken ${what}, and also records that are exported already. An audit would refuse that gap, so repeat the export.`
+  return new CipherlogError('ERR_EXPORT_INCOMPLETE', message)
 }
 
 /** Undefined if the record was erased after it was read. */

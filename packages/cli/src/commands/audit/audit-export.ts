@@ -86,8 +86,7 @@ export function addAuditExport(audit: CliCommand): void {
       )
       const { since, until } = verified
       const { facts, verdict } = exportText(verified, shortPosition)
-      const leftOut = verified.leftOut.map((each) => ({ ...each, logTime: new Date(each.logTime) }))
-      const unreadableRecords = verified.unreadableRecords.map((each) => ({ ...each, logTime: new Date(each.logTime) }))
+      const withDate = (each: { readonly logTime: number }) => ({ ...each, logTime: new Date(each.logTime) })
       const restores = verified.restores.map((at) => new Date(at))
       output.result(
         {
@@ -95,8 +94,9 @@ export function addAuditExport(audit: CliCommand): void {
           ...verified,
           since: new Date(since),
           until: new Date(until),
-          leftOut,
-          unreadableRecords,
+          leftOut: verified.leftOut.map(withDate),
+          unreadableRecords: verified.unreadableRecords.map(withDate),
+          partitionErasures: verified.partitionErasures.map(withDate),
           restores,
         },
         [...facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`), verdict].join('\n'),

@@ -24,9 +24,18 @@ export function exportText(
     'left out',
     `${positionText(position)} of ${time(logTime)}: ${why}`,
   ]
-  const further = (count: number, noun: string): Fact[] => (count > 0 ? [['left out', counted(count, noun)]] : [])
+  const further = (count: number, noun: string, label = 'left out'): Fact[] =>
+    count > 0 ? [[label, counted(count, noun)]] : []
   const sealedAs = partition === undefined ? '' : `, sealed as ${valueText(partition)}`
   const verdict = verified.binding === 'committed' ? 'valid' : 'valid, if its writers were honest'
+  const { expiredAfterShown, erasedPartitions } = verified
+  const erasures = verified.partitionErasures.slice(0, leftOutShownMax)
+  const gaps = [
+    ...(unreadable === 0 ? [] : [`without the content of ${counted(unreadable, 'record')}`]),
+    ...(expiredAfterShown === 0
+      ? []
+      : [`${counted(expiredAfterShown, 'expired record')} may have been cut out, because the file shows an older one`]),
+  ]
   return {
     facts: [
       ['namespace', namespace],
@@ -39,6 +48,11 @@ export function exportText(
         leftOut(each, `listed as unreadable, written by client ${toHex(each.client)}`),
       ),
       ...further(unreadable - verified.unreadableRecords.length, 'further unreadable record'),
+      ...erasures.map((each): Fact => [
+        'erasure',
+        `of the whole partition ${each.partitionId} at ${time(each.logTime)}`,
+      ]),
+      ...further(erasedPartitions - erasures.length, 'further partition', 'erasure'),
       ...verified.restores.map((at): Fact => [
         'restore',
         `at ${time(at)}: the records that it has lost, if any, are in no export`,
@@ -46,7 +60,7 @@ export function exportText(
       ['trail', `${trail.origin}, cosigned ${time(trail.cosignedAt! * 1000)}`],
       ['verdicts', verified.verdicts === 'recomputed' ? 'recomputed' : 'as the replicas have signed them'],
     ],
-    verdict: unreadable === 0 ? verdict : `${verdict}, but without the content of ${counted(unreadable, 'record')}`,
+    verdict: gaps.length === 0 ? verdict : `${verdict}, but ${gaps.join(', and ')}`,
   }
 }
 

@@ -64,6 +64,15 @@ export interface ProvenExport {
   readonly erased: number
   /** The number of records that are left out because they have outlived the retention of the namespace. */
   readonly expired: number
+  /**
+   * The number of those expired records that are later than a record in the file. Retention takes the oldest records first, so
+   * the exporter may have cut them out. Replicas drop records independently, so an honest export can have such gaps too.
+   */
+  readonly expiredAfterShown: number
+  /** How often a whole partition of the export was erased since the start of the range, before or after the export was made. */
+  readonly erasedPartitions: number
+  /** Up to 100 of those erasures. One that a restore has repeated has the log time of that restore. */
+  readonly partitionErasures: readonly { partitionId: string; logTime: number }[]
   /** The first 100 records that are left out. */
   readonly leftOut: readonly { position: string; logTime: number; because: 'erased' | 'expired' }[]
   /** The number of records that the exporter lists as unreadable. Nothing proves that they are. */
@@ -90,15 +99,18 @@ interface OwedAppend {
   readonly head: CommandHead
 }
 
+type OfTrail = 'restores' | 'erasedPartitions' | 'partitionErasures'
+
 /** This and {@link AuditedAppends} are documented in the package `audit`, which the SDK does not import. */
-interface OwedAppends {
+interface OwedAppends extends Pick<ProvenExport, OfTrail> {
   readonly count: number
-  readonly restores: readonly number[]
   requireCoverage(trustsNamespace: boolean): void
   at(position: string): OwedAppend | string
   get(index: number): OwedAppend
   isInOrder(first: OwedAppend['order'], second: OwedAppend['order']): boolean
-  excuseOf(append: OwedAppend): 'erased' | 'expired' | undefined
+  seeShown(append: OwedAppend): void
+  followsShown(append: OwedAppend): boolean
+  excuseOf(append: OwedAppend): 'erased' | 'expired' | 'contradicted' | undefined
 }
 
 interface WorkingMap<T> {
@@ -167,7 +179,9 @@ export async function verifyExport<Report>(
       throw malformed('The last line does not match the others, so the file was changed')
     }
     if (found.unreadable > 0 && options.acceptUnreadable !== true) throw notAccepted(found)
-    return { ...scope, ...found, restores: owed.restores, verdicts, trail }
+    const { restores, erasedPartitions } = owed
+    const partitionErasures = owed.partitionErasures.toSorted((a, b) => a.logTime - b.logTime)
+    return { ...scope, ...found, erasedPartitions, partitionErasures, restores, verdicts, trail }
   } finally {
     await lines.return(undefined)
   }
@@ -280,6 +294,7 @@ class RecordCheck {
       throw wrong('is sealed for another partition than the other records with its partition id')
     }
     if (this.#scope.partitionId !== undefined) this.#partition = content.partition
+    this.#owed.seeShown(append)
     return { ...content, position: append.position, logTime: append.logTime, client: append.client }
   }
 
@@ -292,23 +307,30 @@ class RecordCheck {
   }
 
   /** Accounts for the appends that the export does not show. */
-  finish(): Omit<ProvenExport, keyof ExportScope | 'restores' | 'verdicts'> {
-    const counts = { erased: 0, expired: 0, missing: 0 }
+  finish(): Omit<ProvenExport, keyof ExportScope | OfTrail | 'verdicts'> {
+    const counts = { erased: 0, expired: 0, expiredAfterShown: 0, missing: 0 }
     const leftOut: ProvenExport['leftOut'][number][] = []
-    let first: OwedAppend | undefined
+    let first: (OwedAppend & { readonly isContradicted: boolean }) | undefined
     for (let index = 0; index < this.#owed.count; index++) {
       if (this.#shown.get(index) !== undefined) continue
       const append = this.#owed.get(index)
       const because = this.#owed.excuseOf(append)
-      counts[because ?? 'missing']++
-      if (because === undefined) first ??= append
-      else if (leftOut.length < leftOutMax)
-        leftOut.push({ position: append.position, logTime: append.logTime, because })
+      if (because === undefined || because === 'contradicted') {
+        counts.missing++
+        first ??= { ...append, isContradicted: because !== undefined }
+        continue
+      }
+      counts[because]++
+      if (because === 'expired' && this.#owed.followsShown(append)) counts.expiredAfterShown++
+      if (leftOut.length < leftOutMax) leftOut.push({ position: append.position, logTime: append.logTime, because })
     }
-    const { erased, expired, missing } = counts
+    const { erased, expired, expiredAfterShown, missing } = counts
     if (first !== undefined) {
-      const { position, logTime } = first
-      const message = `The export lacks ${counted(missing, 'record')} that no erasure or retention explains, such as the one at ${position} of ${new Date(logTime).toISOString()}; do not accept this export.`
+      const { position, logTime, isContradicted } = first
+      const ofErasure = isContradicted
+        ? ' An erasure covers that record, but also one that the file shows. An export that ran during the erasure must be repeated.'
+        : ''
+      const message = `The export lacks ${counted(missing, 'record')} that no erasure or retention explains, such as the one at ${position} of ${new Date(logTime).toISOString()}; do not accept this export.${ofErasure}`
       throw new VerificationError('ERR_EXPORT_INCOMPLETE', message, { details: { position, missing } })
     }
     const [unreadable, unreadableRecords] = [this.#unreadable, this.#unreadableRecords]
@@ -317,6 +339,7 @@ class RecordCheck {
       records: this.lines - unreadable,
       erased,
       expired,
+      expiredAfterShown,
       leftOut,
       unreadable,
       unreadableRecords,

@@ -25,7 +25,7 @@ export interface CheckedExport {
 
 export interface ExportContents extends Pick<
   ProvenExport,
-  'namespace' | 'since' | 'until' | 'records' | 'erased' | 'expired' | 'unreadable' | 'restores'
+  'namespace' | 'since' | 'until' | 'records' | 'erased' | 'expired' | 'unreadable' | 'restores' | 'erasedPartitions'
 > {
   readonly fitsViewer: boolean
 }
@@ -60,7 +60,7 @@ export async function checkExport(
     policy === undefined
       ? `It matches the log of the cluster ${cluster}. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
-  const { namespace, since, until, records, erased, expired, unreadable, restores } = verified
+  const { namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
   const contents = {
     namespace,
     since,
@@ -70,6 +70,7 @@ export async function checkExport(
     expired,
     unreadable,
     restores,
+    erasedPartitions,
     fitsViewer: events !== undefined,
   }
   return {

@@ -133,7 +133,7 @@ function partitionField(receipts: OwnReceipts): TemplateResult {
 }
 
 function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): TemplateResult {
-  const { since, until, records, erased, expired, unreadable, restores, fitsViewer } = contents
+  const { since, until, records, erased, expired, unreadable, restores, erasedPartitions, fitsViewer } = contents
   const leftOut = Object.entries({ erased, expired, unreadable }).flatMap(([why, count]) =>
     count === 0 ? [] : countOfText(count, `${why} event`),
   )
@@ -143,6 +143,7 @@ function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): 
       ${countOfText(records, 'verified event')} from ${since <= 0 ? 'the start of the log' : momentText(since)} until
       ${momentText(until)}.
       ${leftOut.length === 0 ? 'The log has no others in that range.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
+      ${erasedPartitions === 0 ? nothing : html`<strong>A whole partition was erased; “Verified contents” says when.</strong>`}
       ${restores.length === 0 ? nothing : html`<strong>A restore of the log may have lost further events.</strong>`}
     </p>
     ${
