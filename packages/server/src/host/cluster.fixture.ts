@@ -168,7 +168,7 @@ export class NodeCluster {
   async event(operation: KeyOperation, receipt = false): Promise<number> {
     const leader = await this.ready()
     await until(
-      () => leader.replica.status().publishedSize > 2 || leader.replica.status().treeSize === 2,
+      () => leader.replica.status().publishedSize >= Math.min(3, leader.replica.status().treeSize),
       'it publishes',
     )
     const { size: treeSize, rootHash } = checkpointIn((await leader.replica.checkpoint()).checkpoint)
