@@ -4,7 +4,7 @@
  * single read.
  */
 import { valuesMax, type CellsQuery } from '@cipherlog/api'
-import { CipherlogError, decode, toHex, VerificationError } from '@cipherlog/core'
+import { CipherlogError, decode, emitWarning, toHex, VerificationError, type Warning } from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
@@ -20,7 +20,10 @@ import { readCell } from './cell-proof.ts'
 import type { CellsContext } from './counter.ts'
 
 export interface CellListOptions extends CallOptions {
-  /** Only names that start with this text. Names are filtered in the client, so all are still fetched. */
+  /**
+   * Only names that start with this text. Names are filtered in the client, so all are still fetched. A name whose key is
+   * missing counts as a problem. A cell without a valid name is left out, with the warning `unnamed-sums`.
+   */
   readonly prefix?: string | undefined
   /**
    * Starts after an entry: its `cursor`, or the `next` of a page. A cursor can be stored, and stays valid whatever is
@@ -36,6 +39,8 @@ export interface CellListOptions extends CallOptions {
    * Without this callback, the list fails at that sum.
    */
   readonly onProblem?: ((problem: UnreadableSum) => void) | undefined
+  /** Default: a warning of the process. */
+  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 export const cellListOptionKinds: OptionKinds<CellListOptions> = {
@@ -44,6 +49,7 @@ export const cellListOptionKinds: OptionKinds<CellListOptions> = {
   after: ['string', 'null'],
   limit: ['number'],
   onProblem: ['function'],
+  onWarning: ['function'],
   values: ['boolean'],
 }
 
@@ -84,6 +90,8 @@ interface NamedCell {
   /** All stored keys of its name, the newest first. */
   readonly keys: readonly Uint8Array[]
   readonly entry: ListedCell
+  /** Why the name cannot be opened, if the cell may have one. */
+  readonly missing?: CipherlogError | undefined
 }
 
 /**
@@ -101,6 +109,23 @@ export async function* listCells<Sum extends object>(
   const prefix = composed(options.prefix ?? '')
   let after: Uint8Array | undefined = keyOfCursor(slice.after ?? '')
   const definition = await findNamespace(context.view, namespace, machine)
+  const { onProblem, onWarning = emitWarning } = options
+  let hasWarned = false
+  const isListed = ({ entry, missing }: NamedCell): boolean => {
+    if (entry.unnamed !== true) return true
+    if (missing !== undefined && prefix !== '') {
+      if (onProblem === undefined) throw missing
+      onProblem({ ...entry, error: missing })
+      return false
+    }
+    // A name is listed at its earliest cell, which finds the later ones only by that name.
+    const mayBeShort = prefix !== '' || (options.values === true && context.reader.names.areSeveral(namespace))
+    if (missing === undefined && mayBeShort && !hasWarned) {
+      hasWarned = true
+      onWarning(unnamedSums(namespace, prefix))
+    }
+    return prefix === ''
+  }
   for (let left = checkedLimit(slice.limit); after !== undefined && left > 0;) {
     const max = prefix === '' ? Math.min(left, valuesMax) : valuesMax
     const query: CellsQuery = { namespace, after, max, linearizable: true }
@@ -111,15 +136,16 @@ export async function* listCells<Sum extends object>(
     const names = await Promise.all(cells.map((cell) => context.names.nameOf(definition, cell)))
     const named = cells.map(({ key }, i): NamedCell => {
       const [name, cursor] = [names[i], toHex(key)]
-      if (name === undefined) return { keys: [key], entry: { name: cursor, unnamed: true, cursor } }
+      if (typeof name !== 'string')
+        return { keys: [key], entry: { name: cursor, unnamed: true, cursor }, missing: name }
       const stored = context.reader.names.keysOf({ namespace }, name)
       return { keys: stored.map((each) => each.key), entry: { name, cursor } }
     })
-    const matching = named.filter(({ entry }) => prefix === '' || (!entry.unnamed && entry.name.startsWith(prefix)))
+    const matching = named.filter(({ entry }) => entry.unnamed === true || entry.name.startsWith(prefix))
     const isFirst = read && (await Promise.all(matching.map((cell) => isFirstOf(context, namespace, cell))))
     const wanted = matching.filter((_, i) => isFirst?.[i] !== false)
     while (wanted.length > 0 && left > 0) {
-      const some = wanted.splice(0, Math.min(sumsTogether, left))
+      const some = wanted.splice(0, Math.min(sumsTogether, left)).filter(isListed)
       const entries =
         options.values === true && read !== undefined
           ? await withSums(some, options, read)
@@ -128,6 +154,15 @@ export async function* listCells<Sum extends object>(
       left -= entries.length
     }
   }
+}
+
+function unnamedSums(namespace: string, prefix: string): Warning {
+  const effect =
+    prefix === ''
+      ? 'Their sums lack what was added under a later name key; read such a cell by its name.'
+      : 'A list with a prefix leaves them out; list the namespace without one to see them.'
+  const message = `${namespace} has cells without a valid name, which an older release or a faulty writer has made. ${effect}`
+  return { code: 'unnamed-sums', severity: 'warning', message }
 }
 
 /** Whether the name has no cell under an earlier name key. If it has one, it is listed there. */

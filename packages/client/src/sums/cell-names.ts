@@ -2,7 +2,7 @@
  * Names of cells (docs/reference/formats/command-arguments.md). The first contribution that a process makes to a cell carries the name,
  * sealed to the readers, so that they can list cells. Later ones cost nothing.
  */
-import { DecodeError, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, DecodeError, toHex } from '@cipherlog/core'
 import {
   agreeWithReaders,
   agreeWithWriter,
@@ -94,23 +94,34 @@ export class CellNames {
   }
 
   /**
-   * The name of a listed cell. Undefined if none of its sealed names both opens with this keyring and matches its key.
+   * The name of a listed cell. Undefined if the cell has no sealed name, or only forged ones.
+   * @returns the error `ERR_KEY_MISSING` instead if the right name may be under a key that this keyring lacks.
    */
-  async nameOf(namespace: NamespaceDefinition, { key, names }: GivenNames): Promise<string | undefined> {
+  async nameOf(
+    namespace: NamespaceDefinition,
+    { key, names }: GivenNames,
+  ): Promise<string | CipherlogError | undefined> {
     const isRight = (name: string): boolean =>
       this.#options.reader.names.isKeyOf({ namespace: namespace.name }, name, key)
     if (isRight('')) return ''
+    let missing: CipherlogError | undefined
     for (const { keyEpoch, ephemeral, name: sealed } of names) {
-      const agreement = await this.#agreement(`${toHex(namespace.keyset)}/${keyEpoch}/${toHex(ephemeral)}`, () =>
-        this.#withWriter(namespace, keyEpoch, ephemeral),
-      )
+      let agreement: Agreement
+      try {
+        agreement = await this.#agreement(`${toHex(namespace.keyset)}/${keyEpoch}/${toHex(ephemeral)}`, () =>
+          this.#withWriter(namespace, keyEpoch, ephemeral),
+        )
+      } catch (error) {
+        if (!(error instanceof CipherlogError) || error.code !== 'ERR_KEY_MISSING') throw error
+        missing ??= error
+      }
       const name = agreement && openCellName(agreement, key, sealed)
       if (name !== undefined && isRight(name)) return name
     }
-    return undefined
+    return missing
   }
 
-  /** Undefined if the keyring lacks the key, or if the writer's is not valid. */
+  /** Undefined if the writer's key or its version is not valid. @throws CipherlogError `ERR_KEY_MISSING` */
   async #withWriter(
     { keyset, suite }: NamespaceDefinition,
     keyEpoch: number,
@@ -125,7 +136,7 @@ export class CellNames {
       const secret = await secretOfVersion(keyring, registry, keyset, keyEpoch)
       return agreeWithWriter(suite === suites.elgamalBjj ? secret : cellNameKeyOf(secret).secretKey, ephemeral)
     } catch (error) {
-      if (error instanceof DecodeError || errorCode(error) === 'ERR_KEY_MISSING') return undefined
+      if (error instanceof DecodeError) return undefined
       throw error
     }
   }

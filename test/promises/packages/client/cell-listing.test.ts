@@ -1,6 +1,6 @@
-import { beforeAll, afterEach, describe, expect, test } from 'vitest'
+import { beforeAll, afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { ListedCells, Proposal } from '@cipherlog/api'
-import { decode, encode, systemRandom } from '@cipherlog/core'
+import { decode, encode, systemRandom, type Warning } from '@cipherlog/core'
 import { agreeWithReaders, encryptElgamal, sealCellName } from '@cipherlog/crypto/seal'
 import { commandArguments, commandBundle, signedCommandBundle, suites } from '@cipherlog/format'
 import { sealedAmountStatement } from '@cipherlog/proof'
@@ -115,6 +115,38 @@ describe('a list of sums', () => {
     expect(problems.map(({ cursor }) => cursor)).toEqual(unnamed.map(({ cursor }) => cursor))
     await stranger.close()
   })
+
+  test.each([false, true])('with a prefix never takes a missing key for another name (values: %s)', async (values) => {
+    const stranger = await connect(new Keyring(keyring.of('nameKey', log.cluster)))
+    await expect(listed({ prefix: 'Ba', values }, stranger)).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
+    const problems: UnreadableSum[] = []
+    const onProblem = (problem: UnreadableSum) => void problems.push(problem)
+    expect(await listed({ prefix: 'Ba', values, onProblem }, stranger)).toEqual([])
+    expect(problems).toMatchObject(cities.map(() => ({ unnamed: true, error: { code: 'ERR_KEY_MISSING' } })))
+    await stranger.close()
+  })
+
+  test('with a prefix reports each cell of a retired key once, over all its pages', async () => {
+    const own = await world(4)
+    const counter = own.log.counter('costs')
+    const { keyset } = own.log.view.current.registry.namespace('costs')!
+    for (const cell of ['eu/1', 'eu/2', 'us/1']) await counter.add(1n, { cell })
+    await own.operator.rotateKey({ keyset, readers: [own.keyring], graceMs: 0 })
+    const writer = await own.connect()
+    for (const cell of ['eu/3', 'eu/4', 'eu/5', 'us/2']) await writer.counter('costs').add(1n, { cell })
+    await own.operator.retireKeyVersion(keyset, 1)
+    const reader = await own.connect()
+    const [found, problems]: [ListedCell[], string[]] = [[], []]
+    const onProblem = ({ cursor }: UnreadableSum) => void problems.push(cursor)
+    let after: string | undefined
+    do {
+      const { entries, next } = await reader.counter('costs').page({ prefix: 'eu/', after, limit: 1, onProblem })
+      found.push(...entries)
+      after = next
+    } while (after !== undefined)
+    expect([namesOf(found), problems.length, new Set(problems).size]).toEqual([['eu/3', 'eu/4', 'eu/5'], 3, 3])
+    await Promise.all([writer.close(), reader.close()])
+  })
 })
 
 describe('the name of a cell', () => {
@@ -168,6 +200,10 @@ describe('the name of a cell', () => {
     const entries = await listed({}, log, 'costs')
     expect(namesOf(entries.filter(({ unnamed }) => !unnamed))).toEqual(['', 'Chur', 'first', 'second'])
     expect(entries.filter(({ unnamed }) => unnamed)).toHaveLength(1)
+    const warnings: Warning[] = []
+    const onWarning = (warning: Warning) => void warnings.push(warning)
+    expect(namesOf(await listed({ prefix: 'sec', onWarning }, log, 'costs'))).toEqual(['second'])
+    expect(warnings).toMatchObject([{ code: 'unnamed-sums' }])
     await hostile.close()
   })
 })
@@ -183,12 +219,28 @@ test('under older rules cells have no names, and get one from their first contri
     unnamed: true,
     cursor: expect.stringMatching(/^01[0-9a-f]{64}$/) as unknown,
   })
+  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
+  onTestFinished(() => emit.mockRestore())
   expect(await listed({ prefix: '0' }, older.log)).toEqual([])
+  expect(emit.mock.calls).toMatchObject([[expect.stringContaining('revenue'), { code: 'unnamed-sums' }]])
   expect(await listed({ values: true }, older.log)).toContainEqual(expect.objectContaining({ ...unnamed, value: 5n }))
   await older.operator.submit({ type: 'setRules', rulesVersion: 3 })
   const writer = await older.connect()
   await writer.counter('revenue').add(1n, { cell: 'Bern' })
   expect(namesOf(await listed({}, writer))).toEqual(['', 'Bern'])
+  await writer.close()
+})
+
+test('a list warns that the sum of an unnamed cell lacks what was added under a later name key', async () => {
+  const older = await world(2)
+  await older.log.counter('revenue').add(5n, { cell: 'Thun' })
+  for (const rulesVersion of [3, 4]) await older.operator.submit({ type: 'setRules', rulesVersion })
+  await older.operator.replaceNameKey()
+  const writer = await older.connect()
+  await writer.counter('revenue').add(3n, { cell: 'Thun' })
+  const onWarning = vi.fn<(warning: Warning) => void>()
+  expect(await listed({ values: true, onWarning }, writer)).toMatchObject([{ unnamed: true, value: 5n }])
+  expect(onWarning.mock.calls).toMatchObject([[{ code: 'unnamed-sums' }]])
   await writer.close()
 })
 
