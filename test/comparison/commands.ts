@@ -1,4 +1,4 @@
-/** Seeded sequences of commands: imports that stop, are undone and repeat, and pipes that close early. */
+/** Seeded sequences of commands: imports that stop, are undone and repeat, pipes that close early, and unclear targets. */
 import { Prng } from '@cipherlog/testkit'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
@@ -66,6 +66,50 @@ export async function runPipes(terminal: Terminal): Promise<Answer[]> {
     ...short.map((words) => `exec 3<>closed >closed 3<&-; cipherlog ${words}`),
   ]
   return runAll(terminal, setUp, [...random.shuffle(lines), 'cipherlog get pages d'])
+}
+
+/** Runs a program, and prints the code of its error as the command does. */
+const program = (text: string): string =>
+  `node --input-type=module -e 'try { ${text} } catch ({ code }) { console.error(JSON.stringify({ code })); process.exit(1) }'`
+
+export function runTargets(terminal: Terminal): Promise<Answer[]> {
+  const setUp = [
+    'cipherlog namespaces create towns --machine kv --ordered',
+    'cipherlog namespaces create fees --machine counter',
+    'cipherlog put towns a 1 && cipherlog put towns b 2 && cipherlog add fees 5 --cell eu',
+    'node dist/bin/cipherlog.js clients add second --secret --read --grant "*" >second.secret',
+  ]
+  const withSecret = 'CIPHERLOG_SECRET=$(cat second.secret)'
+  return runAll(terminal, setUp, [
+    'cipherlog list towns',
+    // Every release must take a tagged cursor.
+    'cipherlog list towns --cursor 61.dGFnZ2VkISEAAAAA | cut -d, -f1',
+    `${withSecret} cipherlog keys rewrap towns --dir misspelt >/dev/null`,
+    `${withSecret} CIPHERLOG_DIR=none cipherlog keys rewrap towns >/dev/null`,
+    `${withSecret} CIPHERLOG_DIR=none cipherlog keys rekey fees >/dev/null`,
+    `printf ',id\\n0,c\\n' | cipherlog import towns - --name-field id >/dev/null`,
+    'cipherlog keys rotate fees --grace 0s >/dev/null && cipherlog keys retire fees 1 >/dev/null',
+    'cipherlog list fees --prefix e',
+    program(
+      'const log = await (await import("cipherlog")).Cipherlog.open(); await log.counter("fees").page({ prefix: "e" }); await log.close()',
+    ),
+  ])
+}
+
+export function runLocalNode(terminal: Terminal): Promise<Answer[]> {
+  const setUp = [
+    `echo 'export default { namespaces: { visits: { machine: "log", keep: "6m" } } }' >minutes.mjs`,
+    'node dist/bin/cipherlog.js clients add shop --secret --grant "*" >shop.secret',
+    'mkdir laptop && cd laptop && ln -s ../dist',
+    program(`await (await (await import("cipherlog/app")).open({ namespaces: {} })).close()`),
+  ]
+  const inProduction = 'cd laptop; NODE_ENV=production CIPHERLOG_SECRET=$(cat ../shop.secret)'
+  return runAll(terminal, setUp, [
+    'cd laptop; cipherlog apply ../minutes.mjs --plan',
+    `${inProduction} cipherlog apply ../minutes.mjs >/dev/null`,
+    `${inProduction} cipherlog erase --subject ada --yes >/dev/null`,
+    'cd laptop; cipherlog down >/dev/null',
+  ])
 }
 
 async function runAll(terminal: Terminal, setUp: readonly string[], lines: readonly string[]): Promise<Answer[]> {

@@ -29,6 +29,11 @@ const exits =
   (old, { value }) =>
     keeps({ exitCode: before }, old) && keeps({ ...(old as object), exitCode, errors }, value)
 
+const afterReplacing =
+  (text: RegExp, before: string): Condition =>
+  (old, { value }) =>
+    keeps(old, JSON.parse(JSON.stringify(value).replaceAll(text, before)))
+
 export const differences: readonly Difference[] = [
   {
     why: 'Times were compared or sorted as text, or a sound query was refused. The answer of SQLite on numbers wins.',
@@ -125,5 +130,47 @@ export const differences: readonly Difference[] = [
     from: ['0.5.0'],
     question: /^pipes: \d+\. cipherlog log |^pipes: .*; cipherlog status$/,
     when: exits(78, 0, []),
+  },
+  {
+    why: 'A cursor did not name its namespace, so another list took it and skipped values. Both releases accept its new tag.',
+    from: ['0.4.0', '0.5.0'],
+    question: /cipherlog list /,
+    when: afterReplacing(/(?<="cursor":"[^".]*)\.[\w-]{11}AAAAA/g, ''),
+  },
+  {
+    why: 'A list of sums with a prefix left out the cells whose key was missing.',
+    from: ['0.4.0', '0.5.0'],
+    question: /^targets: .*page\(\{ prefix/,
+    when: exits(0, 1, ['ERR_KEY_MISSING']),
+  },
+  {
+    why: 'A misspelt --dir selected the cluster of the secret.',
+    from: ['0.4.0', '0.5.0'],
+    question: /^targets: .* --dir misspelt /,
+    when: exits(0, 78, ['ERR_DIRECTORY']),
+  },
+  {
+    why: '`keys rekey` ignored the secret, so a service could not be the second reader.',
+    from: ['0.4.0', '0.5.0'],
+    question: /^targets: .* keys rekey /,
+    when: exits(78, 0, []),
+  },
+  {
+    why: 'An import refused the row labels that pandas and R write.',
+    from: ['0.4.0', '0.5.0'],
+    question: /^targets: .* cipherlog import /,
+    when: exits(2, 0, []),
+  },
+  {
+    why: 'A command that was meant for production changed the local node, and reported success.',
+    from: ['0.5.0'],
+    question: /^local node: .* NODE_ENV=production /,
+    when: exits(0, 78, ['ERR_DIRECTORY']),
+  },
+  {
+    why: 'A plan repeated the retention 6m, which can be read as months.',
+    from: ['0.5.0'],
+    question: /^local node: .* --plan$/,
+    when: afterReplacing(/6 minutes/g, '6m'),
   },
 ]

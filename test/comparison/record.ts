@@ -7,7 +7,7 @@ import { seed } from '@cipherlog/testkit/seed'
 import { releases } from '../released/releases.ts'
 import { dividePorts } from '../support/ports.ts'
 import type { Answer, Program } from './answers.ts'
-import { runImports, runPipes } from './commands.ts'
+import { runImports, runLocalNode, runPipes, runTargets } from './commands.ts'
 import { install, Terminal } from './installation.ts'
 import { readManuals } from './manuals.ts'
 
@@ -35,6 +35,8 @@ const generated: readonly Program[] = [
   script('grants', '0.5.0', 'grants with options'),
   { name: 'imports', since: '0.4.0', folder: 'generated', run: runImports },
   { name: 'pipes', since: '0.4.0', folder: 'generated', run: runPipes },
+  { name: 'targets', since: '0.4.0', folder: 'targets', run: runTargets },
+  { name: 'local node', since: '0.5.0', folder: 'targets', run: runLocalNode },
 ]
 
 /** Records the packages up to `candidate`, with the programs whose names match `only`. */

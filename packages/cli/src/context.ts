@@ -1,5 +1,6 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
 import { join, resolve } from 'node:path'
+import { folderOf } from '@cipherlog/client/choose-cluster'
 import { Command, type Option, type ParseOptionsResult } from 'commander'
 import { clusterFiles } from './admin/cluster/layout.ts'
 import { checkIgnored, checkMissingValues, type GivenOption } from './arguments/ignored-arguments.ts'
@@ -20,6 +21,8 @@ export interface Context extends Io {
   readonly output: Output
   /** The cluster directory, absolute. */
   readonly directory: string
+  /** The value of `--dir`. */
+  readonly givenDirectory: string | undefined
   /** The file for a request that operators sign elsewhere. */
   readonly requestFile: string | undefined
   /** @param confirm - ask twice, for a new keyring. @throws CipherlogError `ERR_PASSPHRASE` */
@@ -131,12 +134,8 @@ export function addGlobalOptions(program: Command): void {
 
 /** @returns also `finish`, which prints the warnings that are left when the command has ended. */
 export function contextOf(command: Command, io: Io): Context & { readonly finish: () => void } {
-  const {
-    json = false,
-    dir = io.env['CIPHERLOG_DIR'] ?? '.cipherlog',
-    passphraseFile,
-    request,
-  } = command.optsWithGlobals<GlobalOptions>()
+  const { json = false, dir: givenDirectory, passphraseFile, request } = command.optsWithGlobals<GlobalOptions>()
+  const dir = folderOf(givenDirectory, io.env)
   // Asked once, and used for everything that a command opens.
   let passphrase: Promise<string> | undefined
   const output = createOutput(json, io)
@@ -155,6 +154,7 @@ export function contextOf(command: Command, io: Io): Context & { readonly finish
     ...io,
     output,
     directory: resolve(dir),
+    givenDirectory,
     requestFile: request,
     finish() {
       if (passphraseFile !== undefined && passphrase === undefined)

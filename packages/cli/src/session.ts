@@ -2,13 +2,13 @@
  * Connects for one command and closes afterwards. Only commands that need the SDK load it, so that help and usage
  * errors appear at once.
  */
-import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
 import type { Operator, Warning } from '@cipherlog/client/operator'
 import type { ConnectAsOptions, GuestOptions } from './admin/cluster/connect.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
+import { chosenCluster, type ClusterContext } from './chosen-cluster.ts'
 import { CommandEnded, type Context } from './context.ts'
 import { asUsageError } from './exit-codes.ts'
 import { writeNew } from './files.ts'
@@ -18,7 +18,9 @@ import { warnOnce } from './terminal/output.ts'
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')
 
 /** The profile for a command that will connect. A node that runs on demand is started first, and held until the command ends. */
-export async function liveProfile({ directory, output }: Pick<Context, 'directory' | 'output'>): Promise<Profile> {
+export async function liveProfile(context: ClusterContext): Promise<Profile> {
+  const { directory, output } = context
+  await chosenCluster(context)
   const { holdNode } = await import('./admin/cluster/local/hold-node.ts')
   if (!holds.has(output))
     holds.set(
@@ -126,14 +128,18 @@ export async function withReadOnlyLog<T>(
 }
 
 /** The secret from which a sidecar connects. A cluster directory comes first, because a shell may hold an application's secret. */
-export function sidecarSecret({ directory, env }: Context): string | undefined {
-  return existsSync(join(directory, 'cipherlog.toml')) ? undefined : env['CIPHERLOG_SECRET']
+export async function sidecarSecret(context: Context): Promise<string | undefined> {
+  return (await chosenCluster(context, 'sidecar')).secret
 }
 
-/** As {@link withReadOnlyLog}, or from {@link sidecarSecret}. */
-export async function withSidecarLog<T>(context: Context, use: (log: Cipherlog) => Promise<T>): Promise<T> {
-  const secret = sidecarSecret(context)
-  if (secret === undefined) return withReadOnlyLog(context, use)
+/** Connects from {@link sidecarSecret}, or else to the cluster directory with `withFolder`. */
+export async function withSidecarLog<T>(
+  context: Context,
+  use: (log: Cipherlog) => Promise<T>,
+  withFolder: typeof withLog | typeof withReadOnlyLog = withReadOnlyLog,
+): Promise<T> {
+  const secret = await sidecarSecret(context)
+  if (secret === undefined) return withFolder(context, use)
   return using(await (await import('@cipherlog/client')).Cipherlog.fromSecret(secret), use)
 }
 

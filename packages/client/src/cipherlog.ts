@@ -20,7 +20,7 @@ import {
 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { DefinedMachine, MachineDefinition } from '@cipherlog/registry'
-import { defaultDial, environmentVariable, importClusterFolder, importSql } from '#runtime'
+import { defaultDial, importClusterFolder, importSql, secretOfEnvironment } from '#runtime'
 import {
   checkConnectOptions,
   connectOptionKinds,
@@ -256,14 +256,11 @@ export class Cipherlog {
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
     if (folder !== undefined) checkArgument('the folder', folder, 'string')
     checkOptions('open', options, openOptionKinds)
-    const { passphrase, passphraseFile, ...others } = options
+    const { passphrase, passphraseFile, onWarning, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
-    const { openFolder } = await importClusterFolder()
-    const found = await openFolder(
-      folder ?? environmentVariable('CIPHERLOG_DIR') ?? '.cipherlog',
-      passphrase,
-      passphraseFile,
-    )
+    const { chooseCluster, openFolder } = await importClusterFolder()
+    const chosen = await chooseCluster('folder first', { folder, onWarning })
+    const found = await openFolder(chosen.folder, passphrase, passphraseFile)
     const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
     return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })
   }
@@ -271,13 +268,13 @@ export class Cipherlog {
   /**
    * Connects with the line that `cipherlog clients add --secret` prints. It needs no file and no passphrase, and many
    * processes can use one secret at the same time.
-   * @param secret - default: the environment variable `CIPHERLOG_SECRET`.
+   * @param secret - default: the environment variable `CIPHERLOG_SECRET`, or else the file that `CIPHERLOG_SECRET_FILE` names.
    * @throws CipherlogError `ERR_SECRET` if it is missing or damaged; otherwise as {@link Cipherlog.connect}.
    */
   static async fromSecret(secret?: string, options: SecretOptions = {}): Promise<Cipherlog> {
     if (secret !== undefined) checkArgument('the secret', secret, 'string')
     checkOptions('fromSecret', options, secretOptionKinds)
-    const found = decodeSecret(secret ?? environmentVariable('CIPHERLOG_SECRET'))
+    const found = decodeSecret(secret ?? secretOfEnvironment())
     const { endpoints = found.endpoints, tls = found.tls, ...others } = options
     return Cipherlog.connect({ ...others, ...found, endpoints, tls })
   }

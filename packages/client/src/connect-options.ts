@@ -1,5 +1,5 @@
 /** The options with which a program connects to a cluster. */
-import type { Clock, Random, TimedClock } from '@cipherlog/core'
+import type { Clock, Random, TimedClock, Warning } from '@cipherlog/core'
 import { trustPolicy, type TrustPolicy } from '@cipherlog/format'
 import { checkedIdentity, type Identity } from './keys/identity.ts'
 import type { Keyring } from './keys/keyring.ts'
@@ -111,10 +111,12 @@ export interface OpenOptions extends Partial<Omit<ConnectOptions, 'trustPolicy' 
   readonly passphrase?: string | undefined
   /** A file whose first line is the passphrase, such as a mounted secret. It is read if `passphrase` is not given. */
   readonly passphraseFile?: string | undefined
+  /** Is told if a secret in the environment names another cluster. Default: a warning of the process. */
+  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 /** Options of {@link Cipherlog.fromSecret}. Each overrides the value from the secret. */
-export type SecretOptions = Omit<OpenOptions, 'passphrase' | 'passphraseFile'>
+export type SecretOptions = Omit<OpenOptions, 'passphrase' | 'passphraseFile' | 'onWarning'>
 
 export const secretOptionKinds: OptionKinds<SecretOptions> = {
   ...callOptionKinds,
@@ -142,6 +144,7 @@ export const openOptionKinds: OptionKinds<OpenOptions> = {
   ...secretOptionKinds,
   passphrase: ['string'],
   passphraseFile: ['string'],
+  onWarning: ['function'],
 }
 
 export const connectOptionKinds: OptionKinds<ConnectOptions> = {

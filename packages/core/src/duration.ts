@@ -1,4 +1,5 @@
 /** Durations as people write them: `500ms`, `60s`, `5m`, `36h`, `7d`. */
+import { counted } from './wording.ts'
 
 /** Milliseconds of each unit. */
 export const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
@@ -7,4 +8,12 @@ export const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_
 export function durationMs(text: string): number | undefined {
   const match = /^(\d{1,12})(ms|s|m|h|d)$/.exec(text)
   return match === null ? undefined : Number(match[1]) * unitMs[match[2]!]!
+}
+
+const unitNames = { d: 'day', h: 'hour', m: 'minute', s: 'second', ms: 'millisecond' }
+
+/** In the coarsest exact unit, so that nobody takes `6m` for months: `6 minutes`. @param ms - a whole number. */
+export function spellDuration(ms: number): string {
+  const [unit, name] = Object.entries(unitNames).find(([each]) => ms % unitMs[each]! === 0)!
+  return counted(ms / unitMs[unit]!, name)
 }

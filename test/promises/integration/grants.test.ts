@@ -1,5 +1,5 @@
 /** The commands that change grants, on a running cluster. Each command that they print is run as printed. */
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
@@ -51,6 +51,7 @@ async function service(name: string, grants: string) {
 }
 
 beforeAll(async () => {
+  await mkdir(join(folder, 'nobody'))
   await cipherlog('init --nodes 1 --base-port 0')
   await quickenKeyring(join(folder, 'olga'), passphrase)
   await cipherlog('up --detach')

@@ -80,7 +80,7 @@ test('the command line lists ranges of an ordered namespace, and shows earlier v
   expect(await lines('list', 'cities', '--from', 'Bern', '--to', 'V')).toEqual(['Bern = 4', 'Chur = 4'])
   const first = await run('list', 'cities', '--prefix', 'B', '--limit', '1')
   expect(first).toMatchObject({ code: 0, lines: ['Basel = 5'] })
-  const [, after] = /cipherlog list cities --prefix B --cursor ([0-9a-f]+)/.exec(first.err)!
+  const [, after] = /cipherlog list cities --prefix B --cursor ([\w.-]+)/.exec(first.err)!
   expect(await lines('list', 'cities', '--prefix', 'B', '--after', after!)).toEqual(['Bern = 4'])
   expect(await lines('list', 'cities', '--prefix', 'B', '--cursor', after!)).toEqual(['Bern = 4'])
   await cities.put('Bern', 'new')

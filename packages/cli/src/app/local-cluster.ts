@@ -1,6 +1,6 @@
 /** Connects as the owner of a local cluster, which is created, started and set up if needed. */
 import { join } from 'node:path'
-import { Cipherlog, type OpenOptions } from '@cipherlog/client'
+import { Cipherlog, type OpenOptions, type Warning } from '@cipherlog/client'
 import { withLock } from '@cipherlog/client/lock'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { loadLocal } from './load-local.ts'
@@ -25,13 +25,18 @@ export const withSetupLock = <T>(directory: string, work: () => Promise<T>): Pro
 export async function openLocalCluster(
   folder: string | undefined,
   options: OpenOptions,
-  warn: (text: string) => void,
+  onWarning: (warning: Warning) => void,
 ): Promise<LocalCluster> {
+  const warn = (message: string): void => onWarning({ code: 'local-node', severity: 'warning', message })
   const { holdCluster, holdTemporaryCluster } = await loadLocal()
   const held = await (folder === undefined ? holdTemporaryCluster(warn) : holdCluster(folder, options, warn))
   let owner: Cipherlog | undefined
   try {
-    owner = await Cipherlog.open(held.directory, options)
+    // From another working directory, a program would otherwise seem to have lost its records.
+    if (folder !== undefined && held.isNew)
+      onWarning({ code: 'cluster-created', severity: 'info', message: `Created a local cluster in ${held.directory}` })
+    // `open` has chosen this folder, and a temporary cluster ignores the secret on purpose.
+    owner = await Cipherlog.open(held.directory, { ...options, onWarning: () => undefined })
     await register(held.directory, owner)
     return { ...held, owner }
   } catch (error) {

@@ -24,9 +24,7 @@ interface Opening {
 
 export async function openLocally(opening: Opening): Promise<{ log: Cipherlog; release: () => Promise<void> }> {
   const { folder, ofOwner, ofConnection, warn } = opening
-  const cluster = await openLocalCluster(folder, ofOwner, (message) =>
-    warn({ code: 'local-node', severity: 'warning', message }),
-  )
+  const cluster = await openLocalCluster(folder, ofOwner, warn)
   const { owner, directory } = cluster
   const release = () => cluster.release()
   try {

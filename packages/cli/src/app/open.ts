@@ -1,5 +1,6 @@
 /** `open`: chooses between a secret, a folder and a temporary cluster. With a secret it loads no code of local nodes. */
 import { Cipherlog, type OpenOptions, type Warning } from '@cipherlog/client'
+import { chooseCluster } from '@cipherlog/client/choose-cluster'
 import { checkMayWrite, checkOptions, openOptionKinds, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError } from '@cipherlog/core'
 import { bindSchema, type App } from './handle.ts'
@@ -17,7 +18,7 @@ export interface AppOptions<Client extends string = string> extends OpenOptions 
   readonly temporary?: boolean | undefined
   /** A declared client. A local cluster gives the handle only its rights, and a secret must have them. */
   readonly as?: Client | undefined
-  /** Default: the environment variable `CIPHERLOG_SECRET`, unless it is empty. */
+  /** Default: the environment variable `CIPHERLOG_SECRET` unless it is empty, or else the file that `CIPHERLOG_SECRET_FILE` names. */
   readonly secret?: string | undefined
   /** Allows a local or temporary cluster under `NODE_ENV=production`. */
   readonly allowLocalInProduction?: boolean | undefined
@@ -32,7 +33,6 @@ const appOptionKinds: OptionKinds<AppOptions> = {
   as: ['string'],
   secret: ['string'],
   allowLocalInProduction: ['boolean'],
-  onWarning: ['function'],
 }
 
 /**
@@ -52,7 +52,7 @@ export async function open<const S extends Schema>(
     as,
     secret: given,
     allowLocalInProduction,
-    onWarning: warn = emitUnlessInfo,
+    onWarning: warn = printWarning,
     ...ofOwner
   } = options
   const { passphrase, passphraseFile, ...ofConnection } = ofOwner
@@ -65,7 +65,9 @@ export async function open<const S extends Schema>(
       'a temporary cluster has its own folder and keys; leave out local, secret, passphrase and passphraseFile',
     )
 
-  const secret = temporary ? undefined : (given ?? (process.env['CIPHERLOG_SECRET'] || undefined))
+  const { folder, secret } = temporary
+    ? {}
+    : await chooseCluster('secret first', { folder: local, secret: given, onWarning: warn })
   if (secret !== undefined) {
     const log = await Cipherlog.fromSecret(secret, ofConnection)
     try {
@@ -88,9 +90,14 @@ export async function open<const S extends Schema>(
     )
   }
   const { openLocally } = await import('./open-locally.ts')
-  const folder = temporary ? undefined : (local ?? '.cipherlog')
   const { log, release } = await openLocally({ schema, checked, folder, as, ofOwner, ofConnection, warn })
   return bindSchema(log, { schema: checked, grants: declared ?? everything, warn, release })
+}
+
+/** A first start is no cause for alarm, so it gets a plain line. */
+function printWarning(warning: Warning): void {
+  if (warning.code === 'cluster-created') console.error(`Cipherlog: ${warning.message}`)
+  else emitUnlessInfo(warning)
 }
 
 /** @throws PolicyError `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED` */

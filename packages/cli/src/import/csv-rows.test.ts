@@ -104,3 +104,16 @@ test.each([
 ])('csvRows() refuses %s, with the line', async (_what, text, needed, says) => {
   await expect(rowsOf(text, needed)).rejects.toThrow(says)
 })
+
+test.each([
+  ['R', '"","kind","cm"\n"1","fir",7\n', [], { row: '1', kind: 'fir', cm: '7' }],
+  ['pandas, if the labels are needed', ',cm\nfir,7\n', ['row'], { row: 'fir', cm: '7' }],
+  ['pandas, beside a column row', ',row\n0,7\n', [], { row_: '0', row: '7' }],
+  ['a spreadsheet with an empty margin', ',kind,cm\n,fir,7\n', [], { kind: 'fir', cm: '7' }],
+])('a first column without a name is taken from %s', async (_what, text, needed, fields) => {
+  expect(await rowsOf(text, needed)).toEqual([{ line: 2, fields }])
+})
+
+test('a title in the second of three columns is not taken for names', async () => {
+  await expect(rowsOf(',Trees,\nid,kind,cm\n1,fir,7\n')).rejects.toThrow('has no name in line 1')
+})

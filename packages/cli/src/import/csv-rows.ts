@@ -181,6 +181,17 @@ interface Header {
   readonly line: number
   /** Undefined for a column without a name. */
   readonly names: readonly (string | undefined)[]
+  /** The first column has got its name from {@link withRowLabels}. */
+  readonly hasRowLabels?: true
+}
+
+/** pandas and R write the labels of rows into a first column without a name. */
+function withRowLabels(header: Header): Header {
+  const [first, ...others] = header.names
+  if (first !== undefined || others.length === 0 || others.includes(undefined)) return header
+  let name = 'row'
+  while (nameAmong(others as string[], name) !== undefined) name += '_'
+  return { line: header.line, names: [name, ...others], hasRowLabels: true }
 }
 
 /** Gives each field the name of its column. */
@@ -194,6 +205,7 @@ class Table {
   #header: Header | undefined
   #takesAnyName = false
   #hasLeftOut = false
+  #hasNamedLabels = false
 
   constructor(name: string, needed: readonly string[], keepsEmptyRows: boolean, onNote?: (note: string) => void) {
     this.#name = name
@@ -211,10 +223,8 @@ class Table {
     return rows.flatMap((row) => {
       if (row.isEmpty && !this.#takesEmpty(row)) return []
       if (this.#header !== undefined) return [{ line: row.line, fields: this.#fieldsOf(row, this.#header) }]
-      const header = {
-        line: row.line,
-        names: row.cells.map((cell) => (cell === '' && !this.#takesAnyName ? undefined : cell)),
-      }
+      const names = row.cells.map((cell) => (cell === '' && !this.#takesAnyName ? undefined : cell))
+      const header = this.#takesAnyName ? { line: row.line, names } : withRowLabels({ line: row.line, names })
       if (this.#missing(header).length === 0) this.#header = this.#checked(header)
       else if (this.#above.push(header) === headerRowsMax) this.requireHeader()
       return []
@@ -263,7 +273,7 @@ class Table {
     )
   }
 
-  #fieldsOf({ line, cells, nulls }: Row, { line: headerLine, names }: Header): CsvRow['fields'] {
+  #fieldsOf({ line, cells, nulls }: Row, { line: headerLine, names, hasRowLabels }: Header): CsvRow['fields'] {
     const where = `${this.#name}, line ${line}`
     const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
@@ -278,6 +288,14 @@ class Table {
       )
     }
     const fields = names.map((name, i) => [name, nulls[i] === true ? null : cells[i]] as const)
+    // An empty first column is only the margin of a spreadsheet.
+    if (hasRowLabels && cells[0] === '') fields.shift()
+    else if (hasRowLabels && !this.#hasNamedLabels) {
+      this.#hasNamedLabels = true
+      this.#onNote?.(
+        `${this.#name}: the first column has no name in line ${headerLine}, and is stored as ${JSON.stringify(names[0])}. If that line is a title, remove it.`,
+      )
+    }
     return Object.fromEntries(
       fields.filter((field): field is [string, string | null] => field[0] !== undefined && field[1] !== undefined),
     )

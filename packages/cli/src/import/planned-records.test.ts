@@ -133,7 +133,7 @@ test('an exported record is imported with its partition, expiry and subject', as
     { value, partition: 'north', expiresAt: attributes.expiresAt, about: { subjectId: 'ab.cd' } },
     { value, partition: 'rest', expiresAt: undefined },
   ])
-  expect(await notesOf(text, plan, 'a.jsonl')).toEqual([])
+  expect(await notesOf(text, plan, 'a.jsonl')).toEqual([expect.stringContaining('"north" instead of "rest"')])
   expect((await planned(text, { ...plan, dropSubjects: true }, 'a.jsonl'))[0]!.about).toEqual({})
   await expect(planned(text.replace(/2031[^"]*/, '1/2/2031'), plan, 'a.jsonl')).rejects.toThrow('a time with its zone')
 })
@@ -174,11 +174,18 @@ test.each<[object, ImportPlan, string]>([
 
 test.each<[object, ImportPlan, string[]]>([
   [{ 'cipherlog.position': 'o#1.0', 'cipherlog.name': 'a', 'cipherlog.partition': 'east' }, {}, ['in a log']],
-  [{ 'cipherlog.partition': 'east' }, { partition: 'west' }, ['--partition has no effect']],
+  [{ 'cipherlog.partition': 'east' }, { partition: 'west' }, ['"east" instead of "west"', '--partition has no effect']],
   [{ n: 1, 'cipherlog.partition': 'east' }, { amountField: 'n', cellField: 'cipherlog.partition' }, []],
   [{ 'cipherlog.subject': 'eve', 'cipherlog.colour': 'red' }, { subjectField: 'cipherlog.subject' }, []],
 ])('the record %j is taken with the plan %j and the warnings %j', async (record, plan, warnings) => {
   expect(await notesOf(JSON.stringify(record), plan, 'a.jsonl')).toEqual(
     warnings.map((each) => expect.stringContaining(each) as string),
   )
+})
+
+test('an import names five other partitions once each, and then says that there are more', async () => {
+  const lines = [...'aabcdefgh', 'own'].map((partition) => JSON.stringify({ 'cipherlog.partition': partition }))
+  const notes = await notesOf(lines.join('\n'), { partition: 'own' }, 'a.jsonl')
+  const named = [...'abcde'].map((name) => `the partition "${name}"`)
+  expect(notes.map((note) => /writes to (.*) instead/.exec(note)![1])).toEqual([...named, 'further partitions'])
 })

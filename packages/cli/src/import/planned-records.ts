@@ -68,10 +68,13 @@ const [amountMin, amountMax] = [-(2n ** 31n), 2n ** 32n - 1n]
 const partMax = 2n ** 31n - 1n
 /** More than currencies and cloud bills have. */
 export const decimalsMax = 18
+/** An export may have thousands of tenants. */
+const partitionsShownMax = 5
 
 /**
- * @param onNote - receives notes about records that the import skips or replaces.
+ * @param onNote - receives hints about the types of fields.
  * @param onWarning - is told of columns and options that have no effect, possibly many times.
+ * @param onOmission - is told of content that the import skips or replaces.
  * @throws UsageError, with the line, on the first record that does not fit the plan; else as sourceValues().
  */
 export async function* plannedRecords(
@@ -80,6 +83,7 @@ export async function* plannedRecords(
   plan: ImportPlan,
   onNote: (note: string) => void = () => {},
   onWarning = onNote,
+  onOmission = onNote,
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
   const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
@@ -98,9 +102,16 @@ export async function* plannedRecords(
   if (plan.tag !== undefined) chain = nextChain(chain, JSON.stringify(plan.tag))
   let number = 0
   let overridden = 0
-  const names = new RepeatedNames(name, onNote)
+  const otherPartitions = new Set<string>()
+  const names = new RepeatedNames(name, onOmission)
   const sums = new Map<string, bigint>()
-  for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote, nullTexts: plan.null })) {
+  for await (const values of sourceValues(chunks, name, {
+    format,
+    separator,
+    columns,
+    onNote: onOmission,
+    nullTexts: plan.null,
+  })) {
     const records = values.flatMap(({ value, text, location }): PlannedRecord | [] => {
       const where = `${name}, ${location}`
       chain = nextChain(chain, text)
@@ -109,7 +120,9 @@ export async function* plannedRecords(
       const { partition, tags, expiresAt, subjectId } = attributes
       if (isPartitionOfFiles(partition ?? plan.partition ?? '')) {
         if (plan.skipFiles === true) {
-          onNote('The import leaves out the records of files. Copy files with `cipherlog files get` and `files put`.')
+          onOmission(
+            'The import leaves out the records of files. Copy files with `cipherlog files get` and `files put`.',
+          )
           return []
         }
         if (nameField !== undefined) throw partOfFile(where)
@@ -123,8 +136,11 @@ export async function* plannedRecords(
         if (!isExported(value)) throw new UsageError(`${where}: ${problem} Remove it, or choose another namespace.`)
         onWarning(problem)
       }
-      if (keepsPartition && plan.partition !== undefined && (partition ?? plan.partition) !== plan.partition)
+      if (keepsPartition && plan.partition !== undefined && (partition ?? plan.partition) !== plan.partition) {
         overridden++
+        if (!otherPartitions.has(partition!) && otherPartitions.size <= partitionsShownMax)
+          onWarning(otherPartition(where, partition!, plan.partition, otherPartitions.add(partition!).size))
+      }
       return {
         number: ++number,
         size: text.length,
@@ -151,6 +167,12 @@ export async function* plannedRecords(
   if (overridden > 0 && overridden === number)
     onWarning('--partition has no effect, because every record names another one in its field cipherlog.partition.')
   if (isSummed === true) yield partsOf(sums, 10n ** BigInt(exactDecimals - decimals), chain)
+}
+
+/** @param count - the other partitions so far. */
+function otherPartition(where: string, partition: string, wanted: string, count: number): string {
+  const which = count > partitionsShownMax ? 'further partitions' : `the partition ${JSON.stringify(partition)}`
+  return `${where}: the import writes to ${which} instead of ${JSON.stringify(wanted)}, because the field cipherlog.partition overrides --partition. Remove that field to move the records.`
 }
 
 /** The parts of a file would come back as text, and its other records can make a sweep delete the parts of a good file. */

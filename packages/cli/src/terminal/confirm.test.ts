@@ -9,7 +9,10 @@ const ask = (typed: string, { isTTY = true, json = false } = {}) => {
   const stdin = Object.assign(new PassThrough(), { isTTY })
   stdin.end(typed)
   const io = { ...testIo(), stdin }
-  return confirm({ ...io, output: createOutput(json, io) } as unknown as Context, 'Really?')
+  return confirm(
+    { ...io, directory: import.meta.dirname, output: createOutput(json, io) } as unknown as Context,
+    'Really?',
+  )
 }
 
 test.each([

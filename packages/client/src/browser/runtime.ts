@@ -17,7 +17,7 @@ export const defaultDial: typeof node.defaultDial = (tls, options) => {
 /** `fetch` cannot open a second connection, and queues requests above the peer's limit of streams, which may be 100. */
 export const watchesMax: typeof node.watchesMax = 96
 
-export const environmentVariable: typeof node.environmentVariable = () => undefined
+export const secretOfEnvironment: typeof node.secretOfEnvironment = () => undefined
 
 export const isDisturbed: typeof node.isDisturbed = () => false
 

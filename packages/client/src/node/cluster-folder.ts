@@ -17,6 +17,7 @@ import { openKeyringFile } from './keyring-file.ts'
 import { decodeSecretText } from './passphrase.ts'
 import { readProfile, tlsOf, type Profile } from './profile.ts'
 
+export { chooseCluster } from './choose-cluster.ts'
 export { clusterAt } from './cluster-at.ts'
 export { replaceFile } from './file-memory.ts'
 export { generatedPassphraseCost, generatedPassphraseFile, generatedPassphraseOf } from './generated-passphrase.ts'
@@ -97,7 +98,7 @@ function memoryOf({ directory, memoryFile }: Profile): ClientMemory {
 }
 
 /** @throws CipherlogError `ERR_FILE`; PolicyError `ERR_POLICY_WITNESSES` */
-async function readTrustPolicy(path: string): Promise<TrustPolicy> {
+export async function readTrustPolicy(path: string): Promise<TrustPolicy> {
   let bytes: Uint8Array
   try {
     bytes = plainBytes(await readFile(path))

@@ -6,6 +6,7 @@ import type { DialOptions } from '../transport/rpc-connection.ts'
 import type { TlsTrust } from './http2-session.ts'
 import { nodeDial } from './node-connection.ts'
 
+export { secretOfEnvironment } from './choose-cluster.ts'
 export { fileMemory } from './file-memory.ts'
 export { changeKeyringPassphrase, createKeyringFile, openKeyringFile } from './keyring-file.ts'
 
@@ -15,8 +16,6 @@ export function defaultDial(tls: TlsTrust | undefined, options: DialOptions): Di
 
 /** The watches of one handle: half of the calls that a node serves at a time. */
 export const watchesMax: number = 4096
-
-export const environmentVariable = (name: string): string | undefined => process.env[name]
 
 /** Whether the runtime knows that a web stream has been read. Node's function takes those too, although its type does not. */
 export const isDisturbed = (stream: object): boolean => Readable.isDisturbed(stream as Readable)

@@ -3,8 +3,11 @@
  *
  * A name is listed at its value under the earliest name key. If that value expires or is erased, the name moves to a
  * later key, and no replica can tell that it was listed. So the list remembers such names by their stored keys.
+ *
+ * A tag of the namespace has the form of a name that goes in minute 0, so that releases from 0.4.0 on accept it.
  */
-import { concatBytes, fromBase64, fromHex, readU32, toBase64, toHex, writeU32 } from '@cipherlog/core'
+import { concatBytes, equalBytes, fromBase64, fromHex, readU32, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 
 /** The end of a stored key is a keyed hash, so these bytes identify it and do not reveal the name. */
 const idBytes = 8
@@ -20,16 +23,27 @@ export class ListedNames {
   /** The names that cursors carry: those whose values go first, in that order. */
   readonly #carried: { readonly id: Uint8Array; readonly minute: number }[] = []
   #suffix: string | undefined
+  #tag: Uint8Array | undefined
+  /** Whether a resumed cursor had the tag of another namespace or cluster. */
+  isForeign = false
+
+  /** Tags all later cursors. Both inputs are public, so a cursor reveals no more than before. */
+  tagWith(cluster: Uint8Array, namespace: string): void {
+    this.#tag ??= sha256(concatBytes(cluster, utf8(namespace))).slice(0, idBytes)
+  }
 
   /** Adds the names of a cursor. @returns its stored key. @throws RangeError if it is no cursor. */
   resume(cursor: string): Uint8Array {
+    this.isForeign = false
     const [key, ...rest] = cursor.split('.', 3)
     if (rest.length === 0) return keyOfCursor(cursor)
     if (rest.length > 1 || rest[0]!.length > (namesInCursorMax * nameBytes * 4) / 3) throw notCursor(cursor)
     if (!/^(?:[\w-]{16})+$/.test(rest[0]!)) throw notCursor(cursor)
     const bytes = fromBase64(rest[0]!.replaceAll('-', '+').replaceAll('_', '/'))
     for (let at = 0; at < bytes.length; at += nameBytes) {
-      this.add(bytes.subarray(at, at + idBytes), readU32(bytes, at + idBytes) * 60_000)
+      const [id, minute] = [bytes.subarray(at, at + idBytes), readU32(bytes, at + idBytes)]
+      if (minute > 0 || this.#tag === undefined) this.add(id, minute * 60_000)
+      else this.isForeign ||= !equalBytes(id, this.#tag)
     }
     return keyOfCursor(key!)
   }
@@ -57,11 +71,17 @@ export class ListedNames {
 
   /** The cursor that continues after a stored key. */
   cursorAt(key: Uint8Array): string {
-    if (this.#carried.length === 0) return toHex(key)
-    this.#suffix ??= toBase64(concatBytes(...this.#carried.map(({ id, minute }) => withMinute(id, minute))))
+    this.#suffix ??= this.#encodeSuffix()
+    return toHex(key) + this.#suffix
+  }
+
+  #encodeSuffix(): string {
+    const parts = this.#carried.map(({ id, minute }) => withMinute(id, minute))
+    if (this.#tag !== undefined && parts.length < namesInCursorMax) parts.unshift(withMinute(this.#tag, 0))
+    if (parts.length === 0) return ''
+    return `.${toBase64(concatBytes(...parts))
       .replaceAll('+', '-')
-      .replaceAll('/', '_')
-    return `${toHex(key)}.${this.#suffix}`
+      .replaceAll('/', '_')}`
   }
 }
 

@@ -64,6 +64,7 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     warnings.push(warning)
     onWarning(warning)
   }
+  for (const { warning } of steps) if (warning !== undefined) warn(warning)
   const { Operator } = await import('@cipherlog/client/operator')
   const operator = new Operator(log, { signers, onWarning: warn })
   const take = (tasks: readonly Task[], outer: Operator) =>

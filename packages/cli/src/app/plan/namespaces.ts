@@ -2,8 +2,9 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
-import { CipherlogError, formatDuration, toHex } from '@cipherlog/core'
+import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
 import { indexesSince } from '@cipherlog/registry'
+import { minutesWarning } from '../../arguments/retention.ts'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
 
@@ -21,18 +22,21 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
     if (keep === undefined) return void plan.undeclared.push({ kind: 'retention', target })
     await (await importAccess()).checkNewNamespace(log, wanted)
     const isShorter = (after ?? Infinity) < (before ?? Infinity)
-    const present = before === undefined ? 'all' : before === 0 ? 'newest' : formatDuration(before)
     plan.steps.push({
       action: 'set-retention',
       target,
       risk: isShorter ? 'destructive' : 'safe',
-      message: `Change the retention of ${target} from ${present} to ${keep}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
+      message: `Change the retention of ${target} from ${retentionText(before)} to ${retentionText(after)}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
+      warning: minutesWarning(target, declared.machine, keep),
       run: (operator, options) => operator.setRetention(target, after, options),
     })
   } catch (error) {
     plan.steps.push(impossible(existing ? 'change-namespace' : 'create-namespace', target, error))
   }
 }
+
+const retentionText = (keepMs: number | undefined): string =>
+  keepMs === undefined ? 'all' : keepMs === 0 ? 'newest' : spellDuration(keepMs)
 
 async function planCreation(
   log: Cipherlog,
@@ -50,8 +54,9 @@ async function planCreation(
   return {
     ...step,
     risk: 'safe',
-    message: `Create the ${machine} namespace ${wanted.name}${keep === 'all' ? '' : `, with the retention ${keep}`}.${ordered ? ' Servers see its names.' : ''}`,
+    message: `Create the ${machine} namespace ${wanted.name}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
     eventsMax: 3,
+    warning: minutesWarning(wanted.name, machine, keep),
     run: (operator, options) => operator.ensureNamespace(wanted, options),
   }
 }

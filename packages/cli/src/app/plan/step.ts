@@ -1,5 +1,5 @@
 /** The steps that bring a cluster in line with a schema. */
-import type { CallOptions } from '@cipherlog/client'
+import type { CallOptions, Warning } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, RefusedError } from '@cipherlog/core'
 
@@ -37,6 +37,8 @@ export interface Plan {
 export interface Task extends Step {
   /** Absent if the step is impossible or manual. */
   readonly run?: (operator: Operator, options: CallOptions) => Promise<unknown>
+  /** It is given before the first step is taken. */
+  readonly warning?: Warning | undefined
   /** The most key events that it adds to a signing request. Default: 1. */
   readonly eventsMax?: number
   /** The namespace whose indexes it changes. */

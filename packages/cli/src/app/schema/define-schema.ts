@@ -143,7 +143,10 @@ function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespa
 function retentionOf(keep = 'all'): WantedNamespace['retention'] {
   if (keep === 'all') return undefined
   const keepMs = keep === 'newest' ? 0 : durationMs(keep)
-  if (keepMs === undefined) throw new RangeError('keep must be a duration such as 30d, or newest, or all')
+  if (keepMs === undefined)
+    throw new RangeError(
+      'keep must be a duration such as 30d, or newest, or all; the units are s, m (minutes), h and d',
+    )
   return { keepMs }
 }
 

@@ -40,11 +40,12 @@ export function addAuditWatch(audit: CliCommand): void {
     .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
     .option('--verify-certificate', 'as for `audit verify`')
     .option('--once', 'check once and exit')
-    .handle(async ({ output, directory, stopSignal }, urls: readonly string[], options: WatchOptions) => {
+    .handle(async (context, urls: readonly string[], options: WatchOptions) => {
+      const { output, directory, stopSignal } = context
       const depth = oneOf(options.depth, depths, 'depth')
       const policyFile = options.policy ?? join(directory, clusterFiles.trustPolicy)
       const stateFile = resolve(options.state ?? join(dirname(policyFile), 'audit-watch.json'))
-      const endpoints = urls.length > 0 ? urls : (await liveProfile({ directory, output })).endpoints
+      const endpoints = urls.length > 0 ? urls : (await liveProfile(context)).endpoints
       const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
       if (wrong !== undefined) throw new UsageError(`${wrong} is not a URL such as https://10.0.0.1:7443.`)
       const plain = options.verifyCertificate && endpoints.find((url) => !url.startsWith('https://'))

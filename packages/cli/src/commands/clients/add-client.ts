@@ -19,6 +19,7 @@ import { everything } from '@cipherlog/format/grant-operations'
 import { checkGrants, collectGrants, isForPolls } from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { liveProfile, changeAccess } from '../../session.ts'
+import { warnOfLongSecret } from '../../terminal/long-secret.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 interface AddOptions {
@@ -56,9 +57,6 @@ interface AddedClient {
 const requestPrefix = 'cipherlog-request:'
 /** Longer lines go to a file: Linux passes no argument above 128 KiB. The secret of a key for vectors has 98 KB. */
 const lineLengthMax = 100_000
-
-/** AWS Lambda allows this much for all variables of a function together. */
-const environmentBytesMax = 4096
 
 const aboutAdding = `
 A colleague or service runs \`cipherlog join https://host:port\` on its own
@@ -316,11 +314,7 @@ function explain(
     output.note(
       `Added client ${toHex(client)} at leaf ${leaf}. Store the line above as CIPHERLOG_SECRET: it is the only copy of its keys, and is not encrypted.`,
     )
-    if (secret.length > environmentBytesMax) {
-      output.note(
-        `The secret has ${secret.length} bytes, which some platforms refuse in a variable. Pass it to Cipherlog.fromSecret() from a secret store.`,
-      )
-    }
+    warnOfLongSecret(output, secret)
   }
   for (const { keyset, why } of lacking) output.note(`It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
   if (!reads) return

@@ -87,7 +87,7 @@ async function readList({ stdin, output }: Context, source: string, options: Imp
   const columns = requestField === undefined ? [labelField] : [labelField, requestField]
   const list: { label: string; request: string }[] = []
   const locations = new Map<string, string>()
-  const onNote = (note: string): void => output.note(note)
+  const onNote = (note: string): void => output.warn(note)
   for await (const records of sourceValues(chunks, name, { format, separator, columns, onNote, recordLengthMax })) {
     for (const { value, location } of records) {
       const [label = '', request = ''] = columns.map((field, index) => {

@@ -336,7 +336,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
     async mark() {
       const { requireEarlierPoint, submitBackupBarrier } = await import('../../admin/backup/backup-barrier.ts')
       context.output.progress('Waiting for all groups …')
-      const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.note(gapNotes[gap]))
+      const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.warn(gapNotes[gap]))
       const byOperator = async (): Promise<void> =>
         noteGap(await withOperator(context, (operator, log) => submitBackupBarrier(operator, log)))
       if (node === undefined) return byOperator()
@@ -352,7 +352,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       // The folder of the cluster has an operator's key.
       if (node.files !== undefined) return byOperator()
       requireEarlierPoint(log)
-      context.output.note(
+      context.output.warn(
         'Another backup was made in the last ten minutes. This one has the same backup point, and contains nothing that was written later.',
       )
     },
@@ -405,7 +405,7 @@ function showBackup(
       `Those leaves are the root log's. The backup also has the leaves of ${counted(groups.copied.length, 'group')}.`,
     )
   if (contents.hasCaughtUp === false) {
-    output.note(
+    output.warn(
       'No quorum confirmed that this replica is up to date, so the backup may lack the newest writes. Check `cipherlog cluster status`, and back up again.',
     )
   }

@@ -171,7 +171,7 @@ async function requireReadableSeed(directory: string, backups: readonly string[]
 async function acceptReturning(context: Context, groups: readonly string[], mayAsk: boolean): Promise<void> {
   context.output.progress(undefined)
   const where = groups.length === 0 ? '' : ` in ${groups.join(', ')}`
-  context.output.note(
+  context.output.warn(
     `No node here can say what was erased${where === '' ? ' or revoked' : ''} after the backup${where}. That comes back, unless --erasures names a newer backup or a list.`,
   )
   if (!mayAsk || context.output.json || context.stdin.isTTY !== true) return

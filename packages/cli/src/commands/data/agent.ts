@@ -66,7 +66,7 @@ export function addAgent(program: CliCommand): void {
           `Every user of this machine can reach a port, so --port requires --token-file. ${howToMake}`,
         )
       const token = tokenFile === undefined ? undefined : await readToken(tokenFile)
-      if (sidecarSecret(context) !== undefined && (socket ?? port) === undefined)
+      if ((await sidecarSecret(context)) !== undefined && (socket ?? port) === undefined)
         throw new UsageError(
           'With CIPHERLOG_SECRET there is no cluster directory for the socket. Give --socket or --port.',
         )
@@ -105,7 +105,7 @@ export function addAgent(program: CliCommand): void {
 }
 
 async function credentialsOf(context: Context): Promise<Credentials> {
-  const secret = sidecarSecret(context)
+  const secret = await sidecarSecret(context)
   if (secret !== undefined) return { secret }
   // A wrong folder is reported before the prompt.
   await liveProfile(context)

@@ -5,6 +5,8 @@ import { pathToFileURL } from 'node:url'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { counted } from '@cipherlog/core'
 import type { Plan, Schema } from '../../app/index.ts'
+import { noteCluster, refuseUnnamedLocalNode } from '../../chosen-cluster.ts'
+import { warnOfLongSecret } from '../../terminal/long-secret.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { readBytes, requireAbsent, writeNew } from '../../files.ts'
@@ -41,6 +43,8 @@ export function addApply(program: CliCommand): void {
     .handle(async (context, file: string, flags: ApplyFlags) => {
       const schema = await loadSchema(file, flags.secret)
       if (context.requestFile !== undefined) await requireAbsent(context.requestFile)
+      await refuseUnnamedLocalNode(context)
+      await noteCluster(context)
       await withLog(context, (log) => apply(context, log, schema, flags))
     })
 }
@@ -77,7 +81,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   const plan = await planSchema(log, schema, { keyrings: keyrings() })
   const has = (risk: string): boolean => plan.steps.some((step) => step.risk === risk)
   if (flags.plan) {
-    output.result(plan, linesOf(plan).join('\n'))
+    output.result({ cluster: log.cluster, ...plan }, linesOf(plan).join('\n'))
     throw new CommandEnded(has('impossible') ? exitCodes.refused : exitCodes.done)
   }
   for (const line of linesOf(plan)) output.note(line)
@@ -95,7 +99,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
       onWarning: ({ message }) => output.warn(message),
     })
   })
-  const result = { steps, left, undeclared }
+  const result = { cluster: log.cluster, steps, left, undeclared }
   if (request !== undefined) {
     await writeNew(requestFile!, request)
     return output.result(
@@ -108,6 +112,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   if (client === undefined) return output.result(result, done)
 
   const secret = await stored.secretOf(keyring!)
+  warnOfLongSecret(output, secret)
   output.result({ ...result, secret }, secret)
   // The programs of a local node need the keyring for the option `as`.
   const isKept = existsSync((await import('../../admin/cluster/local/on-demand.ts')).onDemandMarker(directory))

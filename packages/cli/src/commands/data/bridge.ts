@@ -117,6 +117,8 @@ async function keepRunning(
   const { connectionOptions, withBroker } = await import('../../services/bridge/nats.ts')
   await connectionOptions(server, context.env)
   await withSidecarLog(context, async (log) => {
+    // The first result may be days away.
+    context.output.flush()
     const signal = context.stopSignal()
     try {
       for (let pauseMs = 0; !signal.aborted;) {

@@ -6,6 +6,7 @@ import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
 import { listNodes } from '../../admin/cluster/layout.ts'
+import { noteCluster, refuseUnnamedLocalNode } from '../../chosen-cluster.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
@@ -65,6 +66,8 @@ export function addErase(program: CliCommand): void {
         throw new UsageError(
           'Give a namespace and a name, or --subject, --whole-partition, --list, --status or --export. See --help.',
         )
+      await refuseUnnamedLocalNode(context)
+      if (from === undefined) await noteCluster(context)
       if (wholePartition !== undefined) {
         await erasePartition(context, wholePartition, options)
         return
@@ -100,7 +103,7 @@ export function addErase(program: CliCommand): void {
             : subject !== undefined
               ? await log.eraseSubject(subject)
               : [await kv!.erase(name!)]
-        if (wasStored === false) context.output.note(nothingStored(name!, namespace!))
+        if (wasStored === false) context.output.warn(nothingStored(name!, namespace!))
         else {
           context.output.note(`${erasedText} can no longer be read. The replicas are now removing it from their disks.`)
           if (subject !== undefined) context.output.note(aboutSpelling)
@@ -122,16 +125,16 @@ async function erasePartition(
   if (namespaces === undefined)
     throw new UsageError('Name the namespaces of the partition, as in --namespaces activity attachments.')
   await withLog(context, async (log) => {
+    await showOtherNamespaces(output, log, namespaces)
     let counts: PartitionCount[] | undefined
     try {
       counts = await log.countPartition(partition, { namespaces })
-      showCounts(output, partition, counts, dryRun)
+      showCounts(output, log, partition, counts, dryRun)
     } catch (error) {
       // A record that all nodes have lost must be erasable.
       if (dryRun || errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-      output.note(`The records cannot be counted. ${(error as Error).message}`)
+      output.warn(`The records cannot be counted. ${(error as Error).message}`)
     }
-    await showOtherNamespaces(output, log, namespaces)
     if (dryRun) return output.note('Nothing was erased.')
     await confirmErasure(context, `the whole partition ${partition} in ${namespaces.join(', ')}`, yes)
     const done = await log.erasePartition(partition, { namespaces }).catch((error: unknown) => {
@@ -152,13 +155,19 @@ async function erasePartition(
   })
 }
 
-function showCounts(output: Output, partition: string, counts: readonly PartitionCount[], isResult: boolean): void {
+function showCounts(
+  output: Output,
+  { cluster }: Cipherlog,
+  partition: string,
+  counts: readonly PartitionCount[],
+  isResult: boolean,
+): void {
   const rows = counts.map(({ namespace, records, uploads }) => [namespace, String(records), String(uploads)])
   const text = table(['namespace', 'records', 'uploads'], rows)
-  if (isResult) output.result({ partition, counts }, text)
-  else output.note(text)
   if (areEmpty(counts))
-    output.note(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
+    output.warn(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
+  if (isResult) output.result({ cluster, partition, counts }, text)
+  else output.note(text)
 }
 
 const areEmpty = (counts: readonly PartitionCount[]): boolean =>
@@ -177,7 +186,7 @@ async function showOtherNamespaces(output: Output, { view }: Cipherlog, named: r
   if (others.length === 0) return
   const shown = others.slice(0, namespacesShownMax).join(', ')
   const rest = others.length > namespacesShownMax ? ` and ${others.length - namespacesShownMax} more` : ''
-  output.note(`The partition keeps any records in the namespaces that you have not named: ${shown}${rest}.`)
+  output.warn(`The partition keeps any records in the namespaces that you have not named: ${shown}${rest}.`)
 }
 
 export function withErasureOptions(command: CliCommand): CliCommand {
@@ -192,6 +201,7 @@ export function withErasureOptions(command: CliCommand): CliCommand {
 
 /** @throws UsageError unless the user agrees. */
 export async function confirmErasure(context: Context, what: string, yes = false): Promise<void> {
+  await noteCluster(context)
   context.output.note(outOfReach)
   if (!yes && !(await confirm(context, `Erase ${what}?`)))
     throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
@@ -296,7 +306,7 @@ export async function waitForErasure(
   }
   output.progress(undefined)
   if (status.replicas.some(({ step }) => step === 'earlier logs')) output.note(aboutEarlierLogs(await log.status()))
-  showErased(output, { positions, ...found, ...status }, timeoutMs > 0)
+  showErased(output, { cluster: log.cluster, positions, ...found, ...status }, timeoutMs > 0)
 }
 
 /** Nodes outside a group may hold its predecessors, and members up to 0.4.0 do not name the nodes that they wait for. */
@@ -313,7 +323,7 @@ export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): str
 /** @throws CommandEnded with exit code 69 if the command has waited and a replica is still not done. */
 export function showErased(
   output: Output,
-  status: ErasureStatus & { readonly positions: readonly string[] },
+  status: ErasureStatus & { readonly cluster?: Uint8Array; readonly positions: readonly string[] },
   hasWaited: boolean,
 ): void {
   // A node answers once for each of its groups, and is done when all of them are.

@@ -102,12 +102,12 @@ export function addExport(program: CliCommand): void {
       }
       if (records + unreadable + (erased ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (unreadable > 0) {
-        context.output.note(
+        context.output.warn(
           `The export leaves out ${counted(unreadable, 'record')} that this client cannot open, such as ${found.unreadable.example}.`,
         )
       }
       if (erased !== undefined && erased > 0) {
-        context.output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
+        context.output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
       }
       if (found.hasFiles === true) {
         context.output.note(
@@ -178,7 +178,7 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   if (out === undefined) output.note(summary)
   else output.result(result, `${summary} written to ${out}`)
   if (records + erased + unreadable === 0) warnOfEmptyPartition(context, options)
-  if (erased > 0) output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
+  if (erased > 0) output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
   if (unreadable > 0) {
     output.warn(
       `The export lists ${counted(unreadable, 'record')} that nobody can open. Its lines with "unreadable" name the writers. The verifier must accept them with --accept-unreadable.`,

@@ -93,7 +93,7 @@ export function addFiles(program: CliCommand): void {
         const handle = filesOf(log, namespace, options)
         const wasStored = await handle.get(name).then((file) => file !== undefined, evenIfUnreadable)
         const positions = (await handle.erase(name)).map(({ position }) => position)
-        if (!wasStored) context.output.note(`${noFile(namespace, name)} Any earlier ones are erased now.`)
+        if (!wasStored) context.output.warn(`${noFile(namespace, name)} Any earlier ones are erased now.`)
         await waitForErasure(context, log, positions, options.timeout, { wasStored })
       })
     })

@@ -85,6 +85,11 @@ export function addImport(program: CliCommand): void {
         notes.add(note)
       }
       const onWarning = warnOnce(output)
+      // Programs of earlier releases look for omissions in `notes`.
+      const onOmission = (note: string): void => {
+        notes.add(note)
+        onWarning(note)
+      }
       const subjectClusters = new Set<string>()
       const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
         namespace,
@@ -94,7 +99,7 @@ export function addImport(program: CliCommand): void {
         id: options.idempotencyKey,
         types: typeOptionsOf(plan),
         async *read(chunks, name) {
-          for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning)) {
+          for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning, onOmission)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
             yield records
           }

@@ -7,14 +7,15 @@ import type {
   Listed,
   ListOptions as RangeOptions,
   Version,
+  Warning,
 } from '@cipherlog/client'
-import { toHex } from '@cipherlog/core'
+import { counted, toHex } from '@cipherlog/core'
 import { Option } from 'commander'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 import { integer } from '../../arguments/arguments.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
+import { CommandEnded, type CliCommand } from '../../context.ts'
+import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { withReadOnlyLog } from '../../session.ts'
 
@@ -29,12 +30,20 @@ interface ListOptions extends PartitionOptions {
   readonly allPartitions?: true
   readonly confirmed?: true
   readonly early?: true
+  readonly strict?: true
 }
 
 interface Entry {
   /** What `--json` prints. */
   readonly entry: { readonly cursor: string; readonly sum?: bigint | readonly number[] }
   readonly text: string
+}
+
+interface Listeners {
+  /** Without it, an entry that cannot be opened ends the list. */
+  readonly onProblem: (() => void) | undefined
+  readonly onWarning: (warning: Warning) => void
+  readonly onPartitions: () => void
 }
 
 interface HistoryOptions extends PartitionOptions {
@@ -58,6 +67,10 @@ export function addLists(program: CliCommand): void {
     .option('--from <name>', 'ordered namespaces: start at this name')
     .option('--to <name>', 'ordered namespaces: stop before this name')
     .option('--names-only', 'sums: skip decryption, which needs the key and can take seconds')
+    .option(
+      '--strict',
+      'fail instead of warning if an entry cannot be opened, or if the list may be incomplete for another reason',
+    )
     .option('--limit <n>', 'print at most this many entries, and a cursor for the rest', count)
     .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
     .addOption(new Option('--after <cursor>', 'an older spelling of --cursor').conflicts('cursor').hideHelp())
@@ -68,21 +81,32 @@ export function addLists(program: CliCommand): void {
           'Name a namespace: `cipherlog namespaces list` shows them. See also `clients list` and `keys list`.',
         )
       let [unreadable, cursor, listed] = [0, '', 0]
+      let hasPartitions = false
+      const doubts = new Set<string>()
+      const listeners: Listeners = {
+        onProblem: options.strict ? undefined : () => void unreadable++,
+        onWarning: ({ message }) => void doubts.add(message),
+        onPartitions: () => void (hasPartitions = true),
+      }
       await withReadOnlyLog(context, async (log) => {
-        const onProblem = (): void => void unreadable++
-        const onPartitions = (): void =>
-          context.output.note(
-            `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
-          )
-        for await (const { entry, text } of entriesOf(log, namespace, options, { onProblem, onPartitions })) {
+        for await (const { entry, text } of entriesOf(log, namespace, options, listeners)) {
           context.output.result(entry, text)
           cursor = entry.cursor
           listed++
         }
       })
-      if (unreadable > 0) {
-        context.output.note(`${unreadable} values cannot be opened with this keyring; \`cipherlog log\` shows why.`)
+      if (hasPartitions) {
+        context.output.warn(
+          `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
+        )
       }
+      if (unreadable > 0) {
+        context.output.warn(
+          `The list leaves out ${counted(unreadable, 'value')} that cannot be opened with this keyring; --strict shows why.`,
+        )
+      }
+      for (const message of doubts) context.output.warn(message)
+      if (options.strict && doubts.size > 0) throw new CommandEnded(exitCodes.refused)
       if (listed === options.limit) {
         const others = (['partition', 'prefix', 'to'] as const).flatMap((name) =>
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
@@ -90,6 +114,7 @@ export function addLists(program: CliCommand): void {
         if (options.allPartitions) others.push(' --all-partitions')
         if (options.confirmed) others.push(' --confirmed')
         if (options.early) others.push(' --early')
+        if (options.strict) others.push(' --strict')
         context.output.note(`To continue: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
       }
     })
@@ -126,7 +151,7 @@ async function* entriesOf(
   log: Cipherlog,
   namespace: string,
   options: ListOptions,
-  { onProblem, onPartitions }: { readonly onProblem: () => void; readonly onPartitions: () => void },
+  { onProblem, onWarning, onPartitions }: Listeners,
 ): AsyncGenerator<Entry> {
   const { prefix, from, to, limit, namesOnly, allPartitions, partition, confirmed } = options
   const after = options.cursor ?? options.after
@@ -137,14 +162,24 @@ async function* entriesOf(
     )
     if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
     if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
-    yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem })
+    yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem, onWarning })
     return
   }
   if (namesOnly)
     throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
   if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
   const kv = kvOf(log, namespace, options)
-  const range = { prefix, from, to, limit, after, confirmed, early: options.early && ('quorum' as const), onProblem }
+  const range = {
+    prefix,
+    from,
+    to,
+    limit,
+    after,
+    confirmed,
+    early: options.early && ('quorum' as const),
+    onProblem,
+    onWarning,
+  }
   const entries =
     allPartitions || partition !== undefined
       ? kv.list({ ...range, allPartitions })
@@ -161,10 +196,13 @@ async function* entriesOf(
  */
 async function* outsidePartitions(kv: Kv, range: RangeOptions, onPartitions: () => void): AsyncGenerator<Listed> {
   let left = range.limit ?? Infinity
+  const { after, onWarning } = range
+  // The wider list would take the cursor of a partition without a warning.
+  if (after !== undefined) await kv.page({ after, limit: 1, onWarning, onProblem: () => undefined })
   for await (const entry of kv.list({ ...range, allPartitions: true })) {
     if (entry.partition !== undefined) {
       onPartitions()
-      yield* kv.list({ ...range, after: entry.cursor, limit: left })
+      yield* kv.list({ ...range, after: entry.cursor, limit: left, onWarning: () => undefined })
       return
     }
     yield entry
@@ -176,16 +214,23 @@ async function* sumsOf(
   log: Cipherlog,
   namespace: string,
   machine: 'counter' | 'vector',
-  { prefix, limit, after, onProblem, namesOnly }: CellListOptions & { readonly namesOnly: boolean | undefined },
+  {
+    prefix,
+    limit,
+    after,
+    onProblem,
+    onWarning,
+    namesOnly,
+  }: CellListOptions & { readonly namesOnly: boolean | undefined },
 ): AsyncGenerator<Entry> {
   const textOf = ({ name, unnamed }: { readonly name: string; readonly unnamed?: true }): string =>
     unnamed ? `(unnamed) ${name}` : name === '' ? `(${namespace} itself)` : onOneLine(name)
   if (namesOnly) {
-    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem }))
+    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem, onWarning }))
       yield { entry, text: textOf(entry) }
     return
   }
-  const all = { prefix, limit, after, onProblem, values: true } as const
+  const all = { prefix, limit, after, onProblem, onWarning, values: true } as const
   if (machine === 'counter') {
     for await (const { value: sum, ...entry } of log.counter(namespace).list(all)) {
       yield { entry: { ...entry, sum }, text: `${textOf(entry)} = ${sum}` }

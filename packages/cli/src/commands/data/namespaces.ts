@@ -15,6 +15,7 @@ import {
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
+import { minutesWarning } from '../../arguments/retention.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { changeAccess, withAnonymousClient, withOperator } from '../../session.ts'
@@ -141,10 +142,12 @@ export function addNamespaces(program: CliCommand): void {
     .addHelpText('after', aboutKeep)
     .handle(async (context, name: string, time: string) => {
       const keepMs = keepMsOf(time)
-      const { before, number, leaf } = await withOperator(context, async (operator, { view }) => ({
-        before: view.current.registry.namespace(name),
-        ...(await operator.setRetention(name, keepMs)),
-      }))
+      const { before, number, leaf } = await withOperator(context, async (operator, { view }, warn) => {
+        const existing = view.current.registry.namespace(name)
+        const warning = minutesWarning(name, existing?.machine, time)
+        if (warning !== undefined) warn(warning)
+        return { before: existing, ...(await operator.setRetention(name, keepMs)) }
+      })
       const kept = keptText(before?.machine, { keepMs })
       context.output.result({ name, keepMs, number, leaf }, `${name} keeps ${kept} from now on.`)
     })
@@ -191,6 +194,8 @@ async function create(context: Context, name: string, options: CreateOptions): P
     context.output.warn('--no-isolation has no effect on a built-in machine.')
   const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
   if (keepMs !== undefined) requireValidRetention(machine, keepMs)
+  const warning = minutesWarning(name, machine, options.keep)
+  if (warning !== undefined) context.output.warn(warning.message)
   const runs = (isolated: boolean | undefined) =>
     own === undefined
       ? { machine }

@@ -16,7 +16,7 @@ export function findTables(context: Context): Promise<string[]> {
     const proven = log.view.current
     const tables: string[] = []
     for (const { name, machine } of proven.registry.namespaces().filter((each) => canBeTable(proven, each))) {
-      const leaveOut = (why: string) => context.output.note(`${name} is left out, because ${why}.`)
+      const leaveOut = (why: string) => context.output.warn(`${name} is left out, because ${why}.`)
       const mayFetch = mayRead({ context: { self: log.identity?.client } }, proven, name)
       if (!mayFetch || !(await opensNewValues(log, name))) leaveOut('you cannot read it')
       else if (name.startsWith('sqlite_')) leaveOut('SQLite reserves its name')

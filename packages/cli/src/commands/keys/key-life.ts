@@ -135,7 +135,7 @@ async function rotateDue(context: Context, graceMs: number): Promise<{ readonly 
   )
   context.output.result(done, lines.length === 0 ? 'No key was replaced.' : lines.join('\n'))
   for (const { keyset } of done.left) {
-    context.output.note(
+    context.output.warn(
       `The key of ${describeKeyset(registry, keyset)} is due, but this keyring is not one of its readers. Run this command with a reader's keyring.`,
     )
   }

@@ -6,14 +6,7 @@ import { suiteNames, suites, type KeyState, type Suite } from '@cipherlog/format
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
-import {
-  changeAccess,
-  sidecarSecret,
-  withAnonymousClient,
-  withLog,
-  withOperator,
-  withSidecarLog,
-} from '../../session.ts'
+import { changeAccess, withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addChangePassphrase } from './change-passphrase.ts'
 import { addKeyLife } from './key-life.ts'
@@ -21,7 +14,7 @@ import { addShareKeys } from './share-keys.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { readBytes, writeNew } from '../../files.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
-import { changeKeyset, keysetHelp, withKeyset } from './named-keyset.ts'
+import { changeKeyset, keysetHelp, withKeyset, withLogOrSecret } from './named-keyset.ts'
 import { afterRevoking, asUnknownVersion } from './version-errors.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
@@ -172,11 +165,12 @@ function addRekey(keys: CliCommand): void {
     .argument('<keyset>', keysetHelp)
     .option('--out <file>', 'vectors: write key-switching keys for another reader, and move nothing')
     .option('--with <file>', 'vectors: use the key-switching keys that another reader wrote')
+    .addHelpText('after', '\nWithout a cluster directory, it runs as the client of $CIPHERLOG_SECRET.\n')
     .handle(async (context, name: string, options: RekeyOptions) => {
       const { out, with: file } = options
       if (out !== undefined && file !== undefined) throw new UsageError('Choose one of --out and --with.')
       if (out !== undefined) {
-        const [, bytes] = await withKeyset(context, name, (log, keyset) => log.makeKeySwitches(keyset))
+        const [, bytes] = await withKeyset(context, name, (log, keyset) => log.makeKeySwitches(keyset), withLogOrSecret)
         await writeNew(out, bytes)
         const next = `Another reader moves the sums: \`cipherlog keys rekey ${name} --with ${out}\``
         context.output.result({ keyset: name, file: out, bytes: bytes.length }, `Wrote ${out}.`)
@@ -186,12 +180,17 @@ function addRekey(keys: CliCommand): void {
       const onProgress = ({ moved, total }: { readonly moved: number; readonly total: number }): void =>
         context.output.progress(`Moving ${progressBar(moved, total, Date.now() - start)}`)
       const keySwitches = file === undefined ? undefined : await readBytes(file)
-      const [keyset, result] = await withKeyset(context, name, (log, id) => {
-        if (file !== undefined && log.view.current.registry.keyset(id)!.suite === suites.elgamalBjj) {
-          context.output.warn('--with has no effect, because one reader moves the sums of counters alone.')
-        }
-        return log.rekey(id, { keySwitches, onProgress })
-      })
+      const [keyset, result] = await withKeyset(
+        context,
+        name,
+        (log, id) => {
+          if (file !== undefined && log.view.current.registry.keyset(id)!.suite === suites.elgamalBjj) {
+            context.output.warn('--with has no effect, because one reader moves the sums of counters alone.')
+          }
+          return log.rekey(id, { keySwitches, onProgress })
+        },
+        withLogOrSecret,
+      )
       const { moved, left, keyEpoch } = result
       const what = moved === 1 ? '1 sum' : `${moved} sums`
       context.output.result({ keyset, ...result }, `Moved ${what} to version ${keyEpoch}.`)
@@ -221,9 +220,12 @@ function addRewrapKeys(keys: CliCommand): void {
     .handle(async (context, name: string) => {
       const onProgress = ({ done, unconfirmed }: Rewrapped): void =>
         context.output.progress(`${done + unconfirmed} content keys …`)
-      // A service that runs from a secret may be the only second reader.
-      const connect = sidecarSecret(context) === undefined ? withLog : withSidecarLog
-      const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }), connect)
+      const [keyset, found] = await withKeyset(
+        context,
+        name,
+        (log, id) => log.rewrap(id, { onProgress }),
+        withLogOrSecret,
+      )
       context.output.result({ keyset, ...found }, rewrappedText(found))
       // An unconfirmed key is no failure, because scripts run the command for one reader and then for the other.
       if (found.lacking > 0) throw new CommandEnded(exitCodes.config)

@@ -2,7 +2,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import type { Context } from '../../context.ts'
-import { changeAccess, withLog, type withSidecarLog } from '../../session.ts'
+import { changeAccess, withLog, withSidecarLog } from '../../session.ts'
 
 export const keysetHelp = "a namespace that uses the keyset, or the keyset's label, id or id prefix"
 
@@ -15,12 +15,17 @@ export function withKeyset<T>(
   context: Context,
   name: string,
   use: (log: Cipherlog, keyset: Uint8Array) => Promise<T>,
-  connect: typeof withSidecarLog = withLog,
+  connect: typeof withLogOrSecret = withLog,
 ): Promise<[keyset: Uint8Array, result: T]> {
   return connect(context, async (log) => {
     const keyset = await findKeyset(log, name)
     return [keyset, await use(log, keyset)]
   })
+}
+
+/** For work that needs a second reader, which may be a service that runs from a secret. */
+export function withLogOrSecret<T>(context: Context, use: (log: Cipherlog) => Promise<T>): Promise<T> {
+  return withSidecarLog(context, use, withLog)
 }
 
 /** As {@link changeAccess}. @returns the id of the keyset, and the result of `change`. */

@@ -10,5 +10,6 @@ export async function connectorOf(credentials: Credentials): Promise<AgentOption
   if ('secret' in credentials) return (options) => Cipherlog.fromSecret(credentials.secret, options)
   const { directory, passphrase } = credentials
   const dial = await dialOf(await readProfile(directory))
-  return ({ admitValue }) => Cipherlog.open(directory, { admitValue, passphrase, dial })
+  // The command has chosen this folder, and has given the warnings.
+  return ({ admitValue }) => Cipherlog.open(directory, { admitValue, passphrase, dial, onWarning: () => undefined })
 }

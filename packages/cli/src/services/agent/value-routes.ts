@@ -1,5 +1,5 @@
 /** The agent's calls on `kv` namespaces. */
-import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
+import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value, Warning } from '@cipherlog/client'
 import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
 import { z } from 'zod'
 import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
@@ -72,19 +72,21 @@ const page = z.strictObject({
 const entryOfValue = ({ name, value, position }: Listed): Value => ({ name, ...fieldsOf(value), position })
 
 export function pageOf<T extends Pick<Listed, 'cursor'>>(
-  start: () => AsyncIterable<T>,
+  start: (onWarning: (warning: Warning) => void) => AsyncIterable<T>,
   limit: number,
   entryOf: (listed: T) => Value,
 ): Promise<Answer> {
   return lists.take(async (): Promise<Answer> => {
     const entries: Value[] = []
     let length = 0
-    for await (const listed of start()) {
+    const warned: { warnings?: Value[] } = {}
+    for await (const listed of start(({ code, message }) => void (warned.warnings = [{ code, message }]))) {
       entries.push(entryOf(listed))
       length += toStrictJson(entries.at(-1)!).length
-      if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: listed.cursor } }
+      if (entries.length === limit || length >= pageLengthMax)
+        return { json: { entries, next: listed.cursor, ...warned } }
     }
-    return { json: { entries } }
+    return { json: { entries, ...warned } }
   })
 }
 
@@ -150,14 +152,22 @@ const list = route({
     early,
     ...callQuery,
   }),
-  answer: page,
+  answer: page.extend({
+    warnings: z
+      .array(z.strictObject({ code: z.string(), message: z.string() }))
+      .optional()
+      .describe('Present if `after` is from another namespace or partition.'),
+  }),
   handle: ({
     log,
     namespace,
     query: { partition, limit = 256, prefix, from, to, after, confirmed, early, timeoutMs },
   }) =>
     pageOf(
-      () => log.kv(namespace, { partition }).list({ limit, prefix, from, to, after, confirmed, early, timeoutMs }),
+      (onWarning) =>
+        log
+          .kv(namespace, { partition })
+          .list({ limit, prefix, from, to, after, confirmed, early, timeoutMs, onWarning }),
       limit,
       entryOfValue,
     ),

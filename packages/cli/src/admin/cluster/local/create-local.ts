@@ -9,17 +9,25 @@ import { createFolder, moveIntoPlace } from '../../../files.ts'
 import { clusterFiles } from '../layout.ts'
 import { onDemandMarker } from './on-demand.ts'
 
-/** @param chosen - returns the passphrase that a person has given, if any. */
-export async function createUnlessThere(directory: string, chosen: () => Promise<string | undefined>): Promise<void> {
+/**
+ * @param chosen - returns the passphrase that a person has given, if any.
+ * @returns whether this call has created the cluster.
+ */
+export async function createUnlessThere(
+  directory: string,
+  chosen: () => Promise<string | undefined>,
+): Promise<boolean> {
   const scratch = join(dirname(directory), `.${basename(directory)}.cipherlog-draft`)
   const lock = `${scratch}.lock`
   const isThere = (): boolean => existsSync(join(directory, clusterFiles.profile))
-  if (isThere() && !existsSync(lock)) return
+  if (isThere() && !existsSync(lock)) return false
   await createFolder(dirname(directory))
   const removeScratch = (): Promise<void> => rm(scratch, { recursive: true, force: true })
-  await withLock(lock, async () => {
+  return withLock(lock, async () => {
     await removeScratch()
-    if (!isThere()) await create(join(scratch, 'cluster'), directory, await chosen()).finally(removeScratch)
+    if (isThere()) return false
+    await create(join(scratch, 'cluster'), directory, await chosen()).finally(removeScratch)
+    return true
   })
 }
 

@@ -19,6 +19,8 @@ import { stopForUsers } from './on-demand.ts'
 export interface HeldCluster {
   /** Absolute. */
   readonly directory: string
+  /** Whether this call has created the cluster. */
+  readonly isNew: boolean
   release(): Promise<void>
 }
 
@@ -40,14 +42,14 @@ export function holdCluster(
 
 async function hold(folder: string, chosen: () => Promise<string | undefined>, warn: Warn): Promise<HeldCluster> {
   const directory = (await unlessMissing(realpath(folder))) ?? resolve(folder)
-  await createUnlessThere(directory, chosen)
+  const isNew = await createUnlessThere(directory, chosen)
   // An administrator's folder for production has the same default name, and a program under development must not change that cluster.
   if ((await listNodes(directory)).length === 0) {
     const message = `${directory} belongs to a cluster that runs elsewhere. Connect to it with CIPHERLOG_SECRET, or name another folder in the option local.`
     throw new CipherlogError('ERR_DIRECTORY', message)
   }
   const release = await holdNode(directory, warn)
-  return { directory, release: () => Promise.resolve(release()) }
+  return { directory, isNew, release: () => Promise.resolve(release()) }
 }
 
 const temporaryFolders = new Set<string>()
@@ -69,6 +71,7 @@ export async function holdTemporaryCluster(warn: Warn): Promise<HeldCluster> {
   const { directory } = held
   return {
     directory,
+    isNew: true,
     async release() {
       await held.release()
       for (const node of await listNodes(directory)) await stopForUsers(node)

@@ -1,0 +1,106 @@
+/** A command that leaves something out, or acts on another target than it was given, says so also with `--json`. */
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { run } from '@cipherlog/cli'
+import type { Warning } from '@cipherlog/client'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { applySchema, planSchema } from '../../../packages/cli/src/app/index.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { startAgent } from '../../support/agent.ts'
+
+let cluster: ProcessCluster
+
+beforeAll(async () => {
+  cluster = await startProcesses({ nodes: 1 })
+  for (const name of ['stock', 'seats', 'loads']) await createKv(cluster, name)
+  for (const namespace of ['stock', 'seats']) {
+    for (const partition of [undefined, 'east', 'west'])
+      await Promise.all(['a', 'b', 'c'].map((name) => cluster.log.kv(namespace, { partition }).put(name, 1)))
+  }
+})
+afterAll(() => cluster.close())
+
+/** The warnings of both streams. */
+async function warningsOf(line: string, input = ''): Promise<string[]> {
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase }, input)
+  expect(await run(['--dir', cluster.directory, '--json', ...line.split(' ')], io), io.err()).toBe(0)
+  const lines = (io.out() + io.err()).trim().split('\n')
+  return lines.flatMap((each) => (JSON.parse(each) as { warnings?: string[] }).warnings ?? [])
+}
+
+const saying = (...texts: string[]) => texts.map((text) => expect.stringContaining(text) as string)
+
+test.each([
+  ['list stock', '', 'also has values in partitions'],
+  ['erase --whole-partition east --namespaces stock --dry-run', '', 'have not named: loads, seats'],
+  ['erase --whole-partition eats --namespaces stock seats loads --dry-run', '', 'check its spelling'],
+  ['erase stock nothing --yes --timeout 0s', '', 'Nothing is stored under nothing'],
+  ['import loads - --name-field id', 'id,to\nx,Rome\nx,Oslo\n', 'replaces its value'],
+  ['import loads - --name-field id', 'id,to\ny,Rome\n,\n', 'rows without any value are left out'],
+  ['import loads - --name-field id', '"","id","to"\n"1","z","Rome"\n', 'is stored as "row"'],
+])('`%s` warns of what it omits (%#)', async (line, input, text) => {
+  expect(await warningsOf(line, input)).toEqual(saying(text))
+})
+
+test('an export warns of erased records, and SQL of a namespace that it leaves out', async () => {
+  await warningsOf('namespaces create trips --machine log')
+  await warningsOf('append trips 1 --subject ada')
+  await warningsOf('erase --subject ada --yes')
+  expect(await warningsOf('export trips')).toEqual(saying('leaves out 1 record because of erasure'))
+  await warningsOf('namespaces create sqlite_x --machine log')
+  expect(await warningsOf('sql select(1)')).toEqual(saying('sqlite_x is left out'))
+})
+
+test('an import warns of another partition before it writes anything', async () => {
+  const file = join(cluster.directory, 'mixed.jsonl')
+  await writeFile(file, '{"id":"m"}\n{"id":"m","cipherlog.partition":"north"}\n')
+  const io = testIo({ CIPHERLOG_PASSPHRASE: 'wrong, so that nothing can be written' })
+  const line = `import loads ${file} --name-field id --partition trial`
+  expect(await run(['--dir', cluster.directory, ...line.split(' ')], io)).toBe(78)
+  expect(io.err()).toContain('line 2: the import writes to the partition "north" instead of "trial"')
+  expect(await warningsOf(line)).toEqual(saying('"north"'))
+})
+
+test('a list warns of the cursor of another namespace or partition, and of no other cursor', async () => {
+  const scopes = ['stock', 'seats'].flatMap((name) =>
+    [undefined, 'east', 'west'].map((partition) => [name, partition] as const),
+  )
+  const handles = scopes.map(([name, partition]) => cluster.log.kv(name, { partition }))
+  const cursors = await Promise.all(handles.map(async (kv) => (await kv.page({ limit: 1 })).next!))
+  const warnings: Warning[] = []
+  const onWarning = (warning: Warning) => void warnings.push(warning)
+  for (const [i, kv] of handles.entries()) {
+    for (const [j, after] of cursors.entries()) {
+      await kv.page({ after, onWarning })
+      expect([i, j, warnings.splice(0).map(({ code }) => code)]).toEqual([i, j, i === j ? [] : ['other-cursor']])
+    }
+    // Earlier releases wrote only the stored key.
+    expect((await kv.page({ after: cursors[i]!.split('.')[0], onWarning })).entries).toHaveLength(2)
+  }
+  await handles[0]!.page({ after: cursors[1], allPartitions: true, onWarning })
+  expect(warnings).toEqual([])
+
+  const agent = await startAgent(cluster.directory)
+  onTestFinished(async () => void (await agent.stop()))
+  for (const [i, after] of cursors.entries()) {
+    const ofCommand = (await warningsOf(`list stock --cursor ${after}`)).filter((text) => text.includes('cursor'))
+    const { warnings: ofAgent = [] } = (await agent.call('GET', `/v1/kv/stock?after=${after}`)).json
+    expect([ofCommand.length, ofAgent.length]).toEqual(i === 0 ? [0, 0] : [1, 1])
+  }
+})
+
+test('a retention is spelled out, and minutes cause a warning for a log', async () => {
+  const minutes = async (line: string) => (await warningsOf(line)).filter((text) => text.includes('months'))
+  expect(await minutes('namespaces create visits --machine log --keep 18m')).toEqual(saying('after 18 minutes'))
+  expect(await minutes('namespaces keep visits 3m')).toEqual(saying('after 3 minutes'))
+  expect([await minutes('namespaces keep visits 90d'), await minutes('namespaces keep loads 3m')]).toEqual([[], []])
+
+  const schema = {
+    namespaces: { visits: { machine: 'log', keep: '150m' }, calls: { machine: 'log', keep: '1m' } },
+  } as const
+  const messages = (await planSchema(cluster.log, schema)).steps.map(({ message }) => message)
+  expect(messages.sort()).toEqual(saying('from 90 days to 150 minutes', 'the retention 1 minute.'))
+  const { warnings } = await applySchema(cluster.log, schema, { allowDestructive: true, onWarning: () => undefined })
+  expect(warnings.filter(({ code }) => code === 'retention-in-minutes')).toHaveLength(2)
+})
