@@ -128,7 +128,7 @@ test('sql without options has the kv and log namespaces, but no files and no ent
 test('nothing changes while a step is impossible or lacks consent', async () => {
   const before = await head()
   const shorter = changed({ more: { machine: 'kv' }, pay: { machine: 'kv', keep: '30d' } })
-  await expect(opened(shorter)).rejects.toThrow(/from 400 days to 30d[^]*cipherlog apply FILE --yes/)
+  await expect(opened(shorter)).rejects.toThrow(/from 400 days to 30 days[^]*cipherlog apply FILE --yes/)
   expect(await apply(shorter)).toMatchObject({ code: 1, err: expect.stringContaining('need consent') })
   expect(JSON.parse((await apply(shorter, '--plan', '--json')).out).steps).toMatchObject([
     { risk: 'destructive' },

@@ -35,8 +35,7 @@ export async function openLocalCluster(
     // From another working directory, a program would otherwise seem to have lost its records.
     if (folder !== undefined && held.isNew)
       onWarning({ code: 'cluster-created', severity: 'info', message: `Created a local cluster in ${held.directory}` })
-    // `open` has chosen this folder, and a temporary cluster ignores the secret on purpose.
-    owner = await Cipherlog.open(held.directory, { ...options, onWarning: () => undefined })
+    owner = await Cipherlog.open(held.directory, options)
     await register(held.directory, owner)
     return { ...held, owner }
   } catch (error) {

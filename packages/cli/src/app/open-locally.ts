@@ -24,7 +24,8 @@ interface Opening {
 
 export async function openLocally(opening: Opening): Promise<{ log: Cipherlog; release: () => Promise<void> }> {
   const { folder, ofOwner, ofConnection, warn } = opening
-  const cluster = await openLocalCluster(folder, ofOwner, warn)
+  // `open` has chosen this folder, and a temporary cluster ignores the secret on purpose, so nothing is left to warn of.
+  const cluster = await openLocalCluster(folder, { ...ofOwner, onWarning: () => undefined }, warn)
   const { owner, directory } = cluster
   const release = () => cluster.release()
   try {
