@@ -122,7 +122,7 @@ test('sql without options has the kv and log namespaces, but no files and no ent
     '--format',
     'csv',
   )
-  expect([out, err]).toEqual(['n\n1\n', expect.stringMatching(/^scans is left out[^\n]*\n$/)])
+  expect([out, err]).toEqual(['n\n1\n', expect.stringMatching(/^Warning: scans is left out[^\n]*\n$/)])
 })
 
 test('nothing changes while a step is impossible or lacks consent', async () => {
