@@ -143,7 +143,7 @@ const route =
     const found: unknown[] = []
     for (const url of new Set(names.map((name) => path.replace('NAME', name)))) {
       const { status, json } = await agent.call('GET', `/v1/${url}`)
-      if (status !== 200) throw Object.assign(new Error(), json['error'])
+      if (status !== 200) throw new Error(JSON.stringify(json['error']))
       found.push(...(path.includes('NAME') ? [url] : entriesOf(json)))
     }
     return found
