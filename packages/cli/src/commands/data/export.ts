@@ -94,13 +94,6 @@ export function addExport(program: CliCommand): void {
       const found = await withBundleStore((bundleStore) => withReadOnlyLog(context, write, { bundleStore }))
       const { records, last, erased } = found
       const unreadable = found.unreadable.count
-      if (out !== undefined) {
-        context.output.result(
-          { file: out, records, unreadable, erased, last },
-          `${counted(records, 'record')} written to ${out}`,
-        )
-      }
-      if (records + unreadable + (erased ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (unreadable > 0) {
         context.output.warn(
           `The export leaves out ${counted(unreadable, 'record')} that this client cannot open, such as ${found.unreadable.example}.`,
@@ -109,6 +102,13 @@ export function addExport(program: CliCommand): void {
       if (erased !== undefined && erased > 0) {
         context.output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
       }
+      if (out !== undefined) {
+        context.output.result(
+          { file: out, records, unreadable, erased, last },
+          `${counted(records, 'record')} written to ${out}`,
+        )
+      }
+      if (records + unreadable + (erased ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (found.hasFiles === true) {
         context.output.note(
           'The export has records of files, which `cipherlog import` does not take. Copy files with `cipherlog files get`.',
@@ -175,10 +175,10 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     since: scope.since,
     until: scope.until,
   }
+  if (erased > 0) output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
   if (out === undefined) output.note(summary)
   else output.result(result, `${summary} written to ${out}`)
   if (records + erased + unreadable === 0) warnOfEmptyPartition(context, options)
-  if (erased > 0) output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
   if (unreadable > 0) {
     output.warn(
       `The export lists ${counted(unreadable, 'record')} that nobody can open. Its lines with "unreadable" name the writers. The verifier must accept them with --accept-unreadable.`,
