@@ -96,7 +96,7 @@ export const wearMutants: readonly Mutant[] = [
     source: '0.4.0: one full disk stopped the writes of each log that its node led',
     patches: [
       {
-        file: 'packages/server/src/pipeline/space/leader-exit.ts',
+        file: 'packages/server/src/pipeline/consensus/leader-exit.ts',
         find: 'this.#attempts >= attemptsMax',
         replace: 'this.#attempts >= 0',
       },

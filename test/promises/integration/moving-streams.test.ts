@@ -65,7 +65,9 @@ test('without a quorum a node serves its history and then ends the stream, and t
   for (const [at, address] of profile.endpoints.entries()) {
     const leaves: number[] = []
     const read = async (): Promise<void> => {
-      const stream = log.replicas.connection(address).watch({ fromLeaf: 0 }, new AbortController().signal)
+      const stream = log.replicas
+        .connection(address)
+        .watch({ fromLeaf: 0, namespace: undefined }, new AbortController().signal)
       for await (const { leaf } of stream) leaves.push(leaf)
     }
     await expect(read()).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', details: { because: 'not-following' } })
