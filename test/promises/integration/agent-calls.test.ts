@@ -77,7 +77,12 @@ describe('the calls', () => {
     const words = ['--dir', cluster.directory, ...'erase --whole-partition leaver --namespaces shop/items'.split(' ')]
     expect([await run(words, io), await run([...words, '--dry-run', '--json'], io)]).toEqual([2, 0])
     const counts = [{ namespace: 'shop/items', records: 1, uploads: 0 }]
-    expect(JSON.parse(io.out())).toEqual({ partition: 'leaver', counts })
+    expect(JSON.parse(io.out())).toEqual({
+      cluster: expect.stringMatching(/^[\da-f]{64}$/) as string,
+      partition: 'leaver',
+      counts,
+      warnings: [expect.stringContaining('not named: events, orders')],
+    })
 
     const body = { partition: 'leaver', namespaces: ['shop/items'] }
     const erase = (more = {}) => agent.call('POST', '/v1/partitions/erase', { body: { ...body, ...more } })

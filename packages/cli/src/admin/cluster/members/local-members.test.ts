@@ -25,7 +25,8 @@ test("removeReplica() moves the node's files aside so that commands ignore them,
   const registry = { cosignerSets: [{ set: { members: [first] } }], nodes: () => [] }
   const view = { registry, batchRecord: {}, laterEvents: {} }
   const logs = { areMany: false, servingGroups: () => Promise.resolve([]) }
-  const log = { view: { refresh: () => Promise.resolve(view), logs } } as unknown as Cipherlog
+  const find = (select: (found: typeof view) => unknown) => Promise.resolve(select(view))
+  const log = { view: { refresh: () => Promise.resolve(view), find, logs } } as unknown as Cipherlog
   const configuration = { voters: [toHex(first.peerId)], learners: [], votersOutgoing: [] }
   const admin = { status: () => Promise.resolve({ configuration, peers: [] }) } as unknown as ClusterAdmin
   const options = { force: false, progress: () => {} }
