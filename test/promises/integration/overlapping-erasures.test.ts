@@ -1,7 +1,7 @@
 /** A conditional write overlaps an erasure on a real node. A new connection then tries to decrypt every body that is served. */
 import { Cipherlog, Keyring, type Kv } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
-import { errorCode, fromHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, fromHex } from '@cipherlog/core'
 import { readPolicies, splitSentBodies } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import { routingKeyOf } from '@cipherlog/registry'
@@ -163,6 +163,17 @@ describe.each([
     let result: Promise<unknown> | undefined
     return () => (result ??= action())
   }
+
+  test('a rejected writer is warned if it cannot learn whether the value was erased', async () => {
+    const { mail, author, cardsOf } = await person('cards', false)
+    await put(author, cardsOf(author), mail, async () => {
+      await cardsOf(eraser).put(mail, { mail, visits: 2 })
+      vi.spyOn(Cipherlog.contextOf(author).reader, 'newest').mockRejectedValue(
+        new CipherlogError('ERR_UNAVAILABLE', 'Down.'),
+      )
+    })
+    expect(warnings).toEqual([expect.stringContaining('If the value was erased, a second erasure')])
+  })
 
   describe.each(['an erased envelope', 'no envelope', 'a later envelope'])('a writer with %s', (state) => {
     test.each([...writes, { call: 'copy in a transaction', namespace: 'cards', write: copying }])(

@@ -184,7 +184,7 @@ test.each(variables)(
 test('a sidecar refuses a --dir that does not exist', async () => {
   for (const line of [
     'agent --socket a.sock',
-    'bridge out cards cards --offsets cards',
+    'bridge out cards cards --offsets offsets',
     'keys rewrap cards',
     'keys rekey spent',
   ]) {

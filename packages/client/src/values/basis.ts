@@ -42,7 +42,7 @@ export class ValueBasis implements Basis {
       if (put?.origin === origin && put.leaf > leaf) return true
       return !this.#isIt((await reader.newestByQuorum(this.#scope, this.#name))?.put)
     })
-    // A client that cannot read the value has not copied it either.
+    // A client that may not read cannot tell. It may have the position from a write of its own, so it must not be refused.
     return isGoneNow === true
   }
 
@@ -54,14 +54,18 @@ export class ValueBasis implements Basis {
       // This read also makes the replica catch up with the erasure.
       if (this.#isIt(await this.#newest())) return false
       return (await this.#isWithheld(this.position)) && !(await this.#isWithheld(copy))
-    }).catch(noResult)
-    if (isOutlived !== true) return
+    }).catch((error: unknown) => noResult(error) ?? 'unknown')
+    if (isOutlived === false || isOutlived === undefined) return
     const where = partition === undefined ? namespace : `partition ${JSON.stringify(partition)} of ${namespace}`
     const mayBeDropped = writer.view.current.registry.namespace(namespace)!.retention !== undefined
+    const finding =
+      isOutlived === true
+        ? `a replica reports that the value which it was to replace has been erased${mayBeDropped ? ' or dropped by retention' : ''}`
+        : 'no replica has said in time whether the value which it was to replace has been erased'
     emitWarning({
       code: 'write-outlives-erasure',
       severity: 'warning',
-      message: `A write to ${JSON.stringify(this.#name)} in ${where} was rejected, and a replica reports that the value which it was to replace has been erased${mayBeDropped ? ' or dropped by retention' : ''}. The rejected write stays on the log at ${copy}, where readers can decrypt it. A second erasure of the name or its partition removes that copy, and later writes too.`,
+      message: `A write to ${JSON.stringify(this.#name)} in ${where} was rejected, and ${finding}. The rejected write stays on the log at ${copy}, where readers can decrypt it. ${isOutlived === true ? 'A' : 'If the value was erased, a'} second erasure of the name or its partition removes that copy, and later writes too.`,
     })
   }
 

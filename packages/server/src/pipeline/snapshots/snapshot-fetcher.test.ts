@@ -207,6 +207,16 @@ describe('SnapshotFetcher', () => {
       expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'))).toBeLessThan(20)
     })
 
+    it('waits for a redial again if an offer comes long after a failed fetch', async () => {
+      const made = await peers({ a: 0 })
+      unreachable = ['b']
+      check = () => Promise.resolve(false)
+      for (let incident = 0; incident < 2; incident++) {
+        expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b'), 'a'), false)).toBeGreaterThan(19)
+        for (let tick = 0; tick < 200; tick++) fetcher.tick()
+      }
+    })
+
     it.each(['connected', 'being dialled'])('gives a voter that is %s the whole time in each fetch', async (state) => {
       const made = await peers(state === 'connected' ? { a: 0, b: 1 } : { a: 0 })
       unreachable = ['c']

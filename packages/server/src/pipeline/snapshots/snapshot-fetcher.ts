@@ -114,8 +114,9 @@ export class SnapshotFetcher {
   #fetch: Fetch | undefined
   #allowance = 0
   #restTicks = 0
-  /** Ticks in all fetches since the last one that succeeded. */
+  /** Ticks in the fetches that have followed each other without a success. */
   #waitedTicks = 0
+  #ticksSinceFetch = 0
   #stopped = false
 
   constructor(options: SnapshotFetcherOptions) {
@@ -169,6 +170,9 @@ export class SnapshotFetcher {
   tick(): void {
     if (this.#restTicks > 0) this.#restTicks--
     const fetch = this.#fetch
+    this.#ticksSinceFetch = fetch === undefined ? this.#ticksSinceFetch + 1 : 0
+    // A much later offer is another incident, and a voter that has just returned must get its redial.
+    if (this.#ticksSinceFetch > unopposedTicks) this.#waitedTicks = 0
     if (fetch === undefined) return
     const { bytesPerSecond, tickMs, isReceiving } = this.#options
     this.#allowance = Math.min(bytesPerSecond, this.#allowance + (bytesPerSecond * tickMs) / 1000)
