@@ -3,9 +3,10 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import type { Warning } from '@cipherlog/client'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { applySchema, planSchema } from '../../../packages/cli/src/app/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { CellNames } from '../../../packages/client/src/sums/cell-names.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 import { startAgent } from '../../support/agent.ts'
 
@@ -90,6 +91,18 @@ test('a list warns of the cursor of another namespace or partition, and of no ot
   }
 })
 
+test('the agent warns of the cursor of another partition in a list of files', async () => {
+  await createKv(cluster, 'maps')
+  for (const partition of ['east', 'west'])
+    for (const name of ['a', 'b']) await cluster.log.files('maps', { partition }).put(name, new Uint8Array(1))
+  const agent = await startAgent(cluster.directory)
+  onTestFinished(async () => void (await agent.stop()))
+  const pageOf = async (query: string) => (await agent.call('GET', `/v1/files/maps?${query}`)).json
+  const after = String((await pageOf('partition=east&limit=1'))['next'])
+  expect((await pageOf(`partition=east&after=${after}`))['warnings']).toBeUndefined()
+  expect((await pageOf(`partition=west&after=${after}`))['warnings']).toMatchObject([{ code: 'other-cursor' }])
+})
+
 test('a retention is spelled out, and minutes cause a warning for a log', async () => {
   const minutes = async (line: string) => (await warningsOf(line)).filter((text) => text.includes('months'))
   expect(await minutes('namespaces create visits --machine log --keep 18m')).toEqual(saying('after 18 minutes'))
@@ -103,4 +116,16 @@ test('a retention is spelled out, and minutes cause a warning for a log', async 
   expect(messages.sort()).toEqual(saying('from 90 days to 150 minutes', 'the retention 1 minute.'))
   const { warnings } = await applySchema(cluster.log, schema, { allowDestructive: true, onWarning: () => undefined })
   expect(warnings.filter(({ code }) => code === 'retention-in-minutes')).toHaveLength(2)
+})
+
+test('an export warns once that the sum of an unnamed cell lacks what was added under a later name key', async () => {
+  await warningsOf('namespaces create tolls --machine counter')
+  // As under rules 2, the first contribution carries no name.
+  const sealed = vi.spyOn(CellNames.prototype, 'sealed').mockResolvedValue(undefined)
+  await warningsOf('add tolls 5 --cell Thun').finally(() => sealed.mockRestore())
+  await warningsOf('keys rotate-names')
+  await warningsOf('add tolls 3 --cell Thun')
+  expect(await warningsOf(`export tolls --out ${join(cluster.directory, 'tolls.csv')}`)).toEqual(
+    saying('lack what was added under a later name key'),
+  )
 })

@@ -2,7 +2,15 @@
 import { createWriteStream } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
-import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, WatchOptions } from '@cipherlog/client'
+import type {
+  Cipherlog,
+  CounterReading,
+  Kv,
+  UnreadableSum,
+  UnreadableValue,
+  Warning,
+  WatchOptions,
+} from '@cipherlog/client'
 import { csvTable, exportedFields, type ExportedFields } from '@cipherlog/client/fields/output'
 import { CipherlogError, counted } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
@@ -18,7 +26,7 @@ import { decimalText } from '../../import/amount.ts'
 import { readLines } from '../../import/lines.ts'
 import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
-import { forTerminal } from '../../terminal/output.ts'
+import { forTerminal, warnOnce } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session.ts'
 import { appendLogOf, kvOf, readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 import { rangeOf, withLongPositions } from './watch.ts'
@@ -85,7 +93,7 @@ export function addExport(program: CliCommand): void {
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
-        const read = await rowsOf(log, namespace, options, signal)
+        const read = await rowsOf(log, namespace, options, signal, warnOnce(context.output))
         const found = await nothingFound()
         await writeTexts(context, out, textsOf(format, complete(read, options, signal), found))
         return found
@@ -193,6 +201,7 @@ async function rowsOf(
   namespace: string,
   { after, since, until, cell = [], cells, decimals = 0, ...options }: ExportOptions,
   signal: AbortSignal,
+  warn: (text: string) => void,
 ): Promise<ReadRows> {
   const definition = await log.view.find(({ registry }) => registry.namespace(namespace))
   const machine = definition?.machine
@@ -206,7 +215,7 @@ async function rowsOf(
     throw new UsageError(`--after, --since and --until are for logs. A ${machine} is exported as it is now.`)
   if (after !== undefined && since !== undefined) throw new UsageError('Choose one of --after and --since.')
   if (machine === 'counter') {
-    if (cell.length === 0 && cells === undefined) return (found) => allSums(log, namespace, decimals, found)
+    if (cell.length === 0 && cells === undefined) return (found) => allSums(log, namespace, decimals, found, warn)
     const names = new Set([...cell, ...(cells === undefined ? [] : await linesOf(cells))])
     return (found) => sums(log, namespace, [...names], decimals, found)
   }
@@ -299,9 +308,13 @@ async function* allSums(
   namespace: string,
   decimals: number,
   found: Found,
+  warn: (text: string) => void,
 ): AsyncGenerator<ExportedFields> {
+  const onWarning = ({ message }: Warning): void => warn(message)
   const onProblem = ({ name, error }: UnreadableSum): void => found.unreadable.add({ cell: name, problem: error.code })
-  for await (const { name, unnamed, ...reading } of log.counter(namespace).list({ values: true, onProblem })) {
+  for await (const { name, unnamed, ...reading } of log
+    .counter(namespace)
+    .list({ values: true, onProblem, onWarning })) {
     found.records++
     yield { cell: name, ...(unnamed && { unnamed }), ...fieldsOf(reading, decimals) }
   }

@@ -64,6 +64,11 @@ export const paging = {
   ),
 }
 
+export const cursorWarnings = z
+  .array(z.strictObject({ code: z.string(), message: z.string() }))
+  .optional()
+  .describe('Present if `after` is from another namespace or partition.')
+
 const page = z.strictObject({
   entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
   next: z.string().optional().describe('Absent on the last page.'),
@@ -152,12 +157,7 @@ const list = route({
     early,
     ...callQuery,
   }),
-  answer: page.extend({
-    warnings: z
-      .array(z.strictObject({ code: z.string(), message: z.string() }))
-      .optional()
-      .describe('Present if `after` is from another namespace or partition.'),
-  }),
+  answer: page.extend({ warnings: cursorWarnings }),
   handle: ({
     log,
     namespace,
