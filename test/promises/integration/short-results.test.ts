@@ -32,6 +32,15 @@ async function warningsOf(line: string, input = ''): Promise<string[]> {
 
 const saying = (...texts: string[]) => texts.map((text) => expect.stringContaining(text) as string)
 
+test('list --strict fails if it leaves out the values of partitions', async () => {
+  const codeOf = (...words: string[]) =>
+    run(
+      ['--dir', cluster.directory, 'list', 'stock', '--strict', ...words],
+      testIo({ CIPHERLOG_PASSPHRASE: passphrase }),
+    )
+  expect([await codeOf(), await codeOf('--all-partitions')]).toEqual([1, 0])
+})
+
 test.each([
   ['list stock', '', 'also has values in partitions'],
   ['erase --whole-partition east --namespaces stock --dry-run', '', 'have not named: loads, seats'],

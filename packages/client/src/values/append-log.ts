@@ -163,7 +163,7 @@ export class AppendLog<T = Value> {
    * can read these records for ever. Discard the lines if the iteration throws.
    * @param options.timeoutMs - the time to wait for each line.
    * @throws CipherlogError `ERR_EXPORT_RANGE` if the range has not ended yet by log time; `ERR_EXPORT_INCOMPLETE` if this
-   *   client lacks the key or the grant for a record, or meets an erasure halfway; `ERR_EXPORT_UNREADABLE` if nobody can
+   *   client lacks the key or the grant for a record, or notices an erasure halfway; `ERR_EXPORT_UNREADABLE` if nobody can
    *   open a record; `ERR_IDENTITY_MISSING`; as {@link AppendLog.watch}.
    */
   exportWithProof<Expected = never>(options?: ExportOptions): ResponseBody<string, Expected>

@@ -81,12 +81,14 @@ export function addLists(program: CliCommand): void {
           'Name a namespace: `cipherlog namespaces list` shows them. See also `clients list` and `keys list`.',
         )
       let [unreadable, cursor, listed] = [0, '', 0]
-      let hasPartitions = false
       const doubts = new Set<string>()
       const listeners: Listeners = {
         onProblem: options.strict ? undefined : () => void unreadable++,
         onWarning: ({ message }) => void doubts.add(message),
-        onPartitions: () => void (hasPartitions = true),
+        onPartitions: () =>
+          void doubts.add(
+            `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
+          ),
       }
       await withReadOnlyLog(context, async (log) => {
         for await (const { entry, text } of entriesOf(log, namespace, options, listeners)) {
@@ -95,11 +97,6 @@ export function addLists(program: CliCommand): void {
           listed++
         }
       })
-      if (hasPartitions) {
-        context.output.warn(
-          `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
-        )
-      }
       if (unreadable > 0) {
         context.output.warn(
           `The list leaves out ${counted(unreadable, 'value')} that cannot be opened with this keyring; --strict shows why.`,
