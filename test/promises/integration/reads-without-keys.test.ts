@@ -299,6 +299,13 @@ const table: readonly (readonly [call: string, Read, key: Outcome, grant: Outcom
   ['cipherlog list --strict', command('list cars --all-partitions --strict'), 'error', 'error', 'error'],
   ['cipherlog list of counters', command('list spent --prefix a-'), 'warned', 'warned', 'error'],
   ['cipherlog list of vectors', command('list load --prefix a- --names-only'), 'warned', 'warned', 'error'],
+  [
+    'cipherlog list --names-only',
+    command('list spent --names-only', (cells) => cells.filter(({ name }) => name !== '')),
+    'warned',
+    'warned',
+    'error',
+  ],
   ['cipherlog list of sums --strict', command('list spent --prefix a- --strict'), 'error', 'error', 'error'],
   ['cipherlog find', command('find cars make Saab --partition acme'), 'error', 'error', 'error'],
   ['cipherlog history', command('history notes versions --partition acme'), 'marked', 'error', 'error'],

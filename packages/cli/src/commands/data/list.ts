@@ -51,6 +51,12 @@ interface HistoryOptions extends PartitionOptions {
   readonly limit?: number
 }
 
+const namesClosed: Warning = {
+  code: 'unnamed-sums',
+  severity: 'warning',
+  message: 'Some cells are listed by their stored keys, because they have no name that this keyring can open.',
+}
+
 const count = integer(1, Number.MAX_SAFE_INTEGER)
 
 export function addLists(program: CliCommand): void {
@@ -223,8 +229,10 @@ async function* sumsOf(
   const textOf = ({ name, unnamed }: { readonly name: string; readonly unnamed?: true }): string =>
     unnamed ? `(unnamed) ${name}` : name === '' ? `(${namespace} itself)` : onOneLine(name)
   if (namesOnly) {
-    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem, onWarning }))
+    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem, onWarning })) {
+      if (entry.unnamed) onWarning?.(namesClosed)
       yield { entry, text: textOf(entry) }
+    }
     return
   }
   const all = { prefix, limit, after, onProblem, onWarning, values: true } as const
