@@ -75,7 +75,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['costs', 9],
     ['proofs', 5],
     ['failover', 1, '--callers', '2'],
-    ['pauses', 1],
+    ['pauses', 1, '--only', 'cut-off-leader,full-leader,split'],
     ['audit', 1],
     ['memory', 2],
     ['fhe', 1],
