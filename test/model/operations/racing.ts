@@ -17,7 +17,7 @@ import { putOf, record } from './writes.ts'
 
 const timeoutMs = 2000
 
-/** What a reader can decrypt of the rejected puts that the replicas still serve. */
+/** The values of the rejected puts that the replicas still serve and that a reader can decrypt. */
 async function rejectedValues(log: Cipherlog, namespace: string): Promise<unknown[]> {
   const context = { ...Cipherlog.contextOf(log), withStored: true } as const
   const values: unknown[] = []

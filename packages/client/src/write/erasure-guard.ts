@@ -31,7 +31,7 @@ export interface ErasureGuardOptions {
   readonly sendEnvelope: (write: ResolvedWrite, key: ContentKey, deadline: Deadline | undefined) => Promise<void>
 }
 
-/** What is known about the envelope of a subject. */
+/** The state of the envelope of a subject on its log. */
 interface Progress {
   /** Resolves to false if no log has answered its command. */
   readonly isAnswered: Promise<boolean>
