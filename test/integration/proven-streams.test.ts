@@ -66,6 +66,53 @@ test('a consumer and the watch of a log take the option too', async () => {
   await expect(consumer.next()).rejects.toMatchObject({ code })
 })
 
+describe('acceptedLosses', () => {
+  const range = () => ({ namespace: 'audit', until: positions[2], onWarning: () => undefined })
+
+  test.each(['sends no body', 'calls a body erased'] as const)('costs no value if only one replica %s', async (lie) => {
+    const reader = await world.connect({ identity, dial: lyingStreams(lie, 'one') })
+    expect(await contents(reader, { ...range(), acceptedLosses: positions })).toEqual([1, 2, 3])
+  })
+
+  test.each(['sends no body', 'calls a body erased'] as const)('excuses only its positions if each %s', async (lie) => {
+    const [reader, seen] = [await world.connect({ identity, dial: lyingStreams(lie, 'all') }), []]
+    const reading = contents(reader, { ...range(), acceptedLosses: [positions[0]!] }, seen)
+    await expect(reading).rejects.toMatchObject({ code: 'ERR_VERIFY_BODY', details: { position: positions[1] } })
+    expect(seen).toEqual(['ERR_DECODE_BODY'])
+  })
+
+  test('rejects an unproven stream, a malformed position, a whole leaf and a position of another cluster', () => {
+    const watching = (position: string) => () => log.watch({ proven: true, acceptedLosses: [position] })
+    expect(() => log.watch({ acceptedLosses: [] })).toThrow('pass proven: true')
+    expect(watching('17.0')).toThrow(RangeError)
+    expect(watching(positions[0]!.replace(/\.\d+$/, ''))).toThrow('names a whole leaf')
+    expect(watching(`other.${positions[0]}`)).toThrow(expect.objectContaining({ code: 'ERR_POLICY_ORIGIN' }))
+  })
+
+  test('is the skip of a replicated machine', async () => {
+    const counter = { version: 1, initial: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count }
+    const records = (by: Cipherlog) => by.log('machines', { partition: 'lossy' })
+    const { keysets, operator } = world
+    await operator.createNamespace({
+      name: 'machines',
+      machine: 'log',
+      suite: suites.hpkeXwing,
+      keyset: keysets.values,
+    })
+    const { position, leaf: lost } = await records(log).append('lost')
+    async function* lossy(leaves: AsyncIterable<WatchedLeaf>) {
+      for await (const leaf of leaves) yield leaf.leaf === lost ? { ...leaf, body: emptyBytes } : leaf
+    }
+    const dial = interceptedDial(({ method }, send) =>
+      method === 'watch' || method === 'readLeaves' ? lossy(send() as never) : send(),
+    )
+    const reader = await world.connect({ identity, dial })
+    await expect(records(reader).replicate(counter)).rejects.toMatchObject({ code: 'ERR_VERIFY_BODY' })
+    const machine = await records(reader).replicate({ ...counter, skip: [position] })
+    expect(await machine.read(({ count }) => count)).toBe(0)
+  })
+})
+
 test('a stream keeps to its range, and downloads no body of another namespace', async () => {
   let bytes = 0
   async function* counted(leaves: AsyncIterable<{ body: Uint8Array }>) {

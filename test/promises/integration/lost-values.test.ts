@@ -1,89 +1,17 @@
 /** Real nodes tell lost values from erased and expired ones: after an upgrade, during replacements, and after half an erasure. */
 import { execFile } from 'node:child_process'
 import * as fs from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { run } from '@cipherlog/cli'
-import { Cipherlog, inMemory } from '@cipherlog/client'
-import { listGroups } from '@cipherlog/client/operator'
-import { expect, onTestFinished, test, vi } from 'vitest'
-import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
-import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { expect, test, vi } from 'vitest'
 import { Writer } from '../../../packages/client/src/write/writer.ts'
 import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
 import { releases } from '../../released/releases.ts'
 import { unpackSoftware } from '../../released/software.ts'
-import { quickenKeyring } from '../../support/quick-keyring.ts'
+import { clusterOf } from '../../support/lossy-cluster.ts'
 
-const passphrase = 'only for this test'
 const timeout = 600_000
-
-/** A cluster that has not started yet. */
-async function clusterOf(nodes: number, ...initOptions: string[]) {
-  const folder = fs.mkdtempSync(join(tmpdir(), 'cipherlog-lost-values-'))
-  const directory = join(folder, 'cluster')
-  const env = {
-    CIPHERLOG_PASSPHRASE: passphrase,
-    CIPHERLOG_NEW_PASSPHRASE: passphrase,
-    XDG_CACHE_HOME: join(folder, 'cache'),
-  }
-  const ofNode = (node: number | string, ...path: string[]): string => join(directory, 'nodes', String(node), ...path)
-  async function attempt(...words: string[]) {
-    const io = testIo(env)
-    return { code: await run(['--dir', directory, ...words], io), out: io.out(), err: io.err() }
-  }
-  async function cipherlog(...words: string[]): Promise<string> {
-    const { code, out, err } = await attempt(...words)
-    expect(code, `${words.join(' ')}: ${err}`).toBe(0)
-    return out
-  }
-  onTestFinished(async () => {
-    await attempt('down')
-    fs.rmSync(folder, { recursive: true })
-  })
-  await cipherlog('init', '--nodes', String(nodes), '--base-port', '0', ...initOptions)
-  await quickenKeyring(directory, passphrase)
-  const trailOf = (node: number, group: string): string =>
-    ofNode(node, 'data', /^0+$/.test(group) ? '' : `groups/${group}`, 'trail')
-  /** The bytes of a leaf's bodies on a node. */
-  function bodyAt(node: number, position: string) {
-    const { group, leaf } = placeOf(position)
-    const file = join(trailOf(node, group), 'tile/body', String(leaf >> 8).padStart(3, '0'))
-    const pack = fs.readFileSync(file)
-    const offset = pack.readUInt32BE(8 * (leaf % 256))
-    const bytes = pack.subarray(offset, offset + pack.readUInt32BE(8 * (leaf % 256) + 4))
-    const overwrite = (other: Uint8Array = Buffer.alloc(bytes.length), skipped = 0): void => {
-      const handle = fs.openSync(file, 'r+')
-      fs.writeSync(handle, other, 0, other.length, offset + skipped)
-      fs.closeSync(handle)
-    }
-    return { bytes, isZeros: bytes.every((byte) => byte === 0), overwrite }
-  }
-  const open = () => Cipherlog.open(directory, { passphrase, memory: inMemory() })
-  return {
-    ...{ folder, directory, env, ofNode, attempt, cipherlog, bodyAt, open },
-    async split(at: string): Promise<void> {
-      await using log = await open()
-      const { group } = (await listGroups(log)).find(({ successors }) => successors.length === 0)!
-      await cipherlog('cluster', 'groups', 'split', group, '--at', at)
-    },
-    async losses() {
-      const { code, out } = await attempt('--json', 'cluster', 'losses')
-      const { losses } = JSON.parse(out) as ClusterLosses
-      return {
-        code,
-        losses,
-        positions: losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`)),
-      }
-    },
-    async finding(wanted: string) {
-      const { findings } = JSON.parse((await attempt('--json', 'doctor')).out) as { findings: { code: string }[] }
-      return findings.find(({ code }) => code === wanted)
-    },
-  }
-}
 
 test(
   'a cluster that 0.4.0 has damaged is upgraded, reports the loss, and heals from the folder of a replaced node',

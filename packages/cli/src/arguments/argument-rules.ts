@@ -47,6 +47,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
         '--sql-timeout',
         '--sql-skip-unreadable',
         '--sql-keep-misfits',
+        '--accept-loss',
       ],
       without: ['--sql'],
     },
@@ -78,6 +79,10 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['NAMESPACE', '--partition', '--yes'], with: ['--status'] },
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
+  export: [
+    { refuse: ['--accept-loss'], without: ['--proof'], advice: 'To leave out lost records, give --skip-unreadable.' },
+  ],
+  watch: [{ refuse: ['--accept-loss'], without: ['--proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
     {

@@ -38,6 +38,17 @@ export async function longPosition<T extends string | undefined>(log: Cluster, p
   return expanded.join(',') as T
 }
 
+export const acceptLossHelp =
+  'continue without the lost value at this position, which `cluster losses` shows; repeatable'
+
+/** The positions of `--accept-loss`, for the option `acceptedLosses`. */
+export async function longLosses(
+  log: Cluster,
+  positions: readonly string[] | undefined,
+): Promise<string[] | undefined> {
+  return positions && Promise.all(positions.map((position) => expand(log, position)))
+}
+
 async function expand(log: Cluster, position: string): Promise<string> {
   const [, prefix, generation = '0', command] = shortForm.exec(position) ?? []
   if (command === undefined) return position

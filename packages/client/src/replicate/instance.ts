@@ -5,6 +5,7 @@ import type { Deadline } from '../model/deadline.ts'
 import type { AppendLog } from '../values/append-log.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import { timeOfListedErasure } from '../watch/partition-history.ts'
+import { AcceptedLosses } from '../watch/proven/accepted-losses.ts'
 import { Follower, type FollowedScope } from '../watch/proven/follower.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AnyMachine } from './definition.ts'
@@ -75,7 +76,9 @@ export class Instance {
     this.replay.comparesFrom = comparesFrom
     this.cursor = after
     this.#listed = { at: timeOfListedErasure(log, records), events: log.view.logs.root.view.events.length }
-    this.follower = new Follower(log, scope, after, (leaves, cursor) => {
+    // All instances must leave out the same records, so only the machine's own list can accept a loss.
+    const losses = new AcceptedLosses(machine.skip)
+    this.follower = new Follower({ ...log, losses }, scope, after, (leaves, cursor) => {
       for (const leaf of leaves) {
         this.#checkRestores(leaf.position)
         this.replay.apply(leaf)

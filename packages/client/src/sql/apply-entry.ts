@@ -9,6 +9,7 @@ import { subjectIdOf } from '../model/subject-id.ts'
 import { wrongName } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { StoredEntry } from '../watch/log-entry.ts'
+import { lost } from '../watch/proven/accepted-losses.ts'
 import type { FollowedLeaf } from '../watch/proven/follower.ts'
 import { originsUpTo } from '../watch/restored-cursor.ts'
 import { describeRecord } from '../watch/unreadable.ts'
@@ -52,7 +53,7 @@ export function applyEntry(
     return { leavesRemains: true }
   }
   const key = op === 'append' ? position : entry.key!
-  if (op === 'delete' || op === 'erase' || problem === 'ERR_ERASED') {
+  if (op === 'delete' || op === 'erase' || problem === 'ERR_ERASED' || problem === lost) {
     table.remove(key)
     // Also if no row has gone, because an erasure covers the values that were replaced earlier.
     return { leavesRemains: op === 'erase' }

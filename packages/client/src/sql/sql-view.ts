@@ -36,8 +36,13 @@ export interface SqlOptions extends CallOptions {
   /** Called instead of `onProblem` for a value that does not fit the columns. It keeps its row, with null in those cells. */
   readonly onMisfit?: ((problem: UnreadableValue) => void) | undefined
   /**
-   * Called once for each column whose field no record of its table has, and for each query whose times may be compared wrongly.
-   * Default: a warning of the process.
+   * The positions of lost values, `origin#leaf.command`, as `cipherlog cluster losses` shows them. Such a record has no row. Any
+   * other value that no replica has fails the view with `ERR_VERIFY_BODY`.
+   */
+  readonly acceptedLosses?: readonly string[] | undefined
+  /**
+   * Called once for each column whose field no record of its table has, for each accepted loss that the view meets, and for each
+   * query whose times may be compared wrongly. Default: a warning of the process.
    */
   readonly onWarning?: ((warning: Warning) => void) | undefined
 }

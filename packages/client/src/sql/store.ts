@@ -17,6 +17,8 @@ export interface ViewState {
   readonly basis?: string
   /** Undefined unless a later program may continue from here. */
   cursor?: string | undefined
+  /** The positions of the lost values that the tables lack. */
+  losses?: readonly string[]
   /** The latest expiry time of a removed row. */
   expiredUntil?: number
   /** Bytes of erased values may be in the file. */

@@ -17,6 +17,7 @@ import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import type { Moment } from '../watch/log-time.ts'
+import { lossOptionKinds, type LossOptions } from '../watch/proven/accepted-losses.ts'
 import type { ExportContext } from '../watch/proven-export.ts'
 import { readOptionKinds, type LogPage, type ReadOptions } from '../watch/read-log.ts'
 import { readAppends, watchAppends, type AppendScope } from '../watch/selected-appends.ts'
@@ -52,7 +53,7 @@ const {
   ...followOptionKinds
 } = { ...watchOptionKinds, ...tagOptionKinds }
 
-interface ExportOptions extends CallOptions {
+interface ExportOptions extends CallOptions, LossOptions {
   /** The first log time of the range. Default: the beginning of the log. */
   readonly since?: Moment | undefined
   /** The first log time after the range, which must have passed. Default: the present. */
@@ -68,6 +69,7 @@ interface ExportOptions extends CallOptions {
 
 const exportOptionKinds: OptionKinds<ExportOptions> = {
   ...callOptionKinds,
+  ...lossOptionKinds,
   skipUnreadable: ['boolean'],
   since: ['Date', 'number'],
   until: ['Date', 'number'],
@@ -162,6 +164,7 @@ export class AppendLog<T = Value> {
    * `auditExport` in `cipherlog/audit` shows an outsider that no record is missing, added or changed. Anyone with the file
    * can read these records for ever. Discard the lines if the iteration throws.
    * @param options.timeoutMs - the time to wait for each line.
+   * @param options.acceptedLosses - the file lists these records as unreadable, and has version 2.
    * @throws CipherlogError `ERR_EXPORT_RANGE` if the range has not ended yet by log time; `ERR_EXPORT_INCOMPLETE` if this
    *   client lacks the key or the grant for a record, or notices an erasure halfway; `ERR_EXPORT_UNREADABLE` if nobody can
    *   open a record; `ERR_IDENTITY_MISSING`; as {@link AppendLog.watch}.

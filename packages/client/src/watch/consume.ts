@@ -12,7 +12,7 @@ import type { Consumer } from './consumer-entries.ts'
 import type { ConsumerOffset, StoredOffset } from './consumer-offset.ts'
 import type { Kv } from '../values/kv.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
-import { watchOptionKinds, type WatchOptions } from './watch.ts'
+import { watchOptionKinds, withLosses, type WatchOptions } from './watch.ts'
 
 /**
  * Options of `consume`. `from`, `after` and `since` apply only to the first run. Later runs start at the stored offset.
@@ -78,7 +78,7 @@ export class Consumers {
       if (standby !== true) throw new TypeError('takeoverMs applies only to a standby; pass standby: true')
       if (!(takeoverMs >= takeoverMsMin)) throw new RangeError(`takeoverMs must be at least ${takeoverMsMin}`)
     }
-    return this.#consume({ context: this.#context, offsets, name, options })
+    return this.#consume({ context: withLosses(this.#context, options), offsets, name, options })
   }
 
   /** Ends all consumers, and stores their offsets. Undefined if none runs. */

@@ -141,16 +141,18 @@ export async function* followLog<S extends Step>(
         }
         if (partEnd !== undefined && isPastEnd(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
         const isLastResort = doubted + 1 >= replicas.addresses.length
-        const entries = await reading.stepsOf(context, { ...leaf, generation }, isLastResort, signal)
+        const done = leaf.leaf === firstLeaf ? commandsDone : 0
+        const wanted = leaf.leaf === partEnd?.lastLeaf ? partEnd.commands : Infinity
+        const isInRange = ({ command, logTime }: Pick<Step, 'command' | 'logTime'>): boolean =>
+          command >= done && command < wanted && logTime >= since
+        const entries = await reading.stepsOf(context, { ...leaf, generation, isInRange }, isLastResort, signal)
         receivedAt = clock.monotonic()
         next = leaf.leaf + 1
         attempt = 0
         doubted = 0
         refusers.clear()
         full.clear()
-        const done = leaf.leaf === firstLeaf ? commandsDone : 0
-        const wanted = leaf.leaf === partEnd?.lastLeaf ? partEnd.commands : Infinity
-        yield* entries.filter(({ command, logTime }) => command >= done && command < wanted && logTime >= since)
+        yield* entries.filter(isInRange)
         if (isPastEnd(partEnd, next)) return undefined
       }
       if (signal.aborted || treeSize !== undefined) continue

@@ -19,6 +19,7 @@ import { awaitPublished, fetchRecord, logTimeOf } from '../verify/stored-command
 import { ClientSession, type SessionOptions } from '../write/session.ts'
 import { contextsFor, type LogContext, type StoredEntry } from './log-entry.ts'
 import { leafAt, millisecondsOf, type Moment } from './log-time.ts'
+import { AcceptedLosses, lost, type LossOptions } from './proven/accepted-losses.ts'
 import { describeRecord, hasEveryKey, isFaultOfWriter } from './unreadable.ts'
 import { follow } from './watch.ts'
 
@@ -41,7 +42,7 @@ const shownMax = 16_384
 export async function* provenExport(
   whole: ExportContext,
   scope: NameScope,
-  range: {
+  range: LossOptions & {
     readonly since?: Moment | undefined
     readonly until?: Moment | undefined
     readonly skipUnreadable?: boolean | undefined
@@ -52,6 +53,7 @@ export async function* provenExport(
   const { view, reader, replicas } = whole.log
   const since = Math.max(0, Math.ceil(millisecondsOf('since', range.since ?? 0)))
   const demanded = range.until === undefined ? undefined : Math.ceil(millisecondsOf('until', range.until))
+  const losses = AcceptedLosses.from(view, range)
   await findNamespace(view, namespace, 'log')
   const definition = view.current.registry.namespace(namespace)!
   if (hasRule(definition) || definition.application !== undefined) {
@@ -73,17 +75,25 @@ export async function* provenExport(
     trailer.add(utf8(line))
     return line
   }
-  const version = range.skipUnreadable === true ? 2 : 1
+  const version = range.skipUnreadable === true || (range.acceptedLosses?.length ?? 0) > 0 ? 2 : 1
   yield added(headerLine({ version, namespace, partitionId: selection && toHex(selection.partition), since, until }))
   let [records, leftOut, unreadable] = [0, 0, 0]
   // An audit would blame the exporter for a record that one replica has left out.
-  for await (const entry of follow(log, { namespace, since, until, proven: true }, signal, whole.readMsMax)) {
+  for await (const entry of follow(
+    { ...log, losses },
+    { namespace, since, until, proven: true },
+    signal,
+    whole.readMsMax,
+  )) {
     if (entry.caughtUp === true || entry.op !== appendOperation) continue
     if (entry.verdict !== verdicts.applied) continue
     if (entry.problem !== undefined && entry.problem !== 'ERR_ERASED') {
-      const isOfAll = await opensForNobody(log, whole.keyring, entry as StoredEntry)
-      if (!isOfAll) throw incomplete(describeRecord(entry), entry.problem)
-      if (version === 1) throw notReadable(entry as StoredEntry)
+      // A proven stream delivers only those losses that the caller has accepted.
+      if (entry.problem !== lost) {
+        const isOfAll = await opensForNobody(log, whole.keyring, entry as StoredEntry)
+        if (!isOfAll) throw incomplete(describeRecord(entry), entry.problem)
+        if (range.skipUnreadable !== true) throw notReadable(entry as StoredEntry)
+      }
       unreadable++
       yield added(unreadableLine(entry))
     } else {

@@ -9,7 +9,7 @@ import { readWithDeadline, retryUntilAborted } from '../transport/read-retries.t
 import { findNamespace } from '../verify/namespaces.ts'
 import type { LogContext, SealedEntry, WatchEntry } from './log-entry.ts'
 import { readLog, type LogPage, type ReadOptions } from './read-log.ts'
-import { follow, type CaughtUp, type WatchOptions } from './watch.ts'
+import { follow, withLosses, type CaughtUp, type WatchOptions } from './watch.ts'
 
 /** Partition and tags are in their stored forms. */
 export interface AppendScope extends NameScope {
@@ -42,10 +42,11 @@ export function watchAppends(
   options: WatchOptions & { readonly caughtUp?: boolean | undefined },
 ): AsyncGenerator<WatchEntry | CaughtUp> {
   const { from, after, since, until, caughtUp, proven } = options
+  const accepting = withLosses(whole, options)
   async function* entries(left: AbortSignal): AsyncGenerator<WatchEntry | CaughtUp> {
     whole.replicas.connection()
     const signal = AbortSignal.any([left, whole.replicas.closed])
-    const context = await retryUntilAborted(whole.replicas, Infinity, signal, () => selecting(whole, scope))
+    const context = await retryUntilAborted(whole.replicas, Infinity, signal, () => selecting(accepting, scope))
     if (context === undefined) return
     for await (const entry of follow(
       context,

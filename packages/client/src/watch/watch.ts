@@ -12,13 +12,14 @@ import { followLog, type CaughtUp } from './follow-log.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
 import { logRangeKinds, type LogRange } from './log-range.ts'
+import { AcceptedLosses, lossOptionKinds, type LossOptions } from './proven/accepted-losses.ts'
 import { plainReading, type Reading, type Step } from './reading.ts'
 import { countWatch } from './watch-limit.ts'
 
 export type { CaughtUp } from './follow-log.ts'
 
 /** By default the iteration begins with the oldest command, and does not end. */
-export interface WatchOptions extends LogRange {
+export interface WatchOptions extends LogRange, LossOptions {
   /** Only commands of this namespace, which must exist. */
   readonly namespace?: string | undefined
   /** If true, the namespace need not exist yet, and the watch waits until an operator creates it. */
@@ -37,12 +38,20 @@ export interface WatchOptions extends LogRange {
 export const watchOptionKinds: OptionKinds<WatchOptions> = {
   ...callOptionKinds,
   ...logRangeKinds,
+  ...lossOptionKinds,
   namespace: ['string'],
   waitForNamespace: ['boolean'],
   proven: ['boolean'],
 }
 
-type FollowOptions = Omit<WatchOptions, 'timeoutMs' | 'signal'> & {
+/** The context of a reader that has these options. @throws TypeError unless the reader is proven; as {@link AcceptedLosses.from}. */
+export function withLosses(context: LogContext, options: WatchOptions): LogContext {
+  if (options.acceptedLosses === undefined) return context
+  if (options.proven !== true) throw new TypeError('acceptedLosses applies only to a proven stream; pass proven: true')
+  return { ...context, losses: AcceptedLosses.from(context.view, options) }
+}
+
+type FollowOptions = Omit<WatchOptions, 'timeoutMs' | 'signal' | keyof LossOptions> & {
   readonly caughtUp?: boolean | undefined
   /** The caller leaves before it waits for new entries, so it does not count as a watch. Default: if it has `idleMsMax`. */
   readonly isBrief?: boolean
@@ -53,9 +62,8 @@ export function watch(
   context: LogContext,
   options: WatchOptions & { readonly caughtUp?: boolean | undefined },
 ): AsyncGenerator<WatchEntry | CaughtUp> {
-  return eachWithDeadline(context.clock, options, (left) => follow(context, options, left), {
-    endsQuietly: true,
-  })
+  const whole = withLosses(context, options)
+  return eachWithDeadline(context.clock, options, (left) => follow(whole, options, left), { endsQuietly: true })
 }
 
 /**

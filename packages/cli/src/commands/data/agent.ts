@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { join, resolve } from 'node:path'
 import type { Credentials } from '../../services/agent/credentials.ts'
 import { collect, integer } from '../../arguments/arguments.ts'
+import { acceptLossHelp } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
@@ -23,6 +24,7 @@ interface AgentFlags {
   readonly sqlTimeout?: number
   readonly sqlSkipUnreadable?: true
   readonly sqlKeepMisfits?: true
+  readonly acceptLoss?: readonly string[]
 }
 
 /** Less than the 30 seconds after which Kubernetes kills a container. */
@@ -57,6 +59,7 @@ export function addAgent(program: CliCommand): void {
       'leave out the records that cannot be opened or do not fit a column, with a warning for each',
     )
     .option('--sql-keep-misfits', misfitsHelp)
+    .option('--accept-loss <position>', `with --sql: ${acceptLossHelp}`, collect)
     .handle(async (context, flags: AgentFlags) => {
       const { socket, port, tokenFile } = flags
       const { output, directory } = context
@@ -120,7 +123,8 @@ async function viewOf(context: Context, credentials: Credentials, flags: AgentFl
   const { ViewProcess } = await import('../../services/agent/sql/view-process.ts')
   const schema = sqlSchema === undefined ? undefined : await readText(sqlSchema)
   const { columns, search } = columnOptionsOf(namespaces, flags.sqlColumn, flags.sqlSearch)
-  const options = { file, expiryRewriteMs: sqlExpiryRewrite && sqlExpiryRewrite * 1000, columns, search, schema }
+  const expiryRewriteMs = sqlExpiryRewrite && sqlExpiryRewrite * 1000
+  const options = { file, expiryRewriteMs, columns, search, schema, acceptedLosses: flags.acceptLoss }
   return new ViewProcess({
     settings: {
       credentials,

@@ -15,7 +15,7 @@ import { csvTable, exportedFields, type ExportedFields } from '@cipherlog/client
 import { CipherlogError, counted } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
-import { shortPosition } from '../../arguments/positions.ts'
+import { acceptLossHelp, longLosses, shortPosition } from '../../arguments/positions.ts'
 import { parsePeriod } from '../../arguments/units.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
@@ -39,6 +39,7 @@ interface ExportOptions extends TagOptions {
   readonly until?: string
   readonly proof?: true
   readonly skipUnreadable?: boolean
+  readonly acceptLoss?: readonly string[]
   readonly cell?: readonly string[]
   readonly cells?: string
   readonly decimals?: number
@@ -82,6 +83,7 @@ export function addExport(program: CliCommand): void {
       '--skip-unreadable',
       'leave out records that this client cannot open, instead of failing; with --proof, list those that nobody can open',
     )
+    .option('--accept-loss <position>', `with --proof: ${acceptLossHelp}`, collect)
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
@@ -158,6 +160,8 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     for await (const line of appendLogOf(log, namespace, options).exportWithProof({
       ...range,
       skipUnreadable,
+      acceptedLosses: await longLosses(log, options.acceptLoss),
+      onWarning: ({ message }) => context.output.warn(message),
       signal,
     })) {
       header ||= line

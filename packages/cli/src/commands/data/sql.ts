@@ -7,6 +7,7 @@ import { csvCell } from '@cipherlog/client/fields/output'
 import { CipherlogError } from '@cipherlog/core'
 import { collect, oneOf } from '../../arguments/arguments.ts'
 import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
+import { acceptLossHelp, longLosses } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
@@ -31,6 +32,7 @@ interface SqlFlags {
   readonly schema?: string
   readonly skipUnreadable?: true
   readonly keepMisfits?: true
+  readonly acceptLoss?: readonly string[]
   readonly partition?: string
 }
 
@@ -63,6 +65,7 @@ export function addSql(program: CliCommand): void {
       'leave out the records that cannot be opened or do not fit a column, with a warning for each',
     )
     .option('--keep-misfits', misfitsHelp)
+    .option('--accept-loss <position>', acceptLossHelp, collect)
     .onClosedPipe('stop')
     .handle(runSql)
 }
@@ -87,7 +90,8 @@ async function runSql(context: Context, query: string | undefined, texts: string
   const callbacks = callbacksOf(flags, 'Skipped', (message) => output.warn(message))
   await withReadOnlyLog(context, async (log) => {
     output.progress('Loading …')
-    const view = await log.sql(namespaces, { file: flags.file, columns, search, schema, ...callbacks })
+    const acceptedLosses = await longLosses(log, flags.acceptLoss)
+    const view = await log.sql(namespaces, { file: flags.file, columns, search, schema, acceptedLosses, ...callbacks })
     output.progress(undefined)
     const run = (text: string) =>
       print(

@@ -1,8 +1,8 @@
 /** `cipherlog watch` follows the log, and `cipherlog log` prints a part of it. Both open what the keyring can open. */
 import type { Cipherlog, WatchEntry } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import { integer } from '../../arguments/arguments.ts'
-import { isPosition, longPosition, shortPosition } from '../../arguments/positions.ts'
+import { collect, integer } from '../../arguments/arguments.ts'
+import { acceptLossHelp, isPosition, longLosses, longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { parsePeriod } from '../../arguments/units.ts'
@@ -21,6 +21,7 @@ interface RangeOptions {
 interface WatchOptions extends RangeOptions, TagOptions {
   readonly wait?: boolean
   readonly proven?: boolean
+  readonly acceptLoss?: readonly string[]
 }
 
 interface LogOptions extends RangeOptions, TagOptions {
@@ -36,8 +37,9 @@ export function addWatch(program: CliCommand): void {
   withRange(program.command('watch').description('print commands as they are written, until Ctrl-C'))
     .option('--wait', 'wait for the namespace if it does not exist yet')
     .option('--proven', 'prove each command and its order before it is printed')
+    .option('--accept-loss <position>', `with --proven: ${acceptLossHelp}`, collect)
     .onClosedPipe('stop')
-    .handle(async (context, { wait: waitForNamespace, proven, ...options }: WatchOptions) => {
+    .handle(async (context, { wait: waitForNamespace, proven, acceptLoss, ...options }: WatchOptions) => {
       const given = rangeOf(options)
       const isSelective = (options.partition ?? options.tag) !== undefined
       if (isSelective && waitForNamespace === true)
@@ -50,6 +52,8 @@ export function addWatch(program: CliCommand): void {
           ...range,
           waitForNamespace,
           proven,
+          acceptedLosses: await longLosses(log, acceptLoss),
+          onWarning: ({ message }) => context.output.warn(message),
           signal,
         })) {
           if (next.caughtUp === true) continue

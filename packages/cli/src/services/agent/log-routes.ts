@@ -149,6 +149,12 @@ const watch = route({
     partition: partition.describe('With a `log` namespace: only the records of this partition.'),
     tags: tagsQuery,
     proven: flag.describe('With `true`, prove each entry and its order before it is sent.'),
+    acceptedLosses: z
+      .string()
+      .optional()
+      .describe(
+        'With `proven`: continue without the lost values at these positions, separated by commas. Write `#` as %23.',
+      ),
   }),
   headers: ['last-event-id'],
   answer: {
@@ -158,12 +164,18 @@ const watch = route({
   },
   handle({
     log,
-    query: { namespace, after, since, partition, tags, proven },
+    query: { namespace, after, since, partition, tags, proven, acceptedLosses },
     headers: { 'last-event-id': last },
     untilLeft,
   }) {
     const start = last === undefined ? { after, since: momentIn(since) } : { after: last }
-    const range = { ...start, proven, caughtUp: true, signal: untilLeft() } as const
+    const range = {
+      ...start,
+      proven,
+      acceptedLosses: acceptedLosses?.split(','),
+      caughtUp: true,
+      signal: untilLeft(),
+    } as const
     if ((partition ?? tags) === undefined)
       return Promise.resolve({ events: eventsOf(log.watch({ namespace, ...range })) })
     if (namespace === undefined) throw new RequestError(400, 'The parameters partition and tags require namespace.')

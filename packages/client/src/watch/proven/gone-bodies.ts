@@ -5,7 +5,7 @@
  * Replicas do not serve an erased envelope, so its subject is unknown. The log must then have the erasure of a subject in its
  * keyset, and a quorum must call that envelope erased.
  */
-import { BoundedCache, Semaphore, sleep, toHex, VerificationError } from '@cipherlog/core'
+import { BoundedCache, Semaphore, sleep, toHex } from '@cipherlog/core'
 import {
   argumentsIn,
   erasuresOf,
@@ -28,6 +28,7 @@ import { positionsOf } from '../cursor.ts'
 import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
+import { lost } from './accepted-losses.ts'
 import { kindOf, provenLeaves } from './proven-leaves.ts'
 import { keyName, partitionName, RemovalRules } from './removal-rules.ts'
 
@@ -77,10 +78,7 @@ export class GoneBodies {
     this.#rules = new RemovalRules(whole.view.logs.root.view)
   }
 
-  /**
-   * The problem of an entry whose body the replica has withheld.
-   * @throws VerificationError `ERR_VERIFY_BODY` if nothing explains it.
-   */
+  /** The problem of an entry whose body the replica has withheld. The body counts as lost if nothing explains its absence. */
   problemOf(claim: Claim, signal: AbortSignal): Promise<string> {
     return this.#turns.take(async () => {
       const { head, position } = claim
@@ -102,11 +100,7 @@ export class GoneBodies {
         await this.#continue(newSearch(undefined), origin, signal)
         if (await this.#isExplained(claim, signal)) return erased
       }
-      throw new VerificationError(
-        'ERR_VERIFY_BODY',
-        `A replica withholds the value at ${position}, but no erasure or retention on the log explains that; audit the replicas.`,
-        { details: { position } },
-      )
+      return lost
     })
   }
 

@@ -7,7 +7,7 @@ import type { Tolerance } from './warnings.ts'
 export interface ViewSettings {
   readonly credentials: Credentials
   readonly namespaces: readonly string[]
-  readonly options: Pick<SqlOptions, 'file' | 'expiryRewriteMs' | 'columns' | 'search' | 'schema'>
+  readonly options: Pick<SqlOptions, 'file' | 'expiryRewriteMs' | 'columns' | 'search' | 'schema' | 'acceptedLosses'>
   readonly tolerance: Tolerance
 }
 

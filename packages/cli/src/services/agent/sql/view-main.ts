@@ -3,6 +3,7 @@ import { Worker } from 'node:worker_threads'
 import type { Cipherlog, SqlView } from '@cipherlog/client'
 import { CipherlogError, type Warning } from '@cipherlog/core'
 import { toStrictJson } from '../../../arguments/exact-json.ts'
+import { longLosses } from '../../../arguments/positions.ts'
 import { connectorOf } from '../credentials.ts'
 import { failureOf } from '../errors.ts'
 import { queryMiBMax, type ViewQuery, type ViewReply, type ViewResult, type ViewSettings } from './messages.ts'
@@ -31,6 +32,7 @@ async function open({ credentials, namespaces, options, tolerance }: ViewSetting
     columns,
     search,
     schema,
+    acceptedLosses: await longLosses(log, options.acceptedLosses),
     ...callbacksOf(tolerance, 'The view has skipped', warn),
   })
   return { rows: [] }
