@@ -57,6 +57,20 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
   expect((await log.kv('people').get('bob'))?.value).toBe('secret')
 })
 
+test('an export and a restore find the erasure of a subject in the trail, although no mark follows it', async () => {
+  const { cluster, cipherlog, beside } = await start({ nodes: 1 })
+  await cipherlog('namespaces create people --machine kv')
+  {
+    await using log = await open(cluster)
+    await log.kv('people').put('ada', 'secret', { subject: 'ada' })
+    await cipherlog(`backup ${beside('saved')}`)
+    for (const done of await log.eraseSubject('ada')) await done.receipt({ published: true })
+    await cluster.stop(1)
+  }
+  expect(await cipherlog(`erase --export ${beside('list')}`)).toContain('Wrote 1 erasures')
+  expect(await cipherlog(`--json restore ${beside('saved')} --dry-run`)).toContain('"mayHaveReturned":[]')
+})
+
 test('a running machine stops when the restore of its group erases its partition', async () => {
   const { cluster, cipherlog, beside } = await start({ nodes: 3 })
   await cipherlog('namespaces create seats --machine log')

@@ -6,10 +6,12 @@
  */
 import { decode, emptyBytes, equalBytes, toHex } from '@cipherlog/core'
 import {
+  batchRecord,
   checkSigned,
   erasuresOf,
   groupCheckpoints,
   leafKinds,
+  leafRecord,
   signedLeafBytesMax,
   unsignedLeaf,
   verdicts,
@@ -54,6 +56,8 @@ export interface LoggedChanges {
   readonly publishedSize: number
   /** The time of the last leaf before the first unread one; 0 if it is unknown. */
   readonly logTime: number
+  /** The index of the entry that made the same leaf; 0 if it is unknown. */
+  readonly logIndex: number
   /** The leaves that are missing or damaged, in order. Any of them may be an erasure or a key event. */
   readonly unread: readonly LeafRange[]
   /** The end of the log's origin, `GROUP/GENERATION`, if a bundle was read. */
@@ -89,7 +93,8 @@ export async function loggedChanges(
   for (const [tile, width] of rows.get('entries') ?? []) size = Math.max(size, tile * tileWidthMax + width)
   const found: Pick<LoggedChanges, 'erasures' | 'keyEvents'> = { erasures: [], keyEvents: [] }
   const unread: LeafRange[] = []
-  let [next, logTime] = [from, 0]
+  let next = from
+  let last: VerifiedLeaf | undefined
   let log: string | undefined
   const groups = new Set<string>()
   // The leaf before the first one gives the time, if no later one does.
@@ -107,7 +112,7 @@ export async function loggedChanges(
       const isSkipped = !erasures && !isEvent && index < size - 1
       const stored = { entry, signed: (isSkipped ? undefined : await pack.part(slot)) ?? emptyBytes }
       const leaf = isSkipped ? undefined : unlessDamaged(() => verifyLeaf(stored, hash))
-      if (leaf !== undefined && index <= next && unread.length === 0) logTime = leaf.logTime
+      if (leaf !== undefined && index <= next && unread.length === 0) last = leaf
       if (index < from) continue
       // Callers verify the signatures of a key event, so it is still of use if only its hash is lost.
       const event = isEvent ? (leaf ?? unlessDamaged(() => checkSigned(stored))) : undefined
@@ -126,8 +131,12 @@ export async function loggedChanges(
     }
   }
   if (next < size) unread.push({ from: next, to: size })
-  return { ...found, size, publishedSize, logTime, unread, log, groups }
+  const { logTime, logIndex } = last === undefined ? { logTime: 0, logIndex: 0 } : recordOf(last)
+  return { ...found, size, publishedSize, logTime, logIndex, unread, log, groups }
 }
+
+const recordOf = ({ kind, entry }: VerifiedLeaf) =>
+  kind === leafKinds.batchRecord ? decode(batchRecord, entry) : decode(leafRecord, entry)
 
 /** The erasures of {@link loggedChanges}. Undefined if the trail is empty, or if a leaf from there on is unread. */
 export async function loggedErasures(trail: string | Disk, from: number): Promise<LoggedErasures[] | undefined> {

@@ -161,7 +161,7 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
     const end = endOf(origin)
     if (end === Infinity) return { erasures: [], events: [], ends: [{ origin, size: 0, logTime: 0 }] }
     const logged = await loggedChanges(trail, end)
-    const { size, unread, publishedSize, log = '' } = logged
+    const { size, logIndex, unread, publishedSize, log = '' } = logged
     // Under a damaged origin, erasures from before the backup would look new, and remove later values.
     if (!origin.endsWith(log)) return undefined
     const erasures = logged.erasures.flatMap(
@@ -181,7 +181,7 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
     return {
       erasures,
       events,
-      ends: [{ origin, size, logTime: logged.logTime, trail: { unread, publishedSize }, ...groups }],
+      ends: [{ origin, size, logTime: logged.logTime, logIndex, trail: { unread, publishedSize }, ...groups }],
     }
   } catch (error) {
     // The disk may be damaged, which is why there is a restore.

@@ -41,10 +41,12 @@ export interface Changes {
   readonly ends: readonly SearchedLog[]
 }
 
-interface SearchedLog {
+export interface SearchedLog {
   readonly origin: string
   readonly size: number
   readonly logTime: number
+  /** Only for a trail: the index of the last entry that was searched. */
+  readonly logIndex?: number
   /** Only for a trail: its leaves that could not be verified, and the size of its checkpoint. */
   readonly trail?: { readonly unread: readonly LeafRange[]; readonly publishedSize: number }
   /** Only for the present trail of the root log: the groups that it has recorded, by their ids in hex. */

@@ -6,14 +6,15 @@ import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleIn, heldEntries, proposalOf, unlessInvalid } from '@cipherlog/audit/rescue'
-import { errorCode } from '@cipherlog/core'
-import { entryKinds } from '@cipherlog/format'
+import { errorCode, toHex } from '@cipherlog/core'
+import { entryKinds, group0 } from '@cipherlog/format'
 import { lockDataDirectory, readIdentity } from '@cipherlog/storage'
 import { openCopiedWal } from '../rescue/copied-wal.ts'
 import { damageIn } from '../rescue/damage.ts'
-import { dataIn } from './changes-since.ts'
+import { dataIn, originOfTrail } from './changes-since.ts'
+import type { SearchedLog } from './erasure-list.ts'
 
-type Ends = readonly { readonly origin: string; readonly logTime: number }[]
+type Ends = readonly Pick<SearchedLog, 'origin' | 'logTime' | 'logIndex'>[]
 
 /**
  * @param sources - folders of nodes. Other paths are skipped.
@@ -55,15 +56,18 @@ const isRunning = (node: string): Promise<boolean> =>
 async function searchBeyond(node: string, ends: Ends, work: string): Promise<'erasure' | 'damage' | undefined> {
   const { wal, contents, hasLostRecords } = await openCopiedWal(node, work, await readIdentity(node))
   let isDamaged = hasLostRecords
+  // Every generation of the root log has the same group, and counts its entries from 1.
+  const root = await originOfTrail(join(node, 'trail')).catch(() => undefined)
   try {
     for (const [group, { refs, payload }] of heldEntries(wal, contents)) {
-      const searched = ends.filter(({ origin, logTime }) => origin.split('/').at(-2) === group && logTime > 0)
-      if (searched.length === 0) continue
-      const until = Math.max(...searched.map(({ logTime }) => logTime))
-      // Several entries can have one time, so the mark that ends the searched leaves decides among them.
-      const lastMark = refs.findLastIndex(({ kind, time }) => kind === entryKinds.mark && time <= until)
-      for (const { kind, index, time } of refs.slice(lastMark + 1)) {
-        if (kind !== entryKinds.commandBundle || time < until) continue
+      const ofGroup = ends.filter(({ origin, logTime }) => origin.split('/').at(-2) === group && logTime > 0)
+      if (ofGroup.length === 0) continue
+      const isComparable = (origin: string): boolean => group !== toHex(group0) || origin === root
+      for (const { kind, index, time } of refs) {
+        // A list states only a time, which several entries can share.
+        const isSearched = ({ origin, logIndex, logTime }: Ends[number]): boolean =>
+          logIndex !== undefined && isComparable(origin) ? index <= logIndex : time < logTime
+        if (kind !== entryKinds.commandBundle || ofGroup.some(isSearched)) continue
         const bytes = await payload(index)
         isDamaged ||= bytes === undefined
         const proposal = proposalOf(kind, bytes)
