@@ -28,11 +28,9 @@ test('a replica whose checkpoint has rotted while it lagged installs a snapshot,
     return close()
   })
   third.missesRootLog = false
-  const { publishedSize } = others[0]!.groups.root.replica
-  await until(
-    () => third.faults.length > 0 || third.groups.root.replica.publishedSize >= publishedSize,
-    'it catches up',
-  )
+  // The others may not have published the new leaves yet, so their published size would end the wait at once.
+  const { treeSize } = others[0]!.groups.root.ledger
+  await until(() => third.faults.length > 0 || third.groups.root.replica.publishedSize >= treeSize, 'it catches up')
   expect(many.faults).toEqual([])
   expect(whileInstalling).toMatchObject([{ code: 'catching-up', severity: 'info', isUnready: true }])
   await until(() => root.problems().length === 0, 'it is ready')
