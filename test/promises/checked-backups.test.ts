@@ -21,7 +21,7 @@ import { readManifest } from '@cipherlog/server/backup-folder'
 import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/admin/backup/checked-backup.ts'
 import { rebuildCompleted } from '../../packages/cli/src/admin/backup/completed-backup.ts'
 import { withDecrypted } from '../../packages/cli/src/admin/backup/decrypted-backup.ts'
-import { fetchBackup } from '../../packages/cli/src/admin/backup/fetch-backup.ts'
+import { fetchBackup, type FetchOptions } from '../../packages/cli/src/admin/backup/fetch-backup.ts'
 import { addBackupTo } from '../../packages/cli/src/admin/backup/kept-backups.ts'
 import { createWorld, type World } from '../support/world.ts'
 
@@ -31,7 +31,7 @@ beforeAll(async () => {
 })
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
-const check = async (backup: string) => (await checkBackup(backup, {}, () => {})).checked
+const check = async (backup: string) => (await checkBackup(backup, {}, { onProgress() {} })).checked
 
 async function flipLastByte(file: string): Promise<void> {
   const bytes = await readFile(file)
@@ -66,8 +66,8 @@ describe('a new backup', () => {
   function backUp(name: string, backup: ClusterClient['backup'] = replica.backup, recipients: string[] = []) {
     const source = { backup, status: () => replica.status() }
     const ofOneLog = { mark: () => Promise.resolve(), others: () => Promise.resolve([]), onProgress() {} }
-    const fetch = (to: string, earlier: readonly string[]) =>
-      fetchBackup(source, { ...ofOneLog, to, earlier, reopenMsMax: 1_000 })
+    const fetch = (to: string, earlier: readonly string[], isEnough: FetchOptions['isEnough']) =>
+      fetchBackup(source, { ...ofOneLog, to, earlier, isEnough, reopenMsMax: 1_000 })
     return addBackupTo(join(folder, name), 1, async (to, earlier) => {
       const made = await checkedBackup({
         target: to,

@@ -29,6 +29,7 @@ import { fillWraps, type State, type StateMachine } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { Restores } from '@cipherlog/registry'
+import { AcceptedLosses } from './accepted-losses.ts'
 import { checkAge, checkpointAge } from './checkpoint-age.ts'
 import { CheckpointsOfLogs, openTrustedTree, reportGivenUp, type TrustedTree } from './checkpoints.ts'
 import { ErasedBodies } from './erased-bodies.ts'
@@ -88,6 +89,11 @@ export interface AuditOptions extends AuditWatchers {
   readonly now?: () => number
   /** The trail is not valid if a quorum signed its checkpoint longer ago than this, in milliseconds, as with `--max-age`. */
   readonly ageMsMax?: number | undefined
+  /**
+   * The positions of values that you know to be lost, as `origin#leaf.command`. Each becomes a finding instead of a problem. Never
+   * take them from the host of the log, because it could then remove any value.
+   */
+  readonly acceptedLosses?: readonly string[] | undefined
 }
 
 export const auditOptions: OptionsOf<AuditOptions> = {
@@ -111,6 +117,7 @@ export const auditOptions: OptionsOf<AuditOptions> = {
   replay: true,
   now: true,
   ageMsMax: true,
+  acceptedLosses: true,
   onProgress: true,
   onLeaf: true,
   onRemark: true,
@@ -234,6 +241,8 @@ type OnBatch = Pick<ReplayTools, 'onBatch'>
 interface Unsigned {
   /** The ends of a rescue that this very process has made, and that operators are yet to sign. Never take them from a file. */
   readonly rescue?: Rescue | undefined
+  /** No lost value is a problem. The caller must judge the report's `lostValues` itself. */
+  readonly passesLosses?: boolean | undefined
 }
 
 interface Audited {
@@ -255,7 +264,7 @@ async function audit(
   const tools: ReplayTools = { verifier, signatures, machines, headsOnly, onBatch }
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks, tools.headsOnly)
-  const erased = new ErasedBodies(store.scratch)
+  const erased = new ErasedBodies(store.scratch, new AcceptedLosses(options.acceptedLosses, options.passesLosses))
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const ofLogs = new CheckpointsOfLogs(earlier)
   const ofThisLog = earlier.filter(({ origin }) => origin === undefined)
@@ -342,6 +351,7 @@ async function audit(
   const found = {
     ...report(trustPolicy, trusted, tally, replayed, remarks),
     erased: erasedCount,
+    ...(erased.losses.lost.length > 0 && { lostValues: erased.losses.lost }),
     ...(counts && { transactions: counts }),
   }
   return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }

@@ -20,7 +20,6 @@ import {
   isBodyGone,
   keyEnvelope,
   leafKinds,
-  lostBodyRemedy,
   partitionOfKey,
   suites,
   unsignedLeaf,
@@ -33,6 +32,7 @@ import {
 import { settleLeaf } from '@cipherlog/format/rescue'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import { checkOperation, claimOperation, decodeKeyEvent, judgeBody, RetentionPeriods } from '@cipherlog/registry'
+import { lossRemedy, AcceptedLosses } from './accepted-losses.ts'
 import type { Remarks } from './report.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
 
@@ -43,6 +43,7 @@ interface Position {
 }
 
 interface MissingBody extends Position {
+  readonly origin: string
   readonly namespace: string
   readonly writtenAt: number
   /** The log time of its expiry, or of the first replacement that has been read. {@link never} if there is neither. */
@@ -52,12 +53,16 @@ interface MissingBody extends Position {
   readonly envelope: string | undefined
 }
 
+export type UnexplainedBody = Pick<MissingBody, keyof Position | 'origin' | 'namespace' | 'key'>
+
 /** JSON has no Infinity. */
 const never = Number.MAX_VALUE
 
 export class ErasedBodies {
   /** True while a trail is read before those of older generations. Any of its commands may have replaced a missing value. */
   isBeforeOlderTrails = false
+  /** The log whose leaves are being read. */
+  origin = ''
   readonly #missing: TableList<MissingBody>
   /** The namespaces that have a missing body. */
   readonly namespaces = new Set<string>()
@@ -85,7 +90,10 @@ export class ErasedBodies {
   /** Generation of the last bundle. */
   #generation = 0
 
-  constructor(tables = memoryTables) {
+  readonly losses: AcceptedLosses
+
+  constructor(tables = memoryTables, losses = new AcceptedLosses()) {
+    this.losses = losses
     this.#missing = new TableList(tables.create())
     this.#erasures = new TableMap(tables.create())
     this.#unreplaced = new TableMap(tables.create())
@@ -157,6 +165,7 @@ export class ErasedBodies {
         generation,
         leaf,
         command,
+        origin: this.origin,
         namespace,
         writtenAt: logTime,
         endedAt: !isValue ? logTime : expiry === undefined ? never : expiryTime(expiry, logTime),
@@ -215,21 +224,26 @@ export class ErasedBodies {
   finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false): number {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
-      const { generation, leaf, command, namespace } = missing
+      const { origin, generation, leaf, command, namespace } = missing
+      const position = `${origin}#${leaf}.${command}`
       const verdict = this.#judge(missing, hasGroups)
       // No two logs of a cluster have the same generation.
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
       if (verdict === 'erased') erased++
       else if (verdict === 'expired') expired++
-      else if (lacksTrails) {
+      else if (!lacksTrails && this.losses.see(position)) {
+        const message = `The value at ${position} in ${namespace} is lost, which was accepted. Only its head was checked.`
+        remarks.finding('accepted loss', where, message)
+      } else if (lacksTrails) {
         const message = `The ciphertext of command ${command} is gone. The trail of another group may hold its erasure.`
         remarks.finding('erased', where, message)
       } else {
         const early = this.retention.hasLimit(namespace) ? `, and ${namespace} should still keep it` : ''
-        const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log${early}). ${lostBodyRemedy}`
+        const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log${early}). ${lossRemedy(position)}`
         remarks.problem('ERR_AUDIT_BODY', where, message)
       }
     }
+    this.losses.reportUnused(remarks)
     if (expired > 0) {
       const message = `${expired} old ${expired === 1 ? 'record has' : 'records have'} expired under the retention of a namespace, and could not be checked again.`
       remarks.finding('erased', 'this log', message)
@@ -242,7 +256,7 @@ export class ErasedBodies {
   }
 
   /** The bodies that {@link finish} would report as problems now. */
-  *unexplained(hasGroups: boolean): Generator<Pick<MissingBody, keyof Position | 'namespace' | 'key'>> {
+  *unexplained(hasGroups: boolean): Generator<UnexplainedBody> {
     for (const missing of this.#missing) if (!isBodyGone(this.#judge(missing, hasGroups))) yield missing
   }
 

@@ -43,8 +43,10 @@ export async function checkFiles(
   { tally, store, name, chain, transactions, onLeaf = () => {} }: FilesOptions,
 ): Promise<CheckedFiles> {
   const { remarks } = reader
-  const { size, rootHash } = trusted.checkpoint
+  const { origin, size, rootHash } = trusted.checkpoint
   const { tail } = trusted
+  tally.erased.origin = origin
+  reader.onRead = (leaf) => tally.erased.losses.withoutRemains(origin, leaf)
   if (tail !== undefined) {
     store.forgetAbove(name, tail)
     const message = `The end of this log was signed by operators in a rescue. By their account, replicas had cosigned ${tail.cosigned} leaves, survivors held ${tail.held}, and the rescue added ${tail.end.treeSize - tail.held}.`

@@ -13,9 +13,12 @@ import {
   trailBodyBytes,
   verdictName,
   verifyLeaf,
+  costOfCut,
+  withBestBodies,
   zeroedCommands,
   type VerifiedLeaf,
 } from '@cipherlog/format'
+import { lossRemedy } from './accepted-losses.ts'
 import type { ErasedBodies } from './erased-bodies.ts'
 import type { Remarks } from './report.ts'
 import type { TrailLeaf } from './trail-leaves.ts'
@@ -58,7 +61,7 @@ export function checkLeaf(leaf: TrailLeaf, tally: Tally, remarks: Remarks): { ki
     if (verified.bundle !== undefined)
       for (const verdict of verified.decided) count(tally.verdicts, verdictName(verdict))
     tally.erased.see(leaf.index, verified)
-    if (verified.bodies.includes('damaged')) throw damageIn(verified)
+    if (verified.bodies.includes('damaged')) throw damageIn(verified, `${tally.erased.origin}#${leaf.index}`)
   })
   count(tally.leaves, kindNames[kind] ?? `kind ${kind}`)
   return { kind, sound: remarks.problemCount === before }
@@ -97,12 +100,15 @@ function verifyAudited({ record, signed, body }: TrailLeaf): VerifiedLeaf {
 }
 
 /** Describes the first damaged body. @throws DecodeError if the bodies have the wrong length. */
-function damageIn({ bundle, body, bodies: states }: VerifiedLeaf): CipherlogError {
+function damageIn(leaf: VerifiedLeaf, position: string): CipherlogError {
+  const { bundle, body, bodies: states } = leaf
   const [{ heads }, command] = [bundle!, states.indexOf('damaged')]
   const bodies = splitBodies(heads, body!, ['ciphertext', 'proof'])
   const part = zeroedCommands(heads, bodies).includes(command) ? 'proof' : findWrongBody(heads, bodies, command)!.part
   const hint = isAllZero(bodies[command]![part]!) ? ' (it is all zeros, but only sealed values can be erased)' : ''
-  const message = `The ${part} of command ${command} does not have the digest that its writer signed${hint}.`
+  const canBeHole = withBestBodies(leaf, [body]).bodies[command] === 'zeros'
+  const remedy = canBeHole ? lossRemedy(`${position}.${command}`) : `The body at ${position}.${command} ${costOfCut}.`
+  const message = `The ${part} of command ${command} does not have the digest that its writer signed${hint}. ${remedy}`
   return new CipherlogError('ERR_AUDIT_BODY', message)
 }
 

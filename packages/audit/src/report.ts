@@ -21,6 +21,10 @@ export type FindingCode =
   | 'rescued'
   /** Sealed values were erased. Their heads and verdicts were checked, and their contents were not. */
   | 'erased'
+  /** A value is lost, and the user of the audit has accepted its position. */
+  | 'accepted loss'
+  /** The user has accepted a position at which the audit has found no lost value. */
+  | 'no such loss'
   /** Verdicts and sums were taken from the cosigned records, not computed again. */
   | 'bodies not available'
   /** Verdicts were not computed again, because files are damaged or the caller did not ask for it. */
@@ -77,6 +81,8 @@ export interface AuditReport {
   readonly proofsChecked: number
   /** Number of sealed values that were erased, and can no longer be checked. */
   readonly erased: number
+  /** The positions of the values that are zeros although the log requires them: all accepted ones, and up to 100,000 others. */
+  readonly lostValues?: readonly string[]
   readonly problems: readonly AuditRemark[]
   readonly findings: readonly AuditRemark[]
   /** The groups of a cluster with many logs, in the order in which they began. */

@@ -27,11 +27,13 @@ export async function* readLeaves(
   for (const [from, to] of runsOf(packs, records.length)) {
     const [signed, body] = await Promise.all(packs.map((pack) => readRun(reader, pack, from, to)))
     if (signed === undefined || (bodies !== 'missing' && body === undefined)) return
-    yield signed.map((bytes, i) => ({
-      index: index * tileWidthMax + from + i,
-      record: records[from + i]!,
-      signed: bytes,
-      body: body?.[i],
-    }))
+    yield signed.map((bytes, i) =>
+      reader.onRead({
+        index: index * tileWidthMax + from + i,
+        record: records[from + i]!,
+        signed: bytes,
+        body: body?.[i],
+      }),
+    )
   }
 }

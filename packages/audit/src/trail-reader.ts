@@ -6,6 +6,7 @@ import { BoundedCache, CipherlogError } from '@cipherlog/core'
 import { type TilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { tileOf, TileRuns, type Run } from './listing/tile-runs.ts'
 import type { Remarks } from './report.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 import { sourceError, type TrailSource } from './trail-source.ts'
 
 /** A copy of a node's trail also has its marker `trail-open`, which an audit does not read. */
@@ -17,6 +18,8 @@ export class TrailReader {
   readonly remarks: Remarks
   /** Leaves are read without their bodies. */
   readonly headsOnly: boolean
+  /** Changes each leaf that is read. */
+  onRead = (leaf: TrailLeaf): TrailLeaf => leaf
   readonly #source: TrailSource
   /** Undefined: the source was not asked yet. */
   readonly #bytes = new Map<string, number | undefined>()

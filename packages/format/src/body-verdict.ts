@@ -12,6 +12,10 @@ export type BodyVerdict = (typeof bodyVerdicts)[number]
 /** Whether a verdict explains zeros. A body that is gone never becomes required again. */
 export const isBodyGone = (verdict: BodyVerdict | undefined): boolean => verdict === 'erased' || verdict === 'expired'
 
-/** Audits and backups name a required body that is missing until a copy appears, or until the log explains it. */
+/** Backups name a required body that is missing until a copy appears, the log explains it, or operators accept its loss. */
 export const lostBodyRemedy =
-  'Repair it from another node or an older backup. If no copy has it, erase its name or subject, or let a retention end it; until then a restore needs --force.'
+  'Repair it from another node or an older backup. If no copy has it, erase its name or subject, or give it up with `cipherlog cluster losses` and `accept-loss`.'
+
+/** What a lost body costs if the state depends on it. The clause follows the position of that body. */
+export const costOfCut =
+  "is an amount, a proof or a command of an application's own machine, so no backup is whole without it, and a restore loses every later write of that log"

@@ -35,6 +35,7 @@ export {
   digestOfStream,
   encodeBasePairs,
   keyEventsOfBase,
+  isNewestAt,
   liveValues,
   loadBaseStream,
   neededEnvelopes,

@@ -23,6 +23,7 @@ export const problemCodes = [
   'trail-damaged',
   'trail-unchecked',
   'values-lost',
+  'backups-cut',
   'erasure-unfinished',
   'erasure-waits',
   'log-damaged',

@@ -570,7 +570,7 @@ describe('a base', () => {
       const { offset, length } = readSlot(copy.files.get('tile/body/000')!, leaf)
       copy.files.get('tile/body/000')!.fill(0, offset, offset + length)
       const { used, plan } = await fast(cluster, await backup(root, group, copy, right.log), bases)
-      return [used.length, plan.lostValues.length]
+      return [used.length, plan.holes.length]
     }
     expect(await withZeros()).toEqual([0, 1])
     await left.erase()

@@ -29,8 +29,8 @@ test('backups name a lost value and can be restored, and are whole again once it
   const follow = (folder: string) => cipherlog('backup', folder, '--follow', '--once')
   const addBackup = () => cipherlog('backup', series, '--keep', '1')
   await createKv(cluster, 'notes')
-  const { leaf } = await log.kv('notes').put('lost', 1)
   expect(await addBackup()).toMatch(/^done/)
+  const { leaf } = await log.kv('notes').put('lost', 1)
   expect(await follow(early)).toMatch(/^done/)
   await zeroSlot(join(directory, 'nodes/1/data/trail/tile/body/000'), leaf)
 

@@ -1,15 +1,17 @@
 /**
- * The values whose ciphertext no source has, although no erasure or retention explains that. An audit accepts a missing ciphertext
- * only for such a reason, so the rescue erases the name of each. The rules offer no way to remove less.
+ * The values whose ciphertext no source has, although no erasure or retention explains that. No state depends on a sealed body, so an
+ * append or an old version stays as a hole. Every read of a name would fail at a lost live value, so the rescue erases that name.
  */
-import { CipherlogError, fromHex } from '@cipherlog/core'
-import { isBodyGone, type ListedErasures, type VerifiedLeaf } from '@cipherlog/format'
+import { fromHex, toHex } from '@cipherlog/core'
+import { appendOperation, isBodyGone, parsePosition, type ListedErasures, type VerifiedLeaf } from '@cipherlog/format'
 import { settledItemsMax } from '@cipherlog/format/rescue'
+import { isNewestAt } from '@cipherlog/machine'
 import { decodeKeyEvent, rangeContains, routingKeyOf } from '@cipherlog/registry'
-import { ErasedBodies } from '../erased-bodies.ts'
+import { ErasedBodies, type UnexplainedBody as Missing } from '../erased-bodies.ts'
 import type { Tables } from '../store/tables.ts'
 import type { BaseChoice } from './bases/base-choice.ts'
-import { judgeByStates } from './bases/state-verdicts.ts'
+import { judgeByStates, type StoredCommand } from './bases/state-verdicts.ts'
+import type { ClusterReplay } from './cluster-replay.ts'
 import type { RebuiltLog } from './rebuilt-log.ts'
 import { bundleIn } from './trail-copy.ts'
 
@@ -23,17 +25,25 @@ export interface LostValue {
   readonly position: string
 }
 
+/** A lost value that the restored trail lacks too. */
+export type Hole = Pick<LostValue, 'namespace' | 'position'>
+
+export interface Losses {
+  /** Those whose names are erased. */
+  readonly lostValues: readonly LostValue[]
+  readonly holes: readonly Hole[]
+}
+
 export interface LossOptions {
   readonly now?: number | undefined
-  readonly until?: number | undefined
+  /** The positions that a backup says it lacks. That only spares a replay from the first leaf: the plan still names each. */
+  readonly expectedLosses?: readonly string[] | undefined
   /** Set if a replay has begun at a base. */
   readonly bases: BaseChoice | undefined
 }
 
 export class LostValues {
   readonly bodies: ErasedBodies
-  /** By generation. */
-  readonly #logs = new Map<number, RebuiltLog>()
 
   constructor(tables: Tables) {
     this.bodies = new ErasedBodies(tables)
@@ -41,69 +51,109 @@ export class LostValues {
 
   /** Takes every leaf, as the first pass of an audit does. */
   see(log: RebuiltLog, index: number, leaf: VerifiedLeaf): void {
-    if (leaf.bundle !== undefined) this.#logs.set(leaf.bundle.generation, log)
+    this.bodies.origin = log.name.origin
     this.bodies.see(index, leaf)
   }
 
   /**
-   * Erases the names in the serving logs, whose batches must be closed.
-   * @throws Restart if a value has no name; CipherlogError `ERR_BACKUP_TIME`
+   * Erases the names of lost live values in the serving logs, whose batches must be closed.
+   * @throws Restart if a base cannot be used.
    */
   async settle(
-    root: RebuiltLog,
-    serving: readonly RebuiltLog[],
-    { now = 0, until, bases }: LossOptions,
-  ): Promise<LostValue[]> {
+    { root, serving, logs, skipped }: ClusterReplay,
+    { now = 0, bases, expectedLosses = [] }: LossOptions,
+  ): Promise<Losses> {
     const { registry, directory } = root.ledger
-    this.bodies.retention.seeTime(Math.max(now, root.published?.time ?? 0))
+    const { retention } = this.bodies
+    retention.seeTime(Math.max(now, root.published?.time ?? 0))
     // The replay has not seen the key events before its base.
     for (let number = 1; number <= root.eventAtBase; number++) {
       const { signed, logTime } = registry.event(number)!
-      this.bodies.retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
+      retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
     }
-    const lost: LostValue[] = []
-    const names = new Map(serving.map((log) => [log, new Map<string, ListedErasures['names'][number]>()]))
-    for (const { generation, leaf, command, namespace, key } of this.bodies.unexplained(directory !== undefined)) {
-      const log = this.#logs.get(generation)!
-      const isDamaged = log.damaged.has(leaf)
+    const expected = new Set(expectedLosses)
+    const isGoneByStates = (stored: StoredCommand): boolean =>
+      isBodyGone(judgeByStates(stored, serving, { lifetime: undefined, retention }))
+    const missing: Missing[] = []
+    for (const each of this.bodies.unexplained(directory !== undefined)) {
+      const { origin, leaf, command } = each
+      const log = logs.get(origin)!
       if (bases !== undefined) {
         // An erasure may begin before a base. If the state does not show it, only a replay of everything can tell.
-        const stored = { log, leaf, command, bundle: bundleIn(await log.trail.readSigned(leaf)) }
-        if (isBodyGone(judgeByStates(stored, serving, { lifetime: undefined, retention: this.bodies.retention })))
-          continue
-        if (!isDamaged) throw bases.allRejected(`no source has the ciphertext at ${log.name.origin}#${leaf}.${command}`)
+        if (isGoneByStates({ log, leaf, command, bundle: bundleIn(await log.trail.readSigned(leaf)) })) continue
+        if (!log.damaged.has(leaf) && !expected.has(positionOf(each)))
+          throw bases.allRejected(`no source has the ciphertext at ${positionOf(each)}`)
       }
-      if (until !== undefined && !isDamaged && this.bodies.retention.hasLimit(namespace)) {
-        const message = `The retention of ${namespace} has since dropped a value that this time needs. Add an older backup to the sources, or choose a later time.`
-        throw new CipherlogError('ERR_BACKUP_TIME', message, { details: { namespace } })
-      }
-      const { machine, application } = registry.namespace(namespace) ?? {}
-      if (key === undefined || machine !== 'kv' || application !== undefined)
-        throw log.cut(leaf, `no source has its ciphertext, and the rules can leave out only a value that has a name`)
-      const name = key.slice(namespace.length + 1)
-      const owner = serving.find(({ ledger }) =>
-        rangeContains(ledger.role.kept!, routingKeyOf(namespace, fromHex(name))),
-      )!
-      names.get(owner)!.set(key, [namespace, fromHex(name)])
-      lost.push({ origin: owner.name.origin, namespace, name, position: `${log.name.origin}#${leaf}.${command}` })
+      missing.push(each)
     }
-    for (const [log, own] of names) {
-      const all = [...own.values()]
-      while (all.length > 0) await log.settle({ names: all.splice(0, settledItemsMax.erasures) })
-      await log.close()
+    for (const position of expected) {
+      const { origin, leaf, command = 0 } = parsePosition(position)
+      const log = logs.get(origin) ?? skipped.get(origin)
+      if (log?.before === undefined || leaf >= log.before.treeSize) continue
+      const { bundle, bodies } = (await log.before.leaf(leaf)).verified
+      if (bodies[command] !== 'zeros' || isGoneByStates({ log, leaf, command, bundle: bundle! })) continue
+      const { namespace, op, key } = bundle!.heads[command]!
+      const name = op === appendOperation ? undefined : key && `${namespace} ${toHex(key)}`
+      missing.push({ origin, generation: bundle!.generation, leaf, command, namespace, key: name })
     }
-    return lost
+    return settleMissing(missing, serving, now)
   }
 }
 
+async function settleMissing(
+  missing: readonly Missing[],
+  serving: readonly RebuiltLog[],
+  now: number,
+): Promise<Losses> {
+  const names = new Map(serving.map((log) => [log, new Map<string, ListedErasures['names'][number]>()]))
+  const named = missing.flatMap((each) => {
+    const { namespace } = each
+    if (each.key === undefined) return []
+    const key = fromHex(each.key.slice(namespace.length + 1))
+    const owner = serving.find(({ ledger }) => rangeContains(ledger.role.kept!, routingKeyOf(namespace, key)))!
+    if (isNewestAt(owner.state, { namespace, key }, each, Math.max(now, owner.ledger.logTime)))
+      names.get(owner)!.set(each.key, [namespace, key])
+    return { each, owner, name: toHex(key) }
+  })
+  const erased = named.filter(({ each, owner }) => names.get(owner)!.has(each.key!))
+  for (const [log, own] of names) {
+    const all = [...own.values()]
+    while (all.length > 0) await log.settle({ names: all.splice(0, settledItemsMax.erasures) })
+    await log.close()
+  }
+  const explained = new Set(erased.map(({ each }) => each))
+  return {
+    lostValues: erased.map(({ each, owner, name }) => ({
+      origin: owner.name.origin,
+      namespace: each.namespace,
+      name,
+      position: positionOf(each),
+    })),
+    holes: missing
+      .filter((each) => !explained.has(each))
+      .map((each) => ({ namespace: each.namespace, position: positionOf(each) })),
+  }
+}
+
+const positionOf = ({ origin, leaf, command }: Missing): string => `${origin}#${leaf}.${command}`
+
 const namedMax = 20
 
-export function gapsOfValues(lost: readonly LostValue[]): string[] {
-  const named = lost
-    .slice(0, namedMax)
-    .map(
-      ({ namespace, name, position }) =>
-        `No source has the ciphertext at ${position}, so its name in ${namespace} (blinded: ${name}) is erased, with all its values.`,
-    )
-  return lost.length > namedMax ? [...named, `The same holds for ${lost.length - namedMax} further values.`] : named
+function sentences<T>(items: readonly T[], describe: (item: T) => string): string[] {
+  const named = items.slice(0, namedMax).map(describe)
+  return items.length > namedMax ? [...named, `The same holds for ${items.length - namedMax} further values.`] : named
 }
+
+export const gapsOfValues = (lost: readonly LostValue[]): string[] =>
+  sentences(
+    lost,
+    ({ namespace, name, position }) =>
+      `No source has the ciphertext at ${position}, so its name in ${namespace} (blinded: ${name}) is erased, with all its values.`,
+  )
+
+export const gapsOfHoles = (holes: readonly Hole[]): string[] =>
+  sentences(
+    holes,
+    ({ namespace, position }) =>
+      `No source has the ciphertext at ${position}, so that one value in ${namespace} stays lost.`,
+  )

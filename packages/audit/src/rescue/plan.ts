@@ -5,7 +5,7 @@ import type { Rescue } from '@cipherlog/format/rescue'
 import type { RebuiltState } from '../audit-trail.ts'
 import { findShortfall, type ReplayedEnd } from './backup-ends.ts'
 import type { ClusterReplay } from './cluster-replay.ts'
-import type { LostValue } from './lost-values.ts'
+import type { Losses } from './lost-values.ts'
 import type { LogName, RebuiltLog } from './rebuilt-log.ts'
 import type { OpenedSources } from './sources.ts'
 
@@ -29,7 +29,7 @@ export interface PlannedLog extends LogName {
     | undefined
 }
 
-export interface RescuePlan {
+export interface RescuePlan extends Losses {
   readonly logs: readonly PlannedLog[]
   /** The range of time to which the sources can be restored, in milliseconds. */
   readonly covers: { readonly from: number; readonly to: number }
@@ -41,7 +41,6 @@ export interface RescuePlan {
   readonly laterEvents: readonly Uint8Array[]
   /** One sentence for each thing that is not whole. */
   readonly gaps: readonly string[]
-  readonly lostValues: readonly LostValue[]
   /** Set if a log began at a base. No audit can then compute the states from the new trails, which lack the older leaves. */
   readonly rebuilt: (Omit<RebuiltState, 'report'> & { readonly rootHash: Uint8Array }) | undefined
   /** For the group start. Undefined if all logs end at cosigned checkpoints that fit together, as in an ordinary backup. */

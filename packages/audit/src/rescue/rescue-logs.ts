@@ -15,7 +15,7 @@ import { checkTimeOfBase, checkTransactions, lookBack } from './bases/skipped-le
 import { ClusterReplay, type ReplayOptions } from './cluster-replay.ts'
 import { settleDirectory } from './directory.ts'
 import { overwriteErased } from './erasures.ts'
-import { gapsOfValues } from './lost-values.ts'
+import { gapsOfHoles, gapsOfValues, type LossOptions } from './lost-values.ts'
 import {
   claimedOf,
   completeUntilOf,
@@ -30,7 +30,7 @@ import { Restart } from './restart.ts'
 import { openSources, unusable, type OpenedSources, type RescueSource } from './sources.ts'
 import { unlessInvalid } from './trail-copy.ts'
 
-export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'> {
+export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'>, Pick<LossOptions, 'expectedLosses'> {
   readonly sources: readonly RescueSource[]
   readonly trustPolicy: TrustPolicy
   /** What the caller already knows to be lost. */
@@ -138,9 +138,9 @@ async function rescueWith(
     gaps.push(...tornTransactions(cluster))
     const hasBases = cluster.based.length > 0
     const { dropped, ...added } = await finish(cluster, sources, endsTogether)
-    const lostValues = await cluster.values.settle(cluster.root, cluster.serving, {
+    const { lostValues, holes } = await cluster.values.settle(cluster, {
       now: options.now,
-      until,
+      expectedLosses: options.expectedLosses,
       bases: hasBases ? bases : undefined,
     })
     gaps.push(...gapsOfValues(lostValues))
@@ -149,7 +149,7 @@ async function rescueWith(
         `${dropped.length} committed transactions are dropped as a whole, because no source has all their parts.`,
       )
     }
-    if (hasBases) await proveValues(cluster, bases!, options.now)
+    if (hasBases) await proveValues(cluster, bases!, holes, options.now)
     if (hasBases) await checkTransactions(cluster, bases!)
     await writeWraps(cluster, sources, options, hasBases)
     const tails = await publish(cluster, sources, gaps.length > 0)
@@ -170,7 +170,9 @@ async function rescueWith(
       laterEvents,
       lostValues,
       rebuilt: hasBases ? statesOf(cluster) : undefined,
-      gaps: [...new Set(gaps)],
+      holes,
+      // A hole needs no tail, and so no newer rules.
+      gaps: [...new Set([...gaps, ...gapsOfHoles(holes)])],
       rescue: tails.length === 0 ? undefined : rescue,
     }
   } finally {

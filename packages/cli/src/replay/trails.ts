@@ -38,7 +38,7 @@ interface OpenTrails extends Trails {
 
 type Options = Parameters<typeof auditInto>[2]
 type Checks = Required<Pick<Options, 'trustPolicy' | 'machines' | 'onProgress'>> &
-  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax'>
+  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax' | 'acceptedLosses'>
 
 export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy): Promise<OpenTrails> {
   const { trail: given, older: olderFolders = [], group: groupFolders = [] } = places
@@ -80,19 +80,12 @@ export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy):
 export async function auditTrails(
   store: ReplayStore,
   { trail, older: olderGenerations, groups, urls }: OpenTrails,
-  { trustPolicy, machines, earlier = [], replay = true, onProgress, observer, headsOnly, ageMsMax }: Checks,
+  checks: Checks,
 ): Promise<AuditReport> {
   const verifier = createLazyVerifier({ threads: Math.min(8, availableParallelism()) })
   try {
     const report = await auditInto(store, trail, {
-      trustPolicy,
-      machines,
-      earlier,
-      replay,
-      onProgress,
-      observer,
-      headsOnly,
-      ageMsMax,
+      ...checks,
       now: Date.now,
       verifier,
       olderGenerations,

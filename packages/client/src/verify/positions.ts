@@ -5,8 +5,11 @@
  * log. The proven policy chain then locates it, and no replica has to be trusted.
  */
 import { PolicyError } from '@cipherlog/core'
+import { parsePosition } from '@cipherlog/format'
 import { isLostLeaf } from '@cipherlog/registry'
 import type { Lineage } from './lineage.ts'
+
+export { parsePosition }
 
 export interface Location {
   readonly generation: number
@@ -99,19 +102,4 @@ export function lineageOf(lineages: readonly Lineage[], position: string): Linea
 export function generationOfOrigin(lineage: Pick<Lineage, 'originOf'>, origin: string): number | undefined {
   const generation = Number(/\/(0|[1-9][0-9]{0,14})$/.exec(origin)?.[1])
   return Number.isNaN(generation) || lineage.originOf(generation) !== origin ? undefined : generation
-}
-
-/** `origin#leaf.command`, or `origin#leaf` for all commands of a leaf. @throws RangeError on other text. */
-export function parsePosition(text: string): {
-  readonly origin: string
-  readonly leaf: number
-  readonly command?: number
-} {
-  const [, origin, leaf, command] = /^(\S{1,256})#(0|[1-9][0-9]{0,14})(?:\.(0|[1-9][0-9]{0,2}))?$/.exec(text) ?? []
-  if (origin === undefined) {
-    throw new RangeError(
-      `${JSON.stringify(text.slice(0, 300))} is not a position; use the position of an entry, which looks like origin#leaf.command`,
-    )
-  }
-  return { origin, leaf: Number(leaf), ...(command === undefined ? {} : { command: Number(command) }) }
 }

@@ -15,8 +15,8 @@ import { storedSuccessors } from '@cipherlog/format/group-state'
 import type { Ledger } from '../ledger.ts'
 import type { Proposal } from '../state/entry.ts'
 import { storedEnvelopeOf } from '../state/envelopes.ts'
-import { valuesAfterErasures } from '../state/erased-partitions.ts'
-import { isGone } from '../state/newest-value.ts'
+import { valueRecord, valuesAfterErasures } from '../state/erased-partitions.ts'
+import { hasExpired, isGone } from '../state/newest-value.ts'
 import { groupKeys, stateKeys, statePrefixes, transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, type ReadableState, type State } from '../state/state.ts'
 import { snapshotPairs } from './served-pairs.ts'
@@ -121,6 +121,20 @@ export async function* liveValues({ ledger, state }: LedgerState, time: number):
     const value = bytes && decodeStored(storedValue, bytes)
     if (value !== undefined && !isGone(value, time, { hasErased })) yield value
   }
+}
+
+/** Whether a read of a name would need the command at this position. */
+export function isNewestAt(
+  state: ReadableState,
+  { namespace, key }: { readonly namespace: string; readonly key: Uint8Array },
+  position: Record<'generation' | 'leaf' | 'command', number>,
+  time: number,
+): boolean {
+  const bytes = valueRecord(state, namespace, key)
+  const value = bytes && decodeStored(storedValue, bytes)
+  if (value === undefined || hasExpired(value, time)) return false
+  const { generation = 0, leaf, command } = value
+  return generation === position.generation && leaf === position.leaf && command === position.command
 }
 
 /** The envelopes whose wraps a reader may need, with the leaves at which they were written. */

@@ -30,6 +30,7 @@ function nodeWith(trails: readonly LocalTrail[], marker = inMemoryMarker<ScrubPo
   let changing = ''
   const repairs: string[] = []
   const scrubber = new TrailScrubber({
+    canErase: () => true,
     trails: () => trails,
     bytesPerSecond: rate,
     marker,

@@ -7,6 +7,7 @@ import { commandsWith, isBodyGone, verifyLeaf, type VerifiedLeaf } from '@cipher
 import { liveValues, neededEnvelopes, type State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { ClusterReplay } from '../cluster-replay.ts'
+import type { Hole } from '../lost-values.ts'
 import { precedes, type RebuiltLog } from '../rebuilt-log.ts'
 import type { BaseChoice } from './base-choice.ts'
 import type { BegunLog } from './skipped-logs.ts'
@@ -24,10 +25,16 @@ const keyOf = (...numbers: number[]): Uint8Array => {
 const marked = Uint8Array.of(1)
 
 /** Also gives the rescue the digests of the older wraps. @throws Restart */
-export async function proveValues(cluster: ClusterReplay, choice: BaseChoice, now = 0): Promise<void> {
+export async function proveValues(
+  cluster: ClusterReplay,
+  choice: BaseChoice,
+  holes: readonly Hole[],
+  now = 0,
+): Promise<void> {
   const { serving, options, values } = cluster
   const logs = [...cluster.logs.values(), ...cluster.skipped.values()]
   const tiles = options.tables.create()
+  const named = new Set(holes.map(({ position }) => position))
   const need: Need = (log, leaf) => tiles.put(keyOf(log, Math.floor(leaf / tileWidthMax)), marked)
   const live = await findLive(cluster, logs, now, need)
   await findWrapDigests(cluster, logs, need)
@@ -44,6 +51,7 @@ export async function proveValues(cluster: ClusterReplay, choice: BaseChoice, no
         const isLive = live.get(keyOf(number, leaf, command)) !== undefined
         // The replay has judged its own leaves already, with their exact lifetimes.
         if (!isLive && leaf >= (log.before?.treeSize ?? 0)) continue
+        if (named.has(`${log.name.origin}#${leaf}.${command}`)) continue
         // No state says when a value was replaced. The nodes find that out when they copy it.
         const lifetime = isLive ? undefined : { writtenAt: logTime, endedAt: logTime }
         const facts = { lifetime, retention: values.bodies.retention }

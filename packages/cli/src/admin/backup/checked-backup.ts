@@ -2,7 +2,8 @@
  * Makes a backup and proves that a restore can use it.
  *
  * The replicas serve while they are copied. An erasure, a rewrap or retention after the chosen checkpoint can remove what that
- * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
+ * checkpoint still needs, so such a copy is extended. A file of an earlier backup can be damaged, so a copy that fails the check in
+ * another way is made again without those files.
  */
 import { hash } from 'node:crypto'
 import { lstat, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
@@ -11,8 +12,9 @@ import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { CipherlogError, errorCode, plainBytes } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
-import { lostBodyRemedy } from '@cipherlog/format'
-import { openPolicyChain } from '@cipherlog/registry'
+import { costOfCut, lostBodyRemedy } from '@cipherlog/format'
+import { Ledger } from '@cipherlog/machine'
+import { openPolicyChain, originOfGroup, type PolicyView } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'
 import { withReplayStore, type StoreOptions } from '../../replay/kept-store.ts'
@@ -21,15 +23,21 @@ import { SingleBases, type SingleBasesOptions } from './bases/single-bases.ts'
 import { unlessRejected } from '../follow/nodes.ts'
 import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
 import { encryptBackup } from './encrypted-backup.ts'
-import type { FetchedBackup } from './fetch-backup.ts'
+import type { FetchedBackup, FetchOptions } from './fetch-backup.ts'
+import { readableManifest } from './kept-backups.ts'
+import type { LogMembers } from './losses/accepted-losses.ts'
+import { reviewLosses, UnsettledLoss, type Found, type Reviewed, type ReviewOptions } from './losses/review-losses.ts'
+import { ledgerOptions } from '../restore/ledger-options.ts'
 import { requireExtends } from './series.ts'
-import { policyOf, rebuildBackup, UnusableBackupError, type RebuildOptions } from './rebuild-backup.ts'
+import {
+  policyOf,
+  rebuildBackup,
+  UnusableBackupError,
+  type RebuildOptions,
+  type RebuiltBackup,
+} from './rebuild-backup.ts'
 
-/**
- * The state that every retry reuses. The files of the last attempt make it fast, so that little can change meanwhile.
- * One attempt reuses nothing, in case these files are damaged.
- */
-const retries = ['last attempt', 'nothing', 'last attempt'] as const
+const retriesMax = 3
 
 /**
  * `restore`: a restore can use the backup. `files`: its files are intact, and it lacks the module of an application's state machine,
@@ -38,17 +46,19 @@ const retries = ['last attempt', 'nothing', 'last attempt'] as const
  */
 export type Checked = 'restore' | 'incremental' | 'files' | 'gaps' | 'nothing'
 
-export interface Completed {
+export interface Completed extends Reviewed {
   readonly checked: Checked
   /** For `incremental`: the number of leaves, in all logs, that were not replayed again. */
   readonly leavesReplayedBefore?: number
   /** For `gaps`: the first leaves that lack a body. */
   readonly lostBodies?: readonly string[]
+  /** For `gaps`: the first leaf past which no restore can continue. */
+  readonly cutAt?: string | undefined
   /** The circuits and state machines whose files no source has. */
   readonly filesLacking: readonly string[]
 }
 
-export interface CheckedOptions {
+export interface CheckedOptions extends Pick<ReviewOptions, 'acceptedOf'> {
   /** The folder that the user has named. The caller holds its lock. */
   readonly target: string
   /** New folder. */
@@ -69,7 +79,11 @@ export interface CheckedOptions {
   /** A copy that lacks bodies is returned too: see {@link requireAllBodies}. */
   readonly keepsGaps?: boolean | undefined
   /** Writes a backup that is not encrypted. */
-  readonly fetch: (to: string, earlier: readonly string[]) => Promise<FetchedBackup>
+  readonly fetch: (
+    to: string,
+    earlier: readonly string[],
+    isEnough: Required<FetchOptions>['isEnough'],
+  ) => Promise<FetchedBackup>
   readonly onProgress: (progress: AuditProgress) => void
 }
 
@@ -78,24 +92,13 @@ export interface CheckedOptions {
  * @throws as `fetch` and {@link checkBackup}.
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
-  const { to, earlier, recipients, previous, bases, fetch, cluster, files, store, onProgress } = options
+  const { to, earlier, recipients } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({
-      to: plain,
-      earlier: [],
-      keepsGaps: options.keepsGaps,
-      previous,
-      bases,
-      fetch,
-      cluster,
-      files,
-      store,
-      onProgress,
-    })
+    const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -152,32 +155,21 @@ async function scratchFor(target: string): Promise<string> {
 }
 
 async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipients'>) {
-  const { to, earlier, previous = [], fetch, cluster, files = [], store, onProgress } = options
+  const { to, earlier } = options
   const last = `${to}.last`
   try {
     for (let attempt = 0, reused = earlier; ; attempt++) {
       try {
-        const made = await fetch(to, reused)
-        const sources = [...reused.map(folderSource), ...files]
-        const bases = options.bases && (await basesOf(to, cluster, await options.bases(made)))
-        const completed = await completeBackup(to, made, {
-          cluster,
-          files: sources,
-          store,
-          onProgress,
-          onBatch: bases?.onBatch,
-          keepsGaps: options.keepsGaps,
-        })
-        await requireExtends(to, previous, made.hasCaughtUp)
-        await bases?.end(earlier.filter((each) => previous.slice(0, 1).includes(each)))
-        return { ...made, ...completed }
+        return await fetchChecked(options, reused)
       } catch (error) {
-        const next = retries[attempt]
-        if (next === undefined || !isTransient(error)) throw error
+        // A transfer can break off, such as when the replica installs a snapshot.
+        const isBroken = errorCode(error) === 'ERR_UNAVAILABLE' && (error as Error).cause !== undefined
+        const mayBeReused = errorCode(error) === 'ERR_AUDIT_INVALID' && reused.length > 0
+        if (attempt === retriesMax || !(isBroken || mayBeReused)) throw error
         await rm(last, { recursive: true, force: true })
         await mkdir(to, { recursive: true })
         await rename(to, last)
-        reused = next === 'nothing' ? [] : [last]
+        reused = isBroken ? [last] : []
       }
     }
   } finally {
@@ -185,48 +177,79 @@ async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipi
   }
 }
 
+async function fetchChecked(options: Omit<CheckedOptions, 'target' | 'recipients'>, reused: readonly string[]) {
+  const { to, earlier, previous = [], fetch, cluster, files = [], store, onProgress, keepsGaps, acceptedOf } = options
+  const older = await Promise.all(previous.map(async (path) => ({ path, manifest: await readableManifest(path) })))
+  let completed: Completed | undefined
+  let lackingWraps: unknown
+  const made = await fetch(to, reused, async (copy, wasReadEarlier) => {
+    const bases = options.bases && (await basesOf(to, cluster, await options.bases(copy)))
+    const check = {
+      cluster,
+      files: [...reused.map(folderSource), ...files],
+      store,
+      onProgress,
+      onBatch: bases?.onBatch,
+    }
+    const review = (found: Found) => reviewLosses(to, found, { older, acceptedOf, wasReadEarlier })
+    try {
+      completed = await completeBackup(to, copy, { ...check, keepsGaps, review })
+    } catch (error) {
+      const envelope = errorCode(error) === 'ERR_BACKUP_WRAPS' && (error as CipherlogError).details['envelope']
+      // A later checkpoint may have the erasure or the rewrap that has removed these wraps.
+      if (!(error instanceof UnsettledLoss) && (envelope === false || envelope === lackingWraps)) throw error
+      lackingWraps = envelope
+      return false
+    }
+    await requireExtends(to, previous, copy.hasCaughtUp)
+    await bases?.end(earlier.filter((each) => previous.slice(0, 1).includes(each)))
+    return true
+  })
+  return { ...made, ...completed! }
+}
+
 /** Undefined if the policy chain is not valid, which the check then reports. */
+async function policyIn(folder: string, cluster: Uint8Array): Promise<PolicyView | undefined> {
+  const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
+  return unlessRejected(() => openPolicyChain(chain, policyOf(cluster)))
+}
+
 async function basesOf(
   folder: string,
   cluster: Uint8Array,
   options: SingleBasesOptions,
 ): Promise<SingleBases | undefined> {
-  const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
-  const policy = unlessRejected(() => openPolicyChain(chain, policyOf(cluster)))
+  const policy = await policyIn(folder, cluster)
   return policy && SingleBases.open(folder, (await readManifest(folder))!, policy, options)
 }
 
-/** A copy can fail its check, and a transfer can break off, such as when the replica installs a snapshot. */
-function isTransient(error: unknown): boolean {
-  if (errorCode(error) === 'ERR_UNAVAILABLE') return (error as Error).cause !== undefined
-  return errorCode(error) === 'ERR_AUDIT_INVALID' || errorCode(error) === 'ERR_BACKUP_WRAPS'
-}
+type CheckOptions = Pick<CheckedOptions, 'store' | 'onProgress'> &
+  Partial<Pick<CheckedOptions, 'cluster'>> &
+  Pick<RebuildOptions, 'onBatch'> & {
+    /** Decides about the sealed values that are missing. Default: each makes the backup unusable. */
+    readonly review?: ((found: Found) => Promise<Reviewed>) | undefined
+  }
 
 /** Adds the files that the log names to a copy, checks it, and records the result in its manifest. @throws as {@link checkBackup}. */
 export async function completeBackup(
   folder: string,
   contents: Pick<BackupContents, 'groups'>,
-  {
-    cluster,
-    files = [],
-    store,
-    onProgress,
-    onBatch,
-    keepsGaps = false,
-  }: Pick<CheckedOptions, 'keepsGaps' | 'store' | 'cluster' | 'files' | 'onProgress'> & Pick<RebuildOptions, 'onBatch'>,
+  { files = [], keepsGaps = false, ...options }: CheckOptions & Pick<CheckedOptions, 'keepsGaps' | 'cluster' | 'files'>,
 ): Promise<Completed> {
   const ofHost: FileSource = (path) => readNamedFile({ machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }, path)
-  const filesLacking = await addNamedFiles(await openBackup(folder), cluster, [...files, ofHost])
-  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store, onBatch).catch(
-    (error: unknown) => {
-      const lostBodies = keepsGaps ? lostBodiesOf(error) : undefined
-      if (lostBodies === undefined) throw error
-      return { checked: 'gaps' as const, lostBodies }
+  const filesLacking = await addNamedFiles(await openBackup(folder), options.cluster, [...files, ofHost])
+  const found = await checkBackup(folder, contents, options).catch(
+    (error: unknown): Omit<Completed, 'filesLacking'> => {
+      if (!keepsGaps || lostBodiesOf(error) === undefined) throw error
+      const { lostBodies, lostValues, cutAt } = error as UnusableBackupError
+      return { checked: 'gaps', lostBodies: lostBodies!, lostValues, cutAt }
     },
   )
   const manifest = await readManifest(folder)
-  if (manifest !== undefined) await new BackupFolder(folder).writeManifest({ ...manifest, checked })
-  return { checked, ...counts, filesLacking }
+  const { checked, lostValues = [] } = found
+  if (manifest !== undefined)
+    await new BackupFolder(folder).writeManifest({ ...manifest, checked, ...(lostValues.length > 0 && { lostValues }) })
+  return { ...found, filesLacking }
 }
 
 /**
@@ -237,25 +260,45 @@ export async function completeBackup(
 export async function checkBackup(
   folder: string,
   { groups }: Pick<BackupContents, 'groups'>,
-  onProgress: (progress: AuditProgress) => void,
-  cluster?: Uint8Array,
-  kept?: StoreOptions,
-  onBatch?: RebuildOptions['onBatch'],
+  { onProgress, cluster, store: kept, onBatch, review }: CheckOptions,
 ): Promise<Omit<Completed, 'filesLacking'>> {
   if (groups !== undefined && groups.missing.length > 0) return { checked: 'nothing' }
-  try {
-    const options = { name: folder, onProgress, onBatch, trustPolicy: cluster && policyOf(cluster), checksOnly: true }
-    let leavesReplayedBefore = 0
-    await withReplayStore(kept, async (store) => {
-      const { report } = await rebuildBackup(store, await openBackup(folder), options)
-      leavesReplayedBefore = store.leavesSkipped
-      return report
-    })
-    return leavesReplayedBefore === 0 ? { checked: 'restore' } : { checked: 'incremental', leavesReplayedBefore }
-  } catch (error) {
-    if (error instanceof UnusableBackupError && error.needsMachine) return { checked: 'files' }
-    throw error
+  const trustPolicy = cluster && policyOf(cluster)
+  const options = {
+    name: folder,
+    onProgress,
+    onBatch,
+    trustPolicy,
+    checksOnly: true,
+    passesLosses: review !== undefined,
   }
+  let result: Pick<Completed, 'checked' | 'leavesReplayedBefore'> = { checked: 'restore' }
+  let found: Found = { lostValues: [], logs: [] }
+  try {
+    await withReplayStore(kept, async (store) => {
+      const rebuilt = await rebuildBackup(store, await openBackup(folder), options)
+      const { lostValues } = rebuilt.report
+      if (store.leavesSkipped > 0) result = { checked: 'incremental', leavesReplayedBefore: store.leavesSkipped }
+      if (lostValues !== undefined) found = { lostValues, logs: await membersOf(rebuilt) }
+      return rebuilt.report
+    })
+  } catch (error) {
+    if (!(error instanceof UnusableBackupError && error.needsMachine)) throw error
+    result = { checked: 'files' }
+    const policy = cluster && (await policyIn(folder, cluster))
+    const logs = policy === undefined ? [] : [{ origin: policy.origin, members: policy.cosignerSets.at(-1)!.set }]
+    found = { lostValues: error.lostValues, logs }
+  }
+  return found.lostValues.length === 0 ? result : { ...result, ...(await review!(found)) }
+}
+
+async function membersOf({ state, machines }: RebuiltBackup): Promise<LogMembers[]> {
+  const { origin, registry, directory } = (await Ledger.open(state, ledgerOptions(machines)))!
+  const groups = directory?.entries.slice(1).filter(({ successors }) => successors === undefined) ?? []
+  return [
+    { origin, members: registry.cosignerSets.at(-1)!.set },
+    ...groups.map((entry) => ({ origin: originOfGroup(registry, entry), members: entry.members })),
+  ]
 }
 
 /** @param advice - a sentence. @throws CipherlogError `ERR_BACKUP_TRAIL` if the backup lacks groups. */
@@ -270,12 +313,16 @@ export function requireAllGroups({ groups }: Pick<BackupContents, 'groups'>, adv
 }
 
 /** @throws CipherlogError `ERR_BACKUP_GAPS` if the backup, which stays in its folder, lacks bodies that the log requires. */
-export function requireAllBodies(folder: string, { lostBodies }: Completed): void {
+export function requireAllBodies(folder: string, { lostBodies, lostValues, cutAt }: Completed): void {
   if (lostBodies === undefined) return
   const others = lostBodies.length > 1 ? ' and in further leaves' : ''
+  const remedy =
+    cutAt === undefined
+      ? lostBodyRemedy
+      : `The body in ${cutAt} ${costOfCut}. Repair it from another node or an older backup.`
   throw new CipherlogError(
     'ERR_BACKUP_GAPS',
-    `The backup in ${shown(folder)} was written, but it is not whole: a value in ${lostBodies[0]}${others} is missing, and no erasure or retention explains that. No older backup was removed; keep them, and name them in a restore. ${lostBodyRemedy}`,
-    { details: { folder, leaves: lostBodies } },
+    `The backup in ${shown(folder)} was written, but it is not whole: a value in ${lostBodies[0]}${others} is missing, and no erasure or retention explains that. No older backup was removed. ${remedy}`,
+    { details: { folder, leaves: lostBodies, lostValues, cutAt } },
   )
 }

@@ -5,6 +5,9 @@
  *
  * The wrapped keys have to fit the checkpoint, while erasures and rewraps may remove some at any time. So they are read twice: before
  * the checkpoint is chosen, and after it, when only new ones are added.
+ *
+ * An erasure after the checkpoint also zeroes bodies that are yet to be copied. So the copy is extended to a later checkpoint, which
+ * covers that erasure. Invariant: a zero is a loss only if a checkpoint that was taken after reading it does not explain it.
  */
 import { createHash, type Hash } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
@@ -39,6 +42,7 @@ import {
   type Manifest,
 } from '@cipherlog/server/backup-folder'
 import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
+import { keepingBodies, removeOutgrown } from './extended-trail.ts'
 import { readableManifest } from './kept-backups.ts'
 import { fileCountOf, filesOf, type LogFile } from './log-files.ts'
 import type { FileSource } from './named-files.ts'
@@ -52,6 +56,7 @@ const electionMs = 5_000
 /** Time for a node to offer the trail of an ended group again: it closes the files when its replica leaves, often at a backup. */
 const reopenMs = 15_000
 const pollMs = 200
+const checksMax = 10
 
 type Source = Pick<ClusterClient, 'backup' | 'status'>
 
@@ -64,8 +69,17 @@ export interface FetchOptions {
   readonly others: () => Promise<readonly Source[]>
   /**
    * For a cluster with many logs: writes the key event that is their backup point, and waits until all have synced it.
+   * @param after - the number of a backup point that is too old to be used again.
    */
-  readonly mark: () => Promise<void>
+  readonly mark: (after?: number) => Promise<void>
+  /**
+   * Checks the copy, which is extended and checked again while this returns false. Default: it is neither checked nor extended.
+   * @param wasReadEarlier - whether a leaf was copied before the copy's checkpoint was taken.
+   */
+  readonly isEnough?: (
+    made: FetchedBackup,
+    wasReadEarlier: (origin: string, leaf: number) => boolean,
+  ) => Promise<boolean>
   /** Time without a leader after which the cluster counts as one without a quorum; default: 5 s. */
   readonly electionMsMax?: number
   /** Time after which a trail that no replica offers counts as missing; default: 15 s. */
@@ -75,7 +89,7 @@ export interface FetchOptions {
 }
 
 export interface FetchedBackup {
-  /** When it was begun, in milliseconds. */
+  /** It has the writes up to this time, in milliseconds. */
   readonly time: number
   /** Leaves of the root log. */
   readonly treeSize: number
@@ -94,29 +108,63 @@ export function fetchBackup(first: Source, options: FetchOptions): Promise<Fetch
 }
 
 async function fetchWith(tables: LevelTables, first: Source, options: FetchOptions): Promise<FetchedBackup> {
-  const { to, earlier, others, mark, onProgress, electionMsMax = electionMs, reopenMsMax = reopenMs } = options
+  const folder = new BackupFolder(options.to)
+  const copy = { folder, envelopes: new EnvelopeFiles(folder, tables), sizes: new Map<string, number>() }
+  let last = await fetchRound(first, copy, options)
+  if (options.isEnough === undefined) return last.made
+  for (let check = 0; check < checksMax; check++) {
+    // With one log, a round costs a few requests, and the one before a check is short. A new backup point may take minutes.
+    const rounds = Number(check > 0) + Number(last.made.groups === undefined)
+    let before: Round | undefined
+    for (let round = 0; round < rounds; round++) last = await fetchRound(first, copy, options, (before = last))
+    const wasReadEarlier = (origin: string, leaf: number): boolean => leaf < (before?.sizes.get(origin) ?? 0)
+    if (await options.isEnough(last.made, wasReadEarlier)) return last.made
+  }
+  throw new CipherlogError(
+    'ERR_UNAVAILABLE',
+    `The cluster removes its newest values faster than they can be copied, so ${checksMax} checkpoints did not fit the copy. No backup was added or removed. Try again at a quieter time, or use \`backup --follow\`.`,
+  )
+}
+
+interface Copy {
+  readonly folder: BackupFolder
+  readonly envelopes: EnvelopeFiles
+  /** By group: the size of its log when its wrapped keys were last read. */
+  readonly sizes: Map<string, number>
+}
+
+interface Round {
+  readonly made: FetchedBackup
+  /** By origin: the leaves that the folder has. */
+  readonly sizes: ReadonlyMap<string, number>
+}
+
+/** Brings the folder up to a checkpoint that is published after this call. */
+async function fetchRound(first: Source, copy: Copy, options: FetchOptions, last?: Round): Promise<Round> {
+  const { others, mark, onProgress, electionMsMax = electionMs, reopenMsMax = reopenMs } = options
+  const { folder, envelopes, sizes } = copy
   const time = Date.now()
-  const folder = new BackupFolder(to)
-  const envelopes = new EnvelopeFiles(folder, tables)
-  const sizes = new Map<string, number>()
+  const readEnvelopes = async (source: Source, group: string): Promise<void> =>
+    void sizes.set(group, await fetchEnvelopes(envelopes, source, group, sizes.get(group) ?? 0))
   let hasCaughtUp = await catchUp(first, electionMsMax)
   const areMany = (await planOf(first)).event !== undefined
   if (areMany) await requireLeader(first, electionMsMax)
   const sources = areMany ? [first, ...(await others())] : [first]
+  const read = new Set<string>()
   for (const source of sources) {
     for (const group of (await planOf(source)).serving) {
-      if (!sizes.has(group)) sizes.set(group, await fetchEnvelopes(envelopes, source, group, 0))
+      if (read.has(group)) continue
+      read.add(group)
+      await readEnvelopes(source, group)
     }
   }
   if (areMany) {
-    await mark()
+    await mark(last?.made.groups?.event)
     // A replica that has not applied the new event would offer the previous backup point.
     hasCaughtUp = await catchUp(first, electionMsMax)
   }
   const { logs, event, missing } = await plannedLogs(sources, sizes, areMany, { electionMsMax, reopenMsMax })
-  for (const { source, group } of logs) {
-    if (group !== undefined) await fetchEnvelopes(envelopes, source, group, sizes.get(group) ?? 0)
-  }
+  for (const { source, group } of logs) if (group !== undefined) await readEnvelopes(source, group)
 
   const manifest: Manifest = {
     version: 1,
@@ -129,21 +177,37 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
       ...((group !== undefined || logFolder === rootTrailName) && { root: toHex(treeOf(checkpoint).rootHash) }),
     })),
   }
+  const treeSizes = new Map(manifest.logs.map(({ origin, size }) => [origin, size]))
+  for (const [origin, size] of last?.sizes ?? []) {
+    if ((treeSizes.get(origin) ?? 0) >= size) continue
+    const cause = new Error(`${origin} no longer has ${size} leaves`)
+    throw new CipherlogError('ERR_UNAVAILABLE', 'A log was restored or has left its nodes meanwhile; try again.', {
+      cause,
+    })
+  }
   // First, so that the next attempt can use what this one has if it fails.
   await folder.writeManifest(manifest)
   const before = await Promise.all(
-    earlier.map(async (backup) => ({ backup, manifest: await readableManifest(backup) })),
+    (last === undefined ? options.earlier : []).map(async (backup) => ({
+      backup,
+      manifest: await readableManifest(backup),
+    })),
   )
   const usable = before.flatMap(({ backup, manifest: its }) =>
     its?.encryptedTo.length === 0 ? [{ backup, manifest: its }] : [],
   )
+  const growing = logs.map((log) => ({ ...log, held: last?.sizes.get(originOf(log.checkpoint)) ?? 0 }))
   const total = logs.reduce((sum, { size }) => sum + fileCountOf(size), 0)
-  let [done, newFiles] = [0, 0]
-  await inParallel(filesOfAll(logs), async ({ log, file }) => {
-    if (!(await whileReopened(reopenMsMax, () => reuseOrFetch(folder, usable, log, file)))) newFiles++
+  let [done, newFiles] = [0, last?.made.newFiles ?? 0]
+  await inParallel(filesOfAll(growing), async ({ log, file }) => {
+    if (log.size > log.held && file.fullFrom > log.held) {
+      const fetch = () => whileReopened(reopenMsMax, () => reuseOrFetch(folder, usable, log, file))
+      if (!(await keepingBodies(folder, log, file, fetch))) newFiles++
+    }
     onProgress(++done, total)
   })
-  for (const log of logs) {
+  for (const log of growing) {
+    newFiles -= await removeOutgrown(folder, log)
     await folder.write(`${log.folder}/policy-chain`, [fromBase64(log.policyChain)])
     await folder.write(`${log.folder}/checkpoint`, [utf8(log.checkpoint)])
   }
@@ -151,7 +215,7 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
   await folder.write(backupFiles.genesis, [decode(policyChain, fromBase64(root.policyChain))[0]])
   const count = await envelopes.end()
   await folder.end()
-  return {
+  const made = {
     time,
     treeSize: root.size,
     envelopes: count,
@@ -160,9 +224,12 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
     olderGenerations: logs.flatMap((log) => parseTrailName(log.folder)!.generation ?? []),
     ...(event === undefined ? {} : { groups: { event, copied: logs.flatMap(groupOf), missing } }),
   }
+  return { made, sizes: treeSizes }
 }
 
-function* filesOfAll(logs: readonly SourcedLog[]): Generator<{ readonly log: SourcedLog; readonly file: LogFile }> {
+function* filesOfAll<Log extends SourcedLog>(
+  logs: readonly Log[],
+): Generator<{ readonly log: Log; readonly file: LogFile }> {
   for (const log of logs) for (const file of filesOf(log.size)) yield { log, file }
 }
 

@@ -5,7 +5,7 @@
  * Invariant: a folder with such a name is complete. Backups are written, and removed, under other names.
  */
 import { existsSync } from 'node:fs'
-import { lstat, mkdtemp, readdir, rm, symlink } from 'node:fs/promises'
+import { lstat, mkdtemp, readdir, realpath, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { errorCode } from '@cipherlog/core'
@@ -23,6 +23,7 @@ import {
 } from '@cipherlog/server/backup-folder'
 import { UsageError } from '../../exit-codes.ts'
 import { createFolder, renameDurably, requireAbsent, syncDirectory, unlessMissing } from '../../files.ts'
+import { canBeSearched, mayHoldAny } from './losses/older-bodies.ts'
 
 const unfinished = '.unfinished-'
 const removed = '.removed-'
@@ -64,6 +65,12 @@ export async function backupsAround(path: string, time: number): Promise<string[
   )
   const rootOf = (at: number) => manifests[at]?.logs.find(({ folder }) => folder === rootTrailName)?.origin
   return all.slice(after, rootOf(after + 1) === rootOf(after) ? after + 2 : after + 1)
+}
+
+/** The older backups of the same series, the newest first. */
+export async function olderThan(backup: string): Promise<string[]> {
+  const path = existsSync(backup) ? await realpath(backup) : backup
+  return seriesPattern.test(basename(path)) ? (await backupsIn(dirname(path))).filter((other) => other < path) : []
 }
 
 /** The newer backups beside this one, the newest first. */
@@ -150,10 +157,10 @@ export async function isFullCheckDue(folder: string, keep: number): Promise<bool
   return !staying.some((manifest) => manifest?.checked === 'restore')
 }
 
-/** A backup that is not removed, because no newer one was fully checked. */
+/** A backup that is not removed, because no newer one was fully checked, or because it may have a value that the newest lacks. */
 export interface Spared {
   readonly path: string
-  readonly reason: 'checked'
+  readonly reason: 'checked' | 'lost values'
 }
 
 /** @param backups - the newest first. */
@@ -165,7 +172,15 @@ async function stillNeeded(backups: readonly string[]): Promise<Spared[]> {
   const checked = all.find(({ manifest }) => manifest?.checked === 'restore')
   // Any backup of an earlier version may be the last good one.
   const unknown = newest?.checked === undefined ? [] : all.filter(({ manifest }) => manifest?.checked === undefined)
-  return (checked === undefined ? unknown : [checked]).map(({ path }) => ({ path, reason: 'checked' }))
+  const needed = (checked === undefined ? unknown : [checked]).map(({ path }): Spared => ({ path, reason: 'checked' }))
+  let wanted = newest?.lostValues ?? []
+  // The new backup has taken what it could find in the others.
+  for (const { path, manifest } of all.filter((each) => !canBeSearched(each))) {
+    if (!mayHoldAny(manifest, wanted)) continue
+    if (!needed.some((each) => each.path === path)) needed.push({ path, reason: 'lost values' })
+    if (manifest?.checked === 'restore') wanted = wanted.filter((position) => !mayHoldAny(manifest, [position]))
+  }
+  return needed
 }
 
 const nameOf = (time: number): string => new Date(time).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')

@@ -3,7 +3,7 @@ import type { AuditProgress, AuditReport, RebuiltGroup } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { rebuildInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
-import { group0, type TrustPolicy } from '@cipherlog/format'
+import { costOfCut, group0, parsePosition, type TrustPolicy } from '@cipherlog/format'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { State, StateMachine } from '@cipherlog/machine'
@@ -31,6 +31,10 @@ export interface RebuildOptions {
   readonly checksOnly?: boolean
   /** The ends of a rescue that this command has just made. */
   readonly rescue?: Rescue | undefined
+  /** The positions of lost values that the user has accepted. */
+  readonly acceptedLosses?: readonly string[] | undefined
+  /** The caller judges the report's `lostValues` itself. */
+  readonly passesLosses?: boolean | undefined
   readonly onProgress?: ((progress: AuditProgress) => void) | undefined
   readonly onBatch?: Parameters<typeof rebuildInto>[2]['onBatch']
 }
@@ -43,8 +47,15 @@ export class UnusableBackupError extends CipherlogError {
   readonly needsMachine: boolean
   /** Set if only bodies are damaged or missing: the leaves that the report names. */
   readonly lostBodies: readonly string[] | undefined
+  /** The positions of the sealed values that are zeros without a reason. */
+  readonly lostValues: readonly string[]
+  /** The first leaf that lacks a body on which the state depends. */
+  readonly cutAt: string | undefined
 
-  constructor(name: string, { problems, findings }: AuditReport) {
+  constructor(
+    name: string,
+    { problems, findings, lostValues = [] }: Pick<AuditReport, 'problems' | 'findings' | 'lostValues'>,
+  ) {
     const missingGroups = findings.flatMap(({ code, where }) =>
       code === 'group not at hand' ? (/[0-9a-f]{32}$/.exec(where)?.[0] ?? []) : [],
     )
@@ -59,7 +70,15 @@ export class UnusableBackupError extends CipherlogError {
     this.missingGroups = missingGroups
     this.needsMachine = problems.length > 0 && problems.every(({ code }) => code === 'ERR_MACHINE_UNKNOWN')
     const damage = problems.filter(({ code }) => code !== 'ERR_MACHINE_UNKNOWN' && code !== 'more remarks')
-    const isInBodies = damage.length > 0 && damage.every(({ code }) => code === 'ERR_AUDIT_BODY')
+    const leaves = new Set(lostValues.map((position) => parsePosition(position).leaf))
+    // The replay stops at a lost body of an application's own machine.
+    const stops = damage.filter(
+      ({ code, where }) => code !== 'ERR_AUDIT_BODY' && leaves.has(Number(/leaf (\d+)$/.exec(where)?.[1])),
+    )
+    const isInBodies =
+      damage.length > 0 && damage.every((each) => each.code === 'ERR_AUDIT_BODY' || stops.includes(each))
+    this.lostValues = lostValues
+    this.cutAt = (damage.find(({ message }) => message.includes(costOfCut)) ?? stops[0])?.where
     this.lostBodies = isInBodies ? [...new Set(damage.map(({ where }) => where))] : undefined
   }
 }
@@ -78,6 +97,8 @@ export async function rebuildBackup(
     onProgress,
     machines,
     rescue: options.rescue,
+    acceptedLosses: options.acceptedLosses,
+    passesLosses: options.passesLosses,
     onBatch: options.onBatch,
   })
   if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
@@ -91,34 +112,17 @@ export async function rebuildBackup(
 export async function replayBackup(
   store: ReplayStore,
   backup: Backup,
-  {
-    trustPolicy,
-    onProgress,
-    only,
-    machines,
-    checksOnly,
-    rescue,
-    onBatch,
-  }: Pick<
-    Parameters<typeof rebuildInto>[2],
-    'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines' | 'rescue' | 'onBatch'
-  >,
+  options: Omit<Parameters<typeof rebuildInto>[2], 'verifier' | 'wrapsOf' | 'olderGenerations' | 'groups' | 'now'>,
 ): ReturnType<typeof rebuildInto> {
   const verifier = createLazyVerifier({ threads: 2 })
   try {
     return await rebuildInto(store, trailDirectory(backup.trail), {
-      trustPolicy,
+      ...options,
       verifier,
-      machines,
       wrapsOf: await indexWraps(backup, store.scratch),
-      checksOnly,
       olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
       groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),
       now: Date.now,
-      onProgress,
-      only,
-      rescue,
-      onBatch,
     })
   } finally {
     await verifier.close()

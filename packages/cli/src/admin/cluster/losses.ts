@@ -1,5 +1,5 @@
 /** Collects the values that the nodes have lost, and accepts such a loss on each of them. */
-import { buffer, json } from 'node:stream/consumers'
+import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { z } from 'zod'
@@ -17,9 +17,23 @@ const reportSchema = z.object({
       origin: z.string().regex(/^[!-~]{1,1024}$/),
       positions: z.array(z.string().regex(/^\d+\.\d+$/)),
       isAccepted: z.boolean(),
+      cutsAt: z
+        .string()
+        .regex(/^\d+\.\d+$/)
+        .optional(),
     }),
   ),
 })
+
+/** Undefined if a node's answer is malformed. */
+export function lossReportIn(bytes: Uint8Array): z.infer<typeof reportSchema> | undefined {
+  try {
+    return reportSchema.safeParse(JSON.parse(new TextDecoder().decode(bytes))).data
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined
+    throw error
+  }
+}
 
 type Loss = z.infer<typeof reportSchema>['losses'][number] & { readonly nodes: readonly string[] }
 
@@ -95,7 +109,7 @@ async function reportOf(
     if (answer.status !== 200) await buffer(answer.body)
     if (answer.status === 404) return { obstacle: 'must be upgraded before it can check its trails' }
     if (answer.status !== 200) return { obstacle: 'has not opened all its logs', isStarting: true }
-    const report = reportSchema.safeParse(await json(answer.body)).data
+    const report = lossReportIn(await buffer(answer.body))
     if (report === undefined) return { obstacle: 'has sent a malformed answer' }
     return report.uncheckedLeaves === 0
       ? { report }

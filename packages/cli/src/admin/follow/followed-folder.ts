@@ -22,6 +22,8 @@ import { UsageError } from '../../exit-codes.ts'
 import { inParallel } from '../backup/fetch-backup.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
 import { CopiedLog, isCopyProgress, type CopyProgress } from './copied-log.ts'
+import { readableManifest } from '../backup/kept-backups.ts'
+import { findBody } from '../backup/losses/older-bodies.ts'
 import type { Nodes } from './nodes.ts'
 import { trailsOnNodes } from './upkeep/node-files.ts'
 import { WrapFiles } from './wrap-files.ts'
@@ -213,7 +215,10 @@ export class FollowedFolder {
       await aside.reuse(this.path, backupFiles.manifest, backupFiles.manifest)
       await aside.end()
     }
-    await this.#write({ logs: [] }, { instead, generation: undefined, copied: {}, scrub: undefined, keptSince: 0 })
+    await this.#write(
+      { logs: [], lostValues: undefined },
+      { instead, generation: undefined, copied: {}, scrub: undefined, keptSince: 0 },
+    )
     await this.#prepare()
     return instead && join(this.path, instead)
   }
@@ -221,9 +226,22 @@ export class FollowedFolder {
   /** Removes the backups that were set aside before a time. */
   async removeAside(before: number): Promise<void> {
     for (const name of await readdir(this.path)) {
-      if (Number(asidePattern.exec(name)?.[1] ?? Infinity) < before)
-        await rm(join(this.path, name), { recursive: true })
+      if (Number(asidePattern.exec(name)?.[1] ?? Infinity) >= before) continue
+      const path = join(this.path, name)
+      if (!(await this.#hasLostValue(path))) await rm(path, { recursive: true })
     }
+  }
+
+  async #hasLostValue(path: string): Promise<boolean> {
+    const aside = { path, manifest: await readableManifest(path) }
+    for (const position of this.manifest.lostValues ?? [])
+      if (aside.manifest === undefined || (await findBody(this, position, [aside])) !== undefined) return true
+    return false
+  }
+
+  /** @param positions - the required values that the folder lacks. */
+  recordLost(positions: readonly string[]): Promise<void> {
+    return this.#write({ lostValues: positions.length > 0 ? positions : undefined }, {})
   }
 
   async #write(top: Partial<Manifest>, followed: Partial<FollowedManifest['followed']>): Promise<void> {

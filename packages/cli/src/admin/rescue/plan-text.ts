@@ -9,7 +9,7 @@ const timeText = (ms: number): string => new Date(ms).toISOString()
 export type PlanSummary = ReturnType<typeof planSummary>
 
 /** The plan for `--json`. */
-export function planSummary({ logs, covers, added, gaps, lostValues, rescue }: RescuePlan) {
+export function planSummary({ logs, covers, added, gaps, lostValues, holes, rescue }: RescuePlan) {
   const current = logs.filter(({ isOlder }) => !isOlder)
   return {
     logs: current.map(({ checkpoint: _, isOlder: __, ...log }) => log),
@@ -17,6 +17,7 @@ export function planSummary({ logs, covers, added, gaps, lostValues, rescue }: R
     added,
     gaps,
     lostValues,
+    holes,
     rules: rescue?.rules,
   }
 }
@@ -26,14 +27,17 @@ export function planSummary({ logs, covers, added, gaps, lostValues, rescue }: R
  * @throws CipherlogError `ERR_BACKUP_GAPS`
  */
 export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | readonly string[]): void {
-  const { logs, covers, added, gaps, lostValues, rules } = planSummary(plan)
+  const { logs, covers, added, gaps, lostValues, holes, rules } = planSummary(plan)
+  const lostIn = (origin: string): number =>
+    lostValues.filter((value) => value.origin === origin).length +
+    holes.filter(({ position }) => position.startsWith(`${origin}#`)).length
   const rows = logs
     .filter(({ serves }, i) => serves || i === 0)
     .map(({ origin, group, source = 'none', time, held, cosigned, lost }, i) => [
       i === 0 ? 'root log' : group,
       source,
       timeText(time),
-      ...[held, held - cosigned, lost + lostValues.filter((value) => value.origin === origin).length].map(String),
+      ...[held, held - cosigned, lost + lostIn(origin)].map(String),
     ])
   output.progress(undefined)
   output.note(table(['log', 'source', 'complete until', 'leaves', 'not cosigned', 'known to be lost'], rows))
@@ -61,6 +65,10 @@ export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | r
     throw new CipherlogError('ERR_BACKUP_GAPS', message, { details: { gaps } })
   }
   for (const gap of gaps) output.warn(gap)
-  if (gaps.length > 0)
+  if (holes.length > 0)
+    output.warn(
+      'Audits, proven readers and views stop at a lost value until you give them its position with --accept-loss.',
+    )
+  if (plan.rescue?.hasGaps !== undefined)
     output.warn('After the restore, no index answers until you run `cipherlog indexes check NAMESPACE --repair`.')
 }

@@ -22,7 +22,8 @@ import { installFileTrail, openFileTrail, trailEdge, withScratchTables } from '@
 import { addNamedFiles } from '../backup/named-files.ts'
 import { withRescueTools, type ToolOptions } from './rescue-tools.ts'
 
-export interface WriteOptions extends ToolOptions, Pick<RescueOptions, 'until' | 'completeUntil' | 'isOrdinary'> {
+export interface WriteOptions
+  extends ToolOptions, Pick<RescueOptions, 'until' | 'completeUntil' | 'isOrdinary' | 'expectedLosses'> {
   /** With bases, they hold the states of the plan. */
   readonly tables?: Tables
   readonly onProgress: (progress: AuditProgress) => void
@@ -49,6 +50,7 @@ export async function writeRescued(to: string, options: WriteOptions): Promise<W
         until,
         completeUntil,
         isOrdinary,
+        expectedLosses: options.expectedLosses,
         now: Date.now(),
         bases: bases && { stored: bases, onRejected: warn },
         tables: (bases && options.tables) ?? own,
@@ -88,7 +90,7 @@ function folderOf({ group, generation, isOlder }: LogName): string {
   return isOlder ? olderTrailName(generation) : rootTrailName
 }
 
-function manifestOf({ logs, gaps, laterEvents, rescue }: RescuePlan): Manifest {
+function manifestOf({ logs, gaps, laterEvents, rescue, holes }: RescuePlan): Manifest {
   return {
     version: 1,
     time: Date.now(),
@@ -97,6 +99,7 @@ function manifestOf({ logs, gaps, laterEvents, rescue }: RescuePlan): Manifest {
       const { origin, size, held, checkpoint } = log
       return { folder: folderOf(log), origin, size, ...(rescue && { rescued: { held, checkpoint } }) }
     }),
+    ...(holes.length > 0 && { lostValues: holes.map(({ position }) => position) }),
     ...(rescue && { rescued: { gaps, laterEvents: laterEvents.map(toBase64) } }),
   }
 }

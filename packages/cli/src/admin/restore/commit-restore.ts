@@ -132,7 +132,12 @@ async function stageNodes(
   )
   const staged = await listNodes(scratch)
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
-  const data = { ...(await beginGeneration(prepared, keys)), olderTrails, groupTrails: backup.groupTrails }
+  const data = {
+    ...(await beginGeneration(prepared, keys)),
+    olderTrails,
+    groupTrails: backup.groupTrails,
+    holes: prepared.holes,
+  }
   for (const [i, { directory, dataDirectory }] of staged.entries()) {
     await writeRestoredData({ ...data, dataDir: dataDirectory, cluster: old.registry.cluster, peerId: keys[i]!.peerId })
     await writeFiles(dataDirectory, ceremonies)

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findShortfall, NoValidBase, type RescuePlan } from '@cipherlog/audit/rescue'
+import { findShortfall, gapsOfHoles, gapsOfValues, NoValidBase, type RescuePlan } from '@cipherlog/audit/rescue'
 import type { Tables } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
 import { CipherlogError, equalBytes, errorCode, fromHex, plainBytes } from '@cipherlog/core'
@@ -30,6 +30,8 @@ export interface Rebuilt extends Omit<RebuiltBackup, 'report'> {
   readonly backup: Backup
   /** Set if a rescue has written them, into this folder. */
   readonly rescued?: { readonly folder: string; readonly plan: RescuePlan }
+  /** The positions of the values that those trails lack. */
+  readonly holes: readonly string[]
   /** The backup from which the new nodes must fetch the leaves before the bases. */
   readonly seed?: string | undefined
   /** The time up to which the sources were copied, in milliseconds. */
@@ -96,7 +98,7 @@ export async function rebuildSources(work: Work): Promise<Rebuilt> {
 const genesisOf = async ({ directory }: Profile): Promise<Uint8Array> =>
   plainBytes(await readFile(join(directory, clusterFiles.genesis)))
 
-function isDamage(error: unknown): error is CipherlogError {
+export function isDamage(error: unknown): error is CipherlogError {
   if (error instanceof UnusableBackupError) return !error.needsMachine
   return ['ERR_BACKUP_GAPS', 'ERR_BACKUP_WRAPS', 'ERR_AUDIT_SOURCE'].includes(errorCode(error) ?? '')
 }
@@ -150,6 +152,7 @@ async function audit(
   const backup = { ...(await openBackup(folder)), signedGenesis: await genesisOf(profile) }
   const { report, ...rebuilt } = await rebuildCompleted(backup, {
     rescue: plan?.rescue,
+    acceptedLosses: plan?.holes.map(({ position }) => position) ?? options.acceptedLosses,
     name: options.sources.map((source) => source.name).join(', '),
     onProgress: progress.of('audit'),
     onBatch: options.onBatch,
@@ -159,7 +162,12 @@ async function audit(
     trustPolicy: { ...(await readTrustPolicy(profile.trustPolicyFile)), witnessesRequired: 0 },
     sources: others,
   })
-  return { ...rebuilt, rootHash: fromHex(report.rootHash!), ...(plan && { rescued: { folder, plan } }) }
+  return {
+    ...rebuilt,
+    holes: report.lostValues ?? [],
+    rootHash: fromHex(report.rootHash!),
+    ...(plan && { rescued: { folder, plan } }),
+  }
 }
 
 /** @returns undefined if an ordinary backup must be audited after all. */
@@ -190,6 +198,7 @@ async function rescueSources(
     completeUntil: Math.max(0, ...manifests.map((each) => (each && isCurrent(each) ? each.time : 0))),
     bases: bases?.files,
     isOrdinary,
+    expectedLosses: manifests.flatMap((each) => each?.lostValues ?? []),
     tables,
     onBatch,
     onProgress: progress.of('rescue'),
@@ -198,18 +207,32 @@ async function rescueSources(
     if (!(error instanceof NoValidBase)) throw error
   })
   const needsNoRescue = isOrdinary && until === undefined
-  const { rebuilt, rescue, gaps = [] } = written?.plan ?? {}
+  const { rebuilt, rescue, gaps = [], holes = [] } = written?.plan ?? {}
+  const ofHoles = gapsOfHoles(holes)
   if (bases !== undefined && rebuilt === undefined) warn('No base can be used, so the restore replays everything.')
-  if (written === undefined || (needsNoRescue && (rebuilt === undefined || rescue !== undefined || gaps.length > 0)))
+  if (
+    written === undefined ||
+    (needsNoRescue && (rebuilt === undefined || rescue !== undefined || gaps.length > ofHoles.length))
+  )
     return undefined
   const { plan, machines } = written
   // An operator who has accepted gaps is not asked again, although they may now be described in other words.
   const [only] = sources.length === 1 ? manifests : []
   const isHeld = ({ origin, held }: RescuePlan['logs'][number]) =>
     only!.logs.some((log) => log.origin === origin && log.rescued?.held === held)
-  onPlan(plan, only?.rescued?.gaps.length && plan.logs.every(isHeld) ? plan.gaps : [])
+  const named = new Set(options.acceptedLosses)
+  const areNamed = [...holes, ...plan.lostValues].every(({ position }) => named.has(position))
+  const ofValues = areNamed ? [...ofHoles, ...gapsOfValues(plan.lostValues)] : []
+  onPlan(plan, only?.rescued?.gaps.length && plan.logs.every(isHeld) ? plan.gaps : ofValues)
   if (rebuilt === undefined) return audit(work, folder, progress, plan)
   const { state, policyChain, groups, rootHash } = rebuilt
-  const states = { state: state!, policyChain: policyChain!, groups, rootHash, machines }
+  const states = {
+    state: state!,
+    policyChain: policyChain!,
+    groups,
+    rootHash,
+    machines,
+    holes: holes.map(({ position }) => position),
+  }
   return { ...states, backup: await openBackup(folder), rescued: { folder, plan }, seed: bases!.source.folder }
 }

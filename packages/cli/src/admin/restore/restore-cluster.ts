@@ -39,6 +39,8 @@ export interface RestoreOptions extends SearchOptions {
   readonly fast?: boolean | undefined
   /** If set, a single backup that fails its audit is restored as far as it is intact, and this gets the reason. */
   readonly onDamage?: ((sentence: string) => void) | undefined
+  /** For a test of the backup: the positions of the lost values that the user has accepted. */
+  readonly acceptedLosses?: readonly string[] | undefined
   /** For a test of the backup: gets the state at each batch record. */
   readonly onBatch?: ((batch: ReplayedBatch) => Promise<void> | undefined) | undefined
   /**
@@ -68,6 +70,8 @@ export interface Planned extends Pick<
   readonly raisedRules: { readonly from: number; readonly to: number } | undefined
   /** The namespaces with indexes in which such an erasure is repeated. The deletions of their entries are lost. */
   readonly staleIndexes: readonly string[]
+  /** The positions of the values that stay lost. The new nodes count them as accepted. */
+  readonly holes: readonly string[]
   /** The circuits whose files were not found. */
   readonly filesLacking: readonly string[]
   /** The backup that must stay until the new nodes have copied the history from it. */
@@ -139,6 +143,7 @@ function plannedOf({
   erasures: { first, rest },
   filesLacking,
   seed,
+  holes,
   rules,
   rescued,
 }: PreparedRestore): Planned {
@@ -160,6 +165,7 @@ function plannedOf({
     staleIndexes: [...namespaces].filter((name) => registry.indexesOf(name)?.definitions !== undefined),
     filesLacking,
     seed,
+    holes,
     mayHaveReturned,
     partlyErased,
     searchedUntil,

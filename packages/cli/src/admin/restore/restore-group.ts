@@ -4,7 +4,7 @@
  */
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { CipherlogError, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
-import { successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
+import { parsePosition, successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
 import { originOfGroup } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
@@ -29,6 +29,8 @@ export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'>, P
   readonly trails: Backup['groupTrails']
   /** Number of names, subjects and partitions that were erased after the copy, and stay erased. */
   readonly erased: number
+  /** The positions of the values that those trails lack without a reason. */
+  readonly holes: readonly string[]
   /** Leaves of the lost group in the copy, and its log time there in milliseconds. */
   readonly treeSize: number
   readonly logTime: number
@@ -127,6 +129,7 @@ export async function rebuildGroup(
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
     group: { state: found.state, started },
     trails,
+    holes: (report.lostValues ?? []).filter((position) => logs.has(parsePosition(position).origin.split('/').at(-2)!)),
     partlyErased,
     warnings: later.warnings,
     erased: lists.reduce((sum, list) => sum + countListed(list), 0),

@@ -41,6 +41,8 @@ export interface TestedBackup {
   readonly leaves: number
   /** Bases whose states equal those of the replay. */
   readonly bases: number
+  /** The positions of the lost values that the user has accepted. */
+  readonly holes: readonly string[]
   readonly namespaces: readonly TestedNamespace[]
   /** Versions that the backup needs, of which this keyring is a reader but lacks the secret. */
   readonly missingKeys: readonly {
@@ -52,7 +54,7 @@ export interface TestedBackup {
   readonly kitFindings: readonly Finding[]
 }
 
-interface TestOptions extends Pick<RestoreOptions, 'passphrase' | 'onProgress' | 'onPlan' | 'warn'> {
+interface TestOptions extends Pick<RestoreOptions, 'passphrase' | 'onProgress' | 'onPlan' | 'warn' | 'acceptedLosses'> {
   readonly backup: string
   /** For messages. */
   readonly name: string
@@ -63,7 +65,7 @@ interface TestOptions extends Pick<RestoreOptions, 'passphrase' | 'onProgress' |
 /** @throws as `restoreCluster`; CipherlogError `ERR_NODE_START`. */
 export async function testBackup(
   profile: Profile,
-  { backup, name, scratch, passphrase, onProgress, onStep, onPlan, warn }: TestOptions,
+  { backup, name, scratch, passphrase, onProgress, onStep, onPlan, warn, acceptedLosses }: TestOptions,
 ): Promise<TestedBackup> {
   await mkdir(scratch, { recursive: true })
   const directory = await mkdtemp(join(scratch, 'restored-'))
@@ -74,7 +76,7 @@ export async function testBackup(
     await writeFile(join(directory, 'trust-policy.cbor'), encodeTrustPolicy(trustPolicy))
     await copyFile(join(profile.directory, 'genesis.cbor'), join(directory, 'genesis.cbor'))
     const bases = await BaseComparison.open(backup, await uncheckedBases(profile.directory), warn)
-    const { treeSize, leaves } = await restoreCluster(
+    const { treeSize, leaves, holes } = await restoreCluster(
       {
         ...profile,
         directory,
@@ -86,6 +88,7 @@ export async function testBackup(
       {
         sources: [{ name, folder: backup, isNode: false }],
         onBatch: bases.onBatch,
+        acceptedLosses,
         note: warn,
         nodes: 1,
         passphrase,
@@ -111,6 +114,7 @@ export async function testBackup(
         return {
           treeSize,
           leaves,
+          holes,
           bases: bases.equal,
           namespaces: await readSome(log),
           ...(await checkKeys(log, profile)),

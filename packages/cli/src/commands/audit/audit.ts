@@ -16,6 +16,7 @@ import { addAuditPage } from './audit-page.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 import { collect } from '../../arguments/arguments.ts'
+import { acceptLossHelp } from '../../arguments/positions.ts'
 import { parseDuration } from '../../arguments/units.ts'
 
 interface VerifyOptions {
@@ -28,6 +29,7 @@ interface VerifyOptions {
   readonly machinesDir?: string
   readonly store?: string
   readonly maxAge?: number
+  readonly acceptLoss?: readonly string[]
   readonly verifyCertificate?: true
 }
 
@@ -83,6 +85,7 @@ export function addAudit(program: CliCommand): void {
       '--verify-certificate',
       'refuse a server without a certificate from a known CA; NODE_EXTRA_CA_CERTS adds one',
     )
+    .option('--accept-loss <position>', acceptLossHelp, collect)
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .onClosedPipe('finish')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
@@ -104,6 +107,7 @@ export function addAudit(program: CliCommand): void {
         machines: await ownMachines(options.machinesDir),
         replay: options.filesOnly !== true,
         ageMsMax: maxAge,
+        acceptedLosses: options.acceptLoss,
         onProgress: showSteps(output),
       }
       const kept =
@@ -174,6 +178,12 @@ export function formatReport(report: AuditReport): string {
       : [`commits   ${transactions.committed} across groups, ${transactions.whole} applied whole`]),
     ...findings.map(({ code, where, message }) => `finding   ${code}, ${where}: ${message}`),
     ...report.problems.map(({ code, where, message }) => `PROBLEM   ${code}, ${where}: ${message}`),
-    !report.valid ? 'NOT VALID' : report.complete ? 'valid' : 'valid, as far as it could be checked: see the findings',
+    !report.valid
+      ? 'NOT VALID'
+      : report.lostValues
+        ? 'valid, apart from the accepted losses'
+        : report.complete
+          ? 'valid'
+          : 'valid, as far as it could be checked: see the findings',
   ].join('\n')
 }

@@ -54,6 +54,7 @@ export async function backUpSurvivors(
         trustPolicy: policyOf(clusterOfSigned(signedGenesis)),
         checksOnly: true,
         rescue: written.plan.rescue,
+        acceptedLosses: written.plan.holes.map(({ position }) => position),
         onProgress,
       }
       await withScratchTables(async (tables) => rebuildBackup(new ReplayStore(tables), await openBackup(to), check))

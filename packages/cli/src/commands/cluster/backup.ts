@@ -6,14 +6,16 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve, sep } from 'node:path'
-import { CipherlogError, counted, errorCode } from '@cipherlog/core'
+import { CipherlogError, counted, errorCode, pollUntil, systemClock } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { Option } from 'commander'
-import { integer } from '../../arguments/arguments.ts'
+import { collect, integer } from '../../arguments/arguments.ts'
+import { acceptLossHelp } from '../../arguments/positions.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import type { Completed } from '../../admin/backup/checked-backup.ts'
-import type { FetchedBackup } from '../../admin/backup/fetch-backup.ts'
+import type { FetchedBackup, FetchOptions } from '../../admin/backup/fetch-backup.ts'
+import { acceptedByQuorum, acceptedWarning } from '../../admin/backup/losses/accepted-losses.ts'
 import type { Spared } from '../../admin/backup/kept-backups.ts'
 import type { BackupPoint } from '../../admin/backup/backup-barrier.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../admin/cluster/layout.ts'
@@ -45,6 +47,7 @@ interface BackupOptions {
 interface TestOptions {
   readonly identity?: string
   readonly scratch?: string
+  readonly acceptLoss?: readonly string[]
 }
 
 export function addBackup(program: CliCommand): void {
@@ -86,6 +89,7 @@ export function addBackup(program: CliCommand): void {
     .argument('[folder]', 'a backup, or a folder of backups, of which the newest is used')
     .option('--identity <file>', 'the age identity file, if the backup is encrypted')
     .option('--scratch <folder>', "a folder with space for twice the backup; default: the system's temporary folder")
+    .option('--accept-loss <position>', acceptLossHelp, collect)
     // A new folder may have the name `test`.
     .addOption(backup.createOption('--node <n>').hideHelp())
     .onClosedPipe('finish')
@@ -177,13 +181,14 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     await import('../../admin/backup/checked-backup.ts')
   const fetchFrom =
     (first: ClusterClient) =>
-    (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
+    (to: string, earlier: readonly string[], isEnough: Required<FetchOptions>['isEnough']): Promise<FetchedBackup> => {
       const start = performance.now()
       return fetchBackup(first, {
         to,
         earlier,
         others: async () => [...(await replicas.others()), replicas.first].filter((each) => each !== first),
-        mark: () => replicas.mark(),
+        mark: (after) => replicas.mark(after),
+        isEnough,
         onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
       })
     }
@@ -204,6 +209,8 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       earlier,
       previous,
       bases: async ({ hasCaughtUp }) => ({ nodes: await signers(replicas, hasCaughtUp === true, warn), warn }),
+      acceptedOf: async ({ logs, lostValues }) =>
+        acceptedByQuorum(await signers(replicas, true, warn), logs, lostValues),
       recipients,
       fetch: fetchFrom(first),
       cluster: await clusterOf(context, node),
@@ -293,7 +300,7 @@ interface Replicas {
   readonly first: ClusterClient
   readonly others: () => Promise<readonly ClusterClient[]>
   /** For a cluster with many logs: sets the moment at which they are copied, and waits until all have reached it. */
-  readonly mark: () => Promise<void>
+  readonly mark: FetchOptions['mark']
   /** Reports the time of the newest backup, so that a node can warn if none follows. */
   readonly tell: (time: number) => Promise<void>
   readonly close: () => Promise<void>
@@ -333,7 +340,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       // One that does not answer now is told the next time.
       await Promise.allSettled(opened.map((client) => client.backup(`/${time}`, { method: 'POST' })))
     },
-    async mark() {
+    async mark(after) {
       const { requireEarlierPoint, submitBackupBarrier } = await import('../../admin/backup/backup-barrier.ts')
       context.output.progress('Waiting for all groups …')
       const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.warn(gapNotes[gap]))
@@ -347,10 +354,26 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
         throw new CipherlogError('ERR_KEY_MISSING', message)
       }
       const { Operator } = await import('@cipherlog/client/operator')
-      const point = await submitBackupBarrier(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))
+      const byNode = async () =>
+        submitBackupBarrier(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))
+      const point = await byNode()
       if (point.isNew) return noteGap(point)
       // The folder of the cluster has an operator's key.
       if (node.files !== undefined) return byOperator()
+      if (after !== undefined) {
+        context.output.progress(
+          'Values were erased during the copy. Waiting up to ten minutes for a later backup point …',
+        )
+        const later = await pollUntil(systemClock, laterPointLimits, async () => {
+          const next = await byNode()
+          return (next.isNew || log.view.current.registry.lastBackup > after) && next
+        })
+        if (later !== undefined) return noteGap(later)
+        throw new CipherlogError(
+          'ERR_TIMEOUT',
+          'This node may not set a later backup point. Check the clocks of the nodes.',
+        )
+      }
       requireEarlierPoint(log)
       context.output.warn(
         'Another backup was made in the last ten minutes. This one has the same backup point, and contains nothing that was written later.',
@@ -362,6 +385,9 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
     },
   }
 }
+
+/** A node may set one backup point in ten minutes. */
+const laterPointLimits = { msMax: 12 * 60_000, pollMs: 20_000 }
 
 const mayHaveGap = 'This backup may contain a write and lack an earlier write of another program to another group'
 const gapNotes = {
@@ -381,6 +407,12 @@ async function nodeAt({ directory }: Context, chosen: string): Promise<ChosenNod
   return { configFile: files.configFile, files }
 }
 
+const sparedBecause: Record<Spared['reason'], string> = {
+  checked: 'no newer backup was fully checked',
+  'lost values':
+    'it may have a value that the new one lacks. Repair the nodes from it, after `cipherlog backup open` if it is encrypted, or remove it yourself',
+}
+
 function showBackup(
   { output }: Context,
   folder: string,
@@ -393,8 +425,13 @@ function showBackup(
   for (const user of filesLacking) {
     output.warn(`The backup lacks the file of ${user}, because no node has offered it. Keep that file with the backup.`)
   }
-  for (const { path } of spared)
-    output.warn(`${shown(path)} was not removed, because no newer backup was fully checked.`)
+  for (const { path, reason } of spared)
+    output.warn(`${shown(path)} was not removed, because ${sparedBecause[reason]}.`)
+  if (contents.lostValues !== undefined) output.warn(acceptedWarning(contents.lostValues))
+  if (contents.valuesFromOlder !== undefined)
+    output.note(
+      `Older backups have supplied ${counted(contents.valuesFromOlder, 'value')} that the replica has lost, or has erased during the copy. \`cipherlog cluster losses\` lists the lost ones.`,
+    )
   const fetched = newFiles === undefined ? '' : ` ${newFiles} files are new.`
   output.result(
     { folder, ...contents },
@@ -465,7 +502,11 @@ async function copyStopped(
   showBackup(context, folder, { ...made, asOf })
 }
 
-async function test(context: Context, folder: string, { identity, scratch = tmpdir() }: TestOptions): Promise<void> {
+async function test(
+  context: Context,
+  folder: string,
+  { identity, scratch = tmpdir(), acceptLoss }: TestOptions,
+): Promise<void> {
   const { output } = context
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
@@ -483,6 +524,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
         backup: plain,
         name: shown(backup),
         scratch: workFolder,
+        acceptedLosses: acceptLoss,
         passphrase,
         onProgress: showSteps(output),
         onStep: (step) => output.progress(step),
@@ -508,6 +550,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
       ...(tested.bases === 0 ? [] : [`compared  ${counted(tested.bases, 'base')} with the replay`]),
       'started   one node on this machine, as the next generation',
       ...lines,
+      ...tested.holes.map((position) => `lost      ${position}, so a restore needs --force`),
       ...tested.kitFindings.map(({ says, action }) => `kit       ${says}${action === undefined ? '' : `; ${action}`}`),
       ...tested.missingKeys.map(({ message }) => `missing   ${message}`),
       ...(tested.missingKeys.length === 0 ? ['A cluster can be restored from this backup.'] : []),

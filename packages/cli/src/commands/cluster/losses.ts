@@ -1,5 +1,6 @@
 /** `cipherlog cluster losses` and `accept-loss`: values that the log requires, and of which no node has a copy. */
 import { CipherlogError } from '@cipherlog/core'
+import { costOfCut } from '@cipherlog/format'
 import type { ClusterLosses } from '../../admin/cluster/losses.ts'
 import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -51,6 +52,11 @@ function show({ output }: Context, found: ClusterLosses): void {
   lines.push(...found.unchecked.map((clause) => `Not checked: ${clause}.`))
   output.progress(undefined)
   output.result(found, lines.join('\n') || 'All trails are checked, and no value is lost.')
+  for (const { origin, cutsAt } of found.losses)
+    if (cutsAt !== undefined)
+      output.warn(
+        `The value at ${origin}#${cutsAt} ${costOfCut}. Accepting the loss does not change that, so keep looking for a copy.`,
+      )
   const open = found.losses.filter(({ isAccepted }) => !isAccepted).map(({ name }) => name)
   if (open.length === 0) return
   throw new CipherlogError(

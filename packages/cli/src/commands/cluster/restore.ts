@@ -8,7 +8,8 @@ import { isOnDemand, withStartLock } from '../../admin/cluster/local/on-demand.t
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from '../../admin/restore/generation.ts'
-import type { RestoreOptions } from '../../admin/restore/restore-cluster.ts'
+import type { DryRun, Restored } from '../../admin/restore/restore-cluster.ts'
+import type { SourceFolder } from '../../admin/rescue/sources.ts'
 import { planSummary, reviewPlan, type PlanSummary } from '../../admin/rescue/plan-text.ts'
 import { parseMoment } from '../../arguments/units.ts'
 import { confirm } from '../../terminal/confirm.ts'
@@ -99,6 +100,8 @@ async function restore(
   const { dryRun, restoreCluster } = await import('../../admin/restore/restore-cluster.ts')
   const { sourcesAt } = await import('../../admin/rescue/source-paths.ts')
   const { allDecrypted, isAnyEncrypted, withSources } = await import('../../admin/restore/opened-sources.ts')
+  const { olderSources } = await import('../../admin/restore/older-sources.ts')
+  const { isDamage } = await import('../../admin/restore/rebuild-sources.ts')
   const passphrase = await context.passphrase()
   const named = await sourcesAt(directory, paths, until)
   const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
@@ -109,9 +112,12 @@ async function restore(
   const open = { identity, scratch: directory, onDamage }
   let plan: PlanSummary | undefined
   let isMended = false
-  const run = <T>(action: (profile: Profile, options: RestoreOptions) => Promise<T>): Promise<T> =>
+  let hasPlan = false
+  const action: (...args: Parameters<typeof dryRun>) => Promise<DryRun | Restored> =
+    options.dryRun === true ? dryRun : restoreCluster
+  const run = (sources: readonly SourceFolder[], acceptsGaps: boolean) =>
     allDecrypted(
-      named.map(({ folder }) => folder),
+      sources.map(({ folder }) => folder),
       open,
       (folders) =>
         withSources(backups, erasures, open, (searched) =>
@@ -124,19 +130,22 @@ async function restore(
             until,
             fast,
             ...searched,
-            sources: named.map((source, i) => ({ ...source, folder: folders[i]! })),
+            sources: sources.map((source, i) => ({ ...source, folder: folders[i]! })),
             // The sources themselves know the revocations in the leaves that are left out.
             newerBackups: [
               ...searched.newerBackups,
-              ...(until === undefined && backups.length === 1 && named.length === 1 ? [] : folders),
+              ...(until === undefined && backups.length === 1 && named.length === 1
+                ? []
+                : folders.slice(0, named.length)),
             ],
             passphrase,
-            onDamage: force ? (text) => ((isMended = true), output.warn(text)) : undefined,
+            onDamage: acceptsGaps ? (text) => ((isMended = true), output.warn(text)) : undefined,
             onProgress: showSteps(output),
             warn: (text) => output.warn(text),
             note: (text) => output.note(text),
             onPlan(found, accepted) {
-              reviewPlan(output, found, force ? 'all' : accepted)
+              hasPlan = true
+              reviewPlan(output, found, acceptsGaps ? 'all' : accepted)
               plan = planSummary(found)
             },
             onStep: (step) => output.progress(step),
@@ -144,7 +153,21 @@ async function restore(
           }),
         ),
     )
-  const done = options.dryRun === true ? await run(dryRun) : await run(restoreCluster)
+  const older = await olderSources(named)
+  const runWithOlder = async (error: unknown) => {
+    if (older.length === 0 || !isDamage(error)) throw error
+    output.progress(undefined)
+    output.note(`The sources are not whole, so the restore also reads ${older.map(({ name }) => name).join(', ')}.`)
+    hasPlan = false
+    return run([...named, ...older], force).catch((cause: unknown) => {
+      // Nothing has changed before the plan, and a backup that the user did not name must not prevent the restore.
+      if (hasPlan || !(cause instanceof CipherlogError)) throw cause
+      output.warn(`The older backups do not help: ${cause.message}`)
+      if (!force) throw error
+      return run(named, true)
+    })
+  }
+  const done = await run(named, force && older.length === 0).catch(runWithOlder)
   output.progress(undefined)
   if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
   const { showDryRun, showRestored } = await import('./restore-report.ts')

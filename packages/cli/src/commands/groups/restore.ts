@@ -76,7 +76,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
   const found = await withReadOnlyLog(context, (log) => findLost(log, name))
   const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
   const target = { ...found, trustPolicy, data: await dataOf(node.configFile), backup: await backupOf(options) }
-  const { operations, group, treeSize, erased, logTime } = await whileStopped(node, () =>
+  const { operations, group, treeSize, erased, logTime, holes } = await whileStopped(node, () =>
     rebuildOnNode(context, target, options),
   )
   await withOperator(context, (operator, log) => submitRestore(context, operator, log, operations))
@@ -98,6 +98,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
       group: next,
       treeSize,
       erased,
+      holes,
       mayHaveReturned: ['erasures'],
       warnings: [unknownErasures(logTime), ...warnings],
     },
@@ -138,7 +139,7 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
     await writeNew(requestFile, await operator.draft((draft) => submitRestore(context, draft, log, rebuilt.operations)))
     return rebuilt
   }
-  const { group, treeSize, erased, logTime } = await prepare().finally(() => log.close())
+  const { group, treeSize, erased, logTime, holes } = await prepare().finally(() => log.close())
   const next = toHex(group.started.ledger.group)
   output.warn(
     `The new group has only this node. Check with \`cipherlog cluster groups\` that it gets more, or add them with \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\`.`,
@@ -149,6 +150,7 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
       group: next,
       treeSize,
       erased,
+      holes,
       mayHaveReturned: ['erasures'],
       warnings: [unknownErasures(logTime)],
     },
@@ -251,6 +253,7 @@ async function rebuildOnNode(
     output.note(unknownErasures(rebuilt.logTime))
     const warnings = [
       ...rebuilt.warnings,
+      ...holesWarning(rebuilt.holes),
       ...rebuilt.partlyErased.map((subject) => partlyErasedWarning(subject)),
       ...(await endedVersionWarnings(rebuilt.group.started.ledger, registry)),
     ]
@@ -258,7 +261,7 @@ async function rebuildOnNode(
     if (!yes && !(await confirm(context, 'Restore the group from this copy?'))) {
       throw new UsageError('Nothing was changed. To restore the group without a question, add --yes.')
     }
-    await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails)
+    await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails, rebuilt.holes)
     return rebuilt
   })
 }
@@ -286,6 +289,12 @@ async function submitRestore(
   }
   const { rewrapWarnings } = await import('../../admin/restore/revocations/lost-rewraps.ts')
   for (const warning of rewrapWarnings(registry)) output.warn(warning)
+}
+
+function holesWarning([first, ...others]: readonly string[]): string[] {
+  if (first === undefined) return []
+  const more = others.length > 0 ? ` and ${others.length} more` : ''
+  return [`The copy lacks the value at ${first}${more}. Restoring it accepts that loss, and keeps everything else.`]
 }
 
 /** The group has lost its majority, so no search can be sure to have its last erasures. */

@@ -8,6 +8,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
+import { parsePosition } from '@cipherlog/format'
 import type { BegunLedger, ClosedBatch, Leaf, State } from '@cipherlog/machine'
 import {
   copyFolderWithHoles,
@@ -23,7 +24,7 @@ import {
 import { beginWal, writeFirstLeaves } from '../../pipeline/groups/begin-log.ts'
 import { isPartial } from './group-backups.ts'
 import { olderTrailName } from './folder/layout.ts'
-import { publishedSizeOf } from '../data/older-trails.ts'
+import { openOlderTrail, publishedSizeOf } from '../data/older-trails.ts'
 import { openSignedHead } from '../data/signed-head.ts'
 
 /** A state is written in batches of this size, because it need not fit into memory. */
@@ -47,6 +48,7 @@ export interface GroupTrail {
  * @param options.olderTrails - folders, which are copied.
  * @param options.groups - the groups, in a cluster with many logs.
  * @param options.groupTrails - the folders with the trails of their predecessors, which are copied.
+ * @param options.holes - the positions of the values that the copied trails lack, whose loss the operator has accepted.
  * @throws CipherlogError `ERR_DATA_DIR_USED` if the directory already holds a replica; `ERR_DATA_DIR_*`.
  */
 export async function writeRestoredData(options: {
@@ -57,8 +59,9 @@ export async function writeRestoredData(options: {
   readonly olderTrails: readonly { readonly generation: number; readonly path: string }[]
   readonly groups?: readonly RestoredGroup[]
   readonly groupTrails?: readonly GroupTrail[]
+  readonly holes?: readonly string[]
 }): Promise<void> {
-  const { dataDir, cluster, peerId, started, olderTrails, groups = [], groupTrails = [] } = options
+  const { dataDir, cluster, peerId, started, olderTrails, groups = [], groupTrails = [], holes = [] } = options
   const directory = await openDataDirectory(dataDir, { cluster, peerId })
   try {
     if (!directory.isNew) {
@@ -69,10 +72,10 @@ export async function writeRestoredData(options: {
       )
     }
     for (const { generation, path } of olderTrails) {
-      await adoptTrail(path, join(dataDir, olderTrailName(generation)))
+      await adoptTrail(path, join(dataDir, olderTrailName(generation)), holes)
     }
     for (const { group, path } of groupTrails) {
-      await directory.createGroup(group, (folder) => adoptTrail(path, join(folder, 'trail')))
+      await directory.createGroup(group, (folder) => adoptTrail(path, join(folder, 'trail'), holes))
     }
     await writeLog(dataDir, started, async (state) => {
       // A node must never start from a part of the state.
@@ -99,10 +102,11 @@ export async function addRestoredGroups(
   identity: DataIdentity,
   groups: readonly RestoredGroup[],
   trails: readonly GroupTrail[],
+  holes: readonly string[] = [],
 ): Promise<void> {
   const directory = await openDataDirectory(dataDir, identity)
   try {
-    for (const trail of trails) await addTrail(directory, trail)
+    for (const trail of trails) await addTrail(directory, trail, holes)
     await writeGroups(directory, identity, groups)
   } finally {
     await directory.close()
@@ -110,15 +114,31 @@ export async function addRestoredGroups(
 }
 
 /** A copy of another node's trail may have that node's record of what it has checked, which says nothing about these files. */
-async function adoptTrail(from: string, to: string): Promise<void> {
+async function adoptTrail(from: string, to: string, holes: readonly string[]): Promise<void> {
   await copyFolderWithHoles(from, to)
   await rm(join(to, openTilesPath), { force: true })
   await createFileDisk(to).syncDirectory('')
+  if (holes.length > 0) await acceptHoles(to, holes)
 }
 
-async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): Promise<void> {
+/** The node would otherwise report these values as a new loss. */
+async function acceptHoles(folder: string, holes: readonly string[]): Promise<void> {
+  const trail = await openOlderTrail(folder)
+  try {
+    const own = holes.map(parsePosition).filter(({ origin }) => trail?.checkpoint()?.startsWith(`${origin}\n`))
+    if (own.length > 0) await trail!.storeMarks(own.map(({ leaf, command = 0 }) => ({ leaf, commands: [command] })))
+  } finally {
+    await trail?.close()
+  }
+}
+
+async function addTrail(
+  directory: DataDirectory,
+  { group, path }: GroupTrail,
+  holes: readonly string[],
+): Promise<void> {
   if (!(await directory.groups()).includes(group)) {
-    await directory.createGroup(group, (folder) => adoptTrail(path, join(folder, 'trail')))
+    await directory.createGroup(group, (folder) => adoptTrail(path, join(folder, 'trail'), holes))
     return
   }
   const folder = directory.groupFolder(group)
@@ -134,7 +154,7 @@ async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): 
     )
   }
   await rm(`${trail}.new`, { recursive: true, force: true })
-  await adoptTrail(path, `${trail}.new`)
+  await adoptTrail(path, `${trail}.new`, holes)
   await rm(trail, { recursive: true, force: true })
   await rename(`${trail}.new`, trail)
   await createFileDisk(folder).syncDirectory('')

@@ -25,6 +25,7 @@ const shortMs: Partial<Record<ProblemCode, number>> = {
   // A node that has just started may not know yet who has a trail.
   'trail-damaged': 5_000,
   'values-lost': 5_000,
+  'backups-cut': 5_000,
   // The check of a new group's trail takes a moment, and an erasure reaches the groups one after the other.
   'trail-unchecked': 5_000,
   'erasure-unfinished': 5_000,

@@ -100,6 +100,7 @@ export class NodeGroups {
       trails: () => this.#running.trails?.all(),
       bytesPerSecond,
       marker,
+      canErase: (head) => this.root.ledger.erasures.canErase(head),
       clock,
       logger,
       // The repaired pack may have bodies again that retention had dropped.
@@ -245,7 +246,7 @@ export class NodeGroups {
     return [
       ...own,
       ...this.#withoutMajority().filter(isNew),
-      ...lossProblems(trails, this.#options.selfId),
+      ...lossProblems(trails, this.#scrubber.cuts, this.#options.selfId),
       ...this.#missingCopies(trails.some(({ store }) => store.marks.openLeaves > 0)),
       ...this.#lostFiles(),
       ...this.successors.judge.unfinished.problems(),

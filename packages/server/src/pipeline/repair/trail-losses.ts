@@ -1,9 +1,11 @@
 /** Names the required bodies that no copy has supplied to a node, so that an operator can find a copy or accept the loss. */
 import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
+import { costOfCut } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { ErasedBodies } from '@cipherlog/storage'
 import type { Problem } from '../../problem.ts'
+import type { CuttingLosses } from './cutting-losses.ts'
 import type { DamagedTile, LocalTrail } from './trail-repairs.ts'
 
 /** A finding names this many positions. */
@@ -19,6 +21,8 @@ export interface TrailLoss {
   /** Each is `leaf.command`, which follows the origin and a `#` in the position of an entry. */
   readonly positions: readonly string[]
   readonly isAccepted: boolean
+  /** The first of the positions before which a restore must end the log. */
+  readonly cutsAt?: string | undefined
 }
 
 export interface LossReport {
@@ -30,6 +34,9 @@ export interface LossReport {
 export const generationOf = (origin: string): number => Number(origin.split('/').at(-1))
 
 export const lostIn = ({ store }: Trail): ErasedBodies[] => [...store.marks.lost.values()].flat()
+
+const acceptedIn = ({ store }: Trail): ErasedBodies[] =>
+  Array.from(store.marks.accepted, ([leaf, commands]) => ({ leaf, commands }))
 
 function positionsOf(bodies: readonly ErasedBodies[]): string[] {
   return bodies
@@ -45,7 +52,11 @@ export function lossOf({ origin }: Trail, bodies: readonly ErasedBodies[], isAcc
 /** The `damaged` tiles await a repair. One whose heads are lost has no bodies to name. */
 export function reportLosses(
   trails: readonly Trail[],
-  { damaged, searching }: Readonly<Record<'damaged' | 'searching', readonly DamagedTile[]>>,
+  {
+    damaged,
+    searching,
+    cuts,
+  }: Readonly<Record<'damaged' | 'searching', readonly DamagedTile[]> & { cuts: CuttingLosses }>,
   missingLeaves: number,
 ): LossReport {
   let uncheckedLeaves = missingLeaves
@@ -57,13 +68,16 @@ export function reportLosses(
       ({ origin, tile }) => origin === trail.origin && marks.marked.get(tile) !== 'open',
     ).length
     uncheckedLeaves += marks.uncheckedLeaves + (unmarked - named) * tileWidthMax
-    const accepted = Array.from(marks.accepted, ([leaf, commands]) => ({ leaf, commands }))
-    return [lossOf(trail, lostIn(trail)), lossOf(trail, accepted, true)]
+    return [lostIn(trail), acceptedIn(trail)].map((bodies, isAccepted) => {
+      // An operator must learn the cost of a loss together with its name.
+      if (!cuts.knows(trail, bodies)) uncheckedLeaves += bodies.length
+      return { ...lossOf(trail, bodies, isAccepted === 1), cutsAt: cuts.firstOf(trail, bodies) }
+    })
   })
   return { uncheckedLeaves, losses: losses.filter(({ positions }) => positions.length > 0) }
 }
 
-export function lossProblems(trails: readonly Trail[], selfId: string): Problem[] {
+export function lossProblems(trails: readonly Trail[], cuts: CuttingLosses, selfId: string): Problem[] {
   const [problems, subject] = [[] as Problem[], `replica ${selfId}`]
   const lost = trails.map((trail) => ({ origin: trail.origin, bodies: lostIn(trail) }))
   const count = lost.flatMap(({ bodies }) => bodies).reduce((sum, { commands }) => sum + commands.length, 0)
@@ -80,6 +94,20 @@ export function lossProblems(trails: readonly Trail[], selfId: string): Problem[
       says: `this replica has found no copy of ${count} ${count === 1 ? 'value' : 'values'} that the log requires, at ${shown.join(', ')}${count > shown.length ? ', …' : ''}`,
       action:
         "keep all replaced disks and backups, start the nodes that are down, and name a backup or a replaced node's folder in `storage.seed`; `cipherlog cluster losses` lists the values",
+    })
+  }
+  const [cut] = trails.flatMap((trail) => {
+    const position = cuts.firstOf(trail, [...lostIn(trail), ...acceptedIn(trail)])
+    return position === undefined ? [] : `${trail.origin}#${position}`
+  })
+  if (cut !== undefined) {
+    const action = "name a backup or a replaced node's folder that has it in `storage.seed`, and keep all older backups"
+    problems.push({
+      code: 'backups-cut',
+      severity: 'warning',
+      subject: 'cluster',
+      says: `the lost value at ${cut} ${costOfCut}`,
+      action,
     })
   }
   const unchecked = trails.reduce((sum, { store }) => sum + Math.min(store.size, store.marks.uncheckedLeaves), 0)

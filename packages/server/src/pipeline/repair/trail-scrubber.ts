@@ -4,11 +4,12 @@
  */
 import { BoundedCache, errorCode, toHex, utf8, type Clock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { isBodyGone } from '@cipherlog/format'
+import { isBodyGone, type CommandHead } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailScrubbing } from '@cipherlog/storage'
 import type { TrailHealth } from '../../node-api.ts'
 import type { Marker } from '../marker.ts'
+import { CuttingLosses } from './cutting-losses.ts'
 import { TrailChecker } from './trail-checker.ts'
 import { lossOf, lostIn } from './trail-losses.ts'
 import {
@@ -47,11 +48,13 @@ export interface TrailScrubberOptions extends TrailRepairsOptions {
   /** 0 turns scrubbing off. Damage that reads meet is still repaired. */
   readonly bytesPerSecond: number
   readonly marker: Marker<ScrubPosition>
+  readonly canErase: (head: CommandHead) => boolean
   readonly clock: Pick<Clock, 'monotonic' | 'now'>
 }
 
 export class TrailScrubber {
   readonly #options: TrailScrubberOptions
+  readonly cuts: CuttingLosses
   readonly #repairs: TrailRepairs
   readonly #checker: TrailChecker
   /** Digests of the questions about bodies that were all gone. That is final, so later passes need not ask. */
@@ -67,6 +70,7 @@ export class TrailScrubber {
   /** The ended logs whose notes have been verified in this pass. */
   #notesScrubbed = new WeakSet<object>()
   #scrubbingNotes: Promise<void> | undefined
+  #readingLosses: Promise<void> | undefined
   #counts = { scrubbedBytes: 0, repairedFiles: 0 }
   #stopped = false
 
@@ -80,6 +84,7 @@ export class TrailScrubber {
     }
     this.#repairs = new TrailRepairs({ clock, logger, onChange, onRepaired: counted, onFatal }, damaged)
     this.#checker = new TrailChecker({ repairs: this.#repairs, clock, onFatal })
+    this.cuts = new CuttingLosses(options.canErase)
     this.#position = position
     this.#marked = { at: clock.monotonic(), damaged: namesOf(damaged) }
     this.#dueAt = clock.monotonic() + this.#msOf(startBytes)
@@ -164,6 +169,10 @@ export class TrailScrubber {
       this.#repairs.look(() => trails() ?? [])
       this.#checker.look(trails() ?? [])
       this.#mark(now)
+      this.#readingLosses ??= this.cuts
+        .look(trails() ?? [])
+        .catch(this.#failed)
+        .finally(() => (this.#readingLosses = undefined))
       this.#scrubbingNotes ??= this.#scrubNotes()
         .catch(this.#failed)
         .finally(() => (this.#scrubbingNotes = undefined))

@@ -146,6 +146,7 @@ export class RescueCheck {
       groups,
       wrapsOf,
       rescue: plan.rescue,
+      acceptedLosses: plan.holes.map(({ position }) => position),
       onBatch: check.onBatch,
     })
     const { problems, findings } = rebuilt.report

@@ -5,6 +5,7 @@
  */
 import { isBodyGone, lostBodyRemedy } from '@cipherlog/format'
 import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { acceptedByQuorum } from '../../backup/losses/accepted-losses.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { FollowedFolder } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
@@ -45,6 +46,7 @@ export class MissingBodies {
   readonly #unexplained = new Map<string, Unexplained>()
   /** The first round in which all listed leaves were seen. Under steady erasures, some later leaf always waits for its reason. */
   #firstRound: number | undefined
+  #accepted: ReadonlySet<string> = new Set()
   /** Whether each body that the folder lacked when it first caught up is explained, repaired or named. */
   isJudged = false
 
@@ -52,9 +54,14 @@ export class MissingBodies {
     this.#options = options
   }
 
-  /** Says which required bodies no node has supplied. */
+  /** The positions of the required bodies that no node has supplied. */
+  get lost(): string[] {
+    return [...this.#unexplained.values()].flatMap((each) => each.lost)
+  }
+
+  /** Names those of them whose loss operators have not accepted. */
   get loss(): string | undefined {
-    const lost = [...this.#unexplained.values()].flatMap((each) => each.lost)
+    const lost = this.lost.filter((position) => !this.#accepted.has(position))
     if (lost.length === 0) return undefined
     const others = lost.length > 1 ? ` and ${lost.length - 1} more` : ''
     return `The backup is not whole: it lacks the value at ${lost[0]}${others}, no node has supplied it, and no erasure or retention explains that. Keep older backups and replaced disks. ${lostBodyRemedy}`
@@ -91,11 +98,21 @@ export class MissingBodies {
         warn(`The backup lacked values in ${log.folder}/${bodyPath(tile)}, which was repaired from the nodes.`)
     }
     await pruner.save()
+    await this.#askNodes(view)
     if (isCut) return
     // An index that was built again does not list a leaf that the scrubber has repaired.
     for (const key of unlisted) this.#unexplained.delete(key)
     const firstRound = (this.#firstRound ??= round)
     this.isJudged ||= [...this.#unexplained.values()].every((each) => each.round > firstRound || each.lost.length > 0)
+  }
+
+  /** An acceptance lasts for this run, so that a node that is down does not withdraw it. */
+  async #askNodes({ root, logs }: ClusterView): Promise<void> {
+    const open = this.lost.filter((position) => !this.#accepted.has(position))
+    if (open.length === 0) return
+    const serving = [root, ...logs.filter((log) => log !== root && log.end === undefined)]
+    const accepted = await acceptedByQuorum(this.#options.nodes, serving, open)
+    this.#accepted = new Set([...this.lost.filter((position) => this.#accepted.has(position)), ...accepted])
   }
 
   /** @returns the positions of the required bodies that the leaf lacks. */

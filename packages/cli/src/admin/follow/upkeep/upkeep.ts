@@ -1,5 +1,6 @@
 /** The work on a followed folder between two rounds of copying: removing what the cluster has removed, scrubbing, and bases. */
 import { errorCode } from '@cipherlog/core'
+import { acceptedWarning } from '../../backup/losses/accepted-losses.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { FollowedFolder } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
@@ -77,10 +78,12 @@ export class Upkeep {
     const isScrubbed = await this.unlessDamaged(this.#scrubber.run(view, stopsAfter(scrubMsMax), isLast))
     if (isPruned === true && isComplete)
       await this.unlessDamaged(this.#missing.run(view, { round, complete }, stopsAfter(pruneMsMax)))
-    const { loss } = this.#missing
+    const { loss, lost, isJudged } = this.#missing
+    if (isJudged) await folder.recordLost(lost)
     if (loss !== undefined && !once) warn(loss)
     if (this.damage !== undefined) return true
     if (!this.isWhole) return false
+    if (lost.length > 0) warn(acceptedWarning(lost))
     // Until then, a backup that was set aside may have the last copy of a value.
     if (isPruned === true) await folder.removeAside(this.#pruner.historyStart(view))
     if (!once && isComplete) this.#bases.tick(view, (error) => (this.#fault = { error }))

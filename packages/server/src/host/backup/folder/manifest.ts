@@ -44,6 +44,11 @@ const manifest = z.object({
   followed: followed.optional(),
   /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
   checked: z.string().optional(),
+  /** The positions of the required values that it lacks. */
+  lostValues: z
+    .array(z.string().regex(/^\S{1,256}#(0|[1-9]\d{0,14})\.(0|[1-9]\d{0,2})$/))
+    .readonly()
+    .optional(),
 })
 
 export type Manifest = z.infer<typeof manifest>

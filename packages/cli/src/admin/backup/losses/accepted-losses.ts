@@ -1,0 +1,48 @@
+/** Finds out which losses operators have accepted. The log does not record that, so the word of one replica permits nothing. */
+import { equalBytes } from '@cipherlog/core'
+import { parsePosition, type CosignerSet } from '@cipherlog/format'
+import { lossReportIn } from '../../cluster/losses.ts'
+import type { Nodes } from '../../follow/nodes.ts'
+
+/** The verified members of a log that serves. */
+export interface LogMembers {
+  readonly origin: string
+  readonly members: CosignerSet
+}
+
+/**
+ * @param logs - the root log comes first.
+ * @returns those of the positions whose loss a quorum reports as accepted. The trail of an ended log is on the members of its
+ *   successors, so the quorum may be that of any group with several members.
+ */
+export async function acceptedByQuorum(
+  nodes: Pick<Nodes, 'all' | 'request'>,
+  logs: readonly LogMembers[],
+  positions: readonly string[],
+): Promise<string[]> {
+  const claims = await Promise.all(
+    nodes.all.map(async (node) => {
+      const answer = await nodes.request(node, '/losses')
+      const losses = (answer?.status === 200 ? lossReportIn(answer.bytes)?.losses : undefined) ?? []
+      const accepted = losses.flatMap((loss) =>
+        loss.isAccepted ? loss.positions.map((at) => `${loss.origin}#${at}`) : [],
+      )
+      return { tlsKey: node.tlsKey, accepted: new Set(accepted) }
+    }),
+  )
+  return positions.filter((position) => {
+    const keys = claims.filter(({ accepted }) => accepted.has(position)).map(({ tlsKey }) => tlsKey)
+    const own = logs.find(({ origin }) => origin === parsePosition(position).origin)
+    const deciders = logs.filter((log, at) => log === own || at === 0 || log.members.quorum > 1)
+    return deciders.some(
+      ({ members: { members, quorum } }) =>
+        members.filter(({ tlsKey }) => keys.some((key) => equalBytes(key, tlsKey))).length >= quorum,
+    )
+  })
+}
+
+/** The warning of a backup that lacks only accepted losses. */
+export function acceptedWarning([first, ...others]: readonly string[]): string {
+  const more = others.length > 0 ? ` and ${others.length} more` : ''
+  return `The backup lacks the value at ${first}${more}, whose loss operators have accepted. It has everything else, and a restore needs --force.`
+}

@@ -1,0 +1,56 @@
+/** Decides what the sealed values that a new backup lacks mean for it. */
+import { parsePosition } from '@cipherlog/format'
+import { readManifest } from '@cipherlog/server/backup-folder'
+import { UnusableBackupError } from '../rebuild-backup.ts'
+import type { LogMembers } from './accepted-losses.ts'
+import { fillFromOlder, type ListedBackup } from './older-bodies.ts'
+
+/** The result of an audit that has found nothing else wrong. */
+export interface Found {
+  readonly lostValues: readonly string[]
+  readonly logs: readonly LogMembers[]
+}
+
+export interface Reviewed {
+  /** The positions of the values that the backup lacks. Unless it has `gaps`, operators have accepted their loss. */
+  readonly lostValues?: readonly string[]
+  /** The number of values that the replica lacked, and that older backups have supplied. */
+  readonly valuesFromOlder?: number
+}
+
+export interface ReviewOptions {
+  readonly older: readonly ListedBackup[]
+  /** Returns those of the positions whose loss operators have accepted. Default: none. */
+  readonly acceptedOf?: ((found: Found) => Promise<readonly string[]>) | undefined
+  readonly wasReadEarlier: (origin: string, leaf: number) => boolean
+}
+
+/** A later checkpoint may still explain a missing value. */
+export class UnsettledLoss extends Error {}
+
+/** @throws UnsettledLoss; UnusableBackupError if a value is lost, and nobody has accepted that. */
+export async function reviewLosses(folder: string, found: Found, options: ReviewOptions): Promise<Reviewed> {
+  const { older, acceptedOf, wasReadEarlier } = options
+  const lostValues = await fillFromOlder(
+    { path: folder, manifest: await readManifest(folder) },
+    found.lostValues,
+    older,
+  )
+  const accepted = new Set(lostValues.length > 0 ? await acceptedOf?.({ ...found, lostValues }) : [])
+  const open = lostValues.filter((position) => !accepted.has(position)).map(parsePosition)
+  if (!open.every(({ origin, leaf }) => wasReadEarlier(origin, leaf))) throw new UnsettledLoss()
+  if (open.length > 0) {
+    const problems = open.map(({ origin, leaf, command }) => {
+      const generation = origin.split('/').at(-1)
+      const message = `The value at ${origin}#${leaf}.${command} is missing, and no erasure or retention explains that.`
+      return {
+        code: 'ERR_AUDIT_BODY',
+        where: `${generation === '0' ? '' : `generation ${generation}, `}leaf ${leaf}`,
+        message,
+      }
+    })
+    throw new UnusableBackupError(folder, { problems, findings: [], lostValues })
+  }
+  const valuesFromOlder = found.lostValues.length - lostValues.length
+  return { ...(lostValues.length > 0 && { lostValues }), ...(valuesFromOlder > 0 && { valuesFromOlder }) }
+}

@@ -1,0 +1,176 @@
+/** One lost value costs one value: backups, audits and restores continue past it. */
+import * as fs from 'node:fs'
+import { join } from 'node:path'
+import { backupsIn } from '@cipherlog/server/backup-folder'
+import { readSlot } from '@cipherlog/storage'
+import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { expect, test } from 'vitest'
+import { replicaOf } from '../../../packages/cli/src/admin/backup/replicas.ts'
+import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
+import { clusterOf } from '../../support/lossy-cluster.ts'
+
+async function started() {
+  const cluster = await clusterOf(1)
+  const { folder, directory, cipherlog, open, bodyAt, losses } = cluster
+  await cipherlog('up', '--detach')
+  await cipherlog('namespaces', 'create', 'events', '--machine', 'log')
+  await cipherlog('namespaces', 'create', 'orders', '--machine', 'kv')
+  return {
+    ...cluster,
+    series: join(folder, 'series'),
+    async use<T>(work: (log: Awaited<ReturnType<typeof open>>) => Promise<T>): Promise<T> {
+      await using log = await open()
+      return await work(log)
+    },
+    /** Flips a bit in each of these values on the only node. @returns what `accept-loss` has warned of. */
+    async loseAndAccept(...positions: string[]): Promise<string> {
+      await cipherlog('down')
+      for (const position of positions) {
+        const { bytes, overwrite } = bodyAt(1, position)
+        overwrite(Uint8Array.of(bytes[5]! ^ 1), 5)
+      }
+      for (const marker of fs.globSync(join(directory, '**/trail-open'))) fs.rmSync(marker)
+      await cipherlog('up', '--detach')
+      const names = (await losses()).losses.map(({ name }) => name)
+      const { code, err } = await cluster.attempt('cluster', 'accept-loss', ...names)
+      expect(code).toBe(0)
+      return err
+    },
+  }
+}
+
+const accepting = (positions: readonly string[]): string[] => positions.flatMap((each) => ['--accept-loss', each])
+
+test.each([
+  ['one log', false],
+  ['groups', true],
+])(
+  'with %s, a lost append and a lost old version cost only themselves, over two restores',
+  async (_, hasGroups) => {
+    const { folder, series, attempt, cipherlog, ofNode, use, loseAndAccept, losses, split } = await started()
+    if (hasGroups) await cipherlog('cluster', 'groups', 'on', '--yes')
+    const holes = await use(async (log) => {
+      await log.log('events').append('first')
+      const lost = [await log.log('events').append('second'), await log.kv('orders').put('a', 'old')]
+      await log.kv('orders').put('a', 'new')
+      await (await log.log('events').append('third')).receipt({ published: true })
+      return lost.map(({ position }) => position)
+    })
+    expect(await loseAndAccept(...holes)).not.toContain('every later write')
+    if (hasGroups) await split('orders')
+    await use((log) => log.kv('orders').put('b', 'later'))
+
+    const onNode = ['audit', 'verify', ofNode(1, 'data/trail')]
+    expect(await attempt(...onNode)).toMatchObject({
+      code: 1,
+      out: expect.stringContaining(`--accept-loss ${holes[0]}`),
+    })
+    expect(await cipherlog(...onNode, ...accepting(holes))).toContain('valid, apart from the accepted losses')
+    const followed = await attempt('backup', join(folder, 'followed'), '--follow', '--once')
+    expect(followed).toMatchObject({ code: 0, err: expect.stringContaining('operators have accepted') })
+
+    for (const options of [[], ['--fast']]) {
+      await use((log) => log.kv('orders').put('b', 'later'))
+      // A log that is this short gets a base only on request.
+      const node = (await replicaOf(ofNode(1, 'node.toml')))!
+      await node.backup(`/bases/${'0'.repeat(32)}`, { method: 'POST' }).finally(() => node.close())
+      for (let night = 0; night < 2; night++) {
+        const made = await attempt('backup', series, '--keep', '1')
+        expect(made).toMatchObject({ code: 0, err: expect.stringContaining('a restore needs --force') })
+      }
+      expect(await backupsIn(series)).toHaveLength(1)
+      const latest = join(series, 'latest')
+      expect((await attempt('audit', 'verify', latest, ...accepting(holes.slice(1)))).code).toBe(1)
+      await cipherlog('audit', 'verify', latest, ...accepting(holes))
+      expect((await attempt('backup', 'test', series)).err).toContain(`--accept-loss ${holes[0]}`)
+      expect(await cipherlog('backup', 'test', series, ...accepting(holes))).toContain(`lost      ${holes[0]}`)
+
+      await cipherlog('down')
+      expect((await attempt('restore', series, '--nodes', '1', ...options)).code).not.toBe(0)
+      const { code, out, err } = await attempt('--json', 'restore', series, '--nodes', '1', '--force', ...options)
+      expect(code, err).toBe(0)
+      const restored = JSON.parse(out) as { holes: string[]; seed?: string; plan: { rules?: number } }
+      expect(restored.holes.toSorted()).toEqual(holes.toSorted())
+      expect([restored.plan.rules, restored.seed !== undefined], out).toEqual([undefined, options.length > 0])
+      await cipherlog('up', '--detach')
+      const found = await losses()
+      expect([found.code, found.positions.toSorted()]).toEqual([0, holes.toSorted()])
+      await use(async (log) => {
+        const orders = log.kv('orders')
+        expect([await orders.get('a'), await orders.get('b')]).toMatchObject([{ value: 'new' }, { value: 'later' }])
+        const { entries } = await log.log('events').read()
+        expect(entries.map(({ problem, value }) => problem ?? value)).toEqual(['first', 'ERR_DECODE_BODY', 'third'])
+      })
+    }
+  },
+  400_000,
+)
+
+test('a backup takes a lost value from an older one until it is erased, and spares an encrypted one', async () => {
+  const { folder, series, attempt, cipherlog, use, loseAndAccept } = await started()
+  const { position } = await use((log) => log.log('events').append('only copy', { subject: 'ann' }))
+  const encrypted = [join(folder, 'encrypted'), '--encrypt-to', await identityToRecipient(await generateIdentity())]
+  await cipherlog('backup', series, '--keep', '1')
+  await cipherlog('backup', '--keep', '1', ...encrypted)
+  const [holder] = await backupsIn(encrypted[0]!)
+  await loseAndAccept(position)
+  const hasValue = (): boolean => {
+    const pack = fs.readFileSync(join(series, 'latest/trail/tile/body/000'))
+    const { offset, length } = readSlot(pack, placeOf(position).leaf)
+    return pack.subarray(offset, offset + length).some((byte) => byte !== 0)
+  }
+
+  for (let night = 0; night < 2; night++) {
+    expect(JSON.parse(await cipherlog('--json', 'backup', series, '--keep', '1'))).toMatchObject({ valuesFromOlder: 1 })
+    const { code, err } = await attempt('backup', '--keep', '1', ...encrypted)
+    expect([code, err]).toEqual([0, expect.stringContaining('it may have a value that the new one lacks')])
+  }
+  expect([(await backupsIn(series)).length, hasValue()]).toEqual([1, true])
+  expect(await backupsIn(encrypted[0]!)).toEqual([expect.any(String), holder])
+  await cipherlog('restore', series, '--dry-run')
+
+  await use(async (log) => log.untilErased(await log.eraseSubject('ann')))
+  await cipherlog('backup', series, '--keep', '1')
+  await cipherlog('backup', '--keep', '1', ...encrypted)
+  expect([hasValue(), (await backupsIn(encrypted[0]!)).length]).toEqual([false, 1])
+})
+
+test('a restore of a series fills a gap from its older backups', async () => {
+  const { series, attempt, cipherlog, use } = await started()
+  const { position } = await use((log) => log.log('events').append('early'))
+  await cipherlog('backup', series, '--keep', '2')
+  await use((log) => log.log('events').append('late'))
+  await cipherlog('backup', series, '--keep', '2')
+  const file = join(series, 'latest/trail/tile/body/000')
+  const pack = fs.readFileSync(file)
+  const { offset, length } = readSlot(pack, placeOf(position).leaf)
+  fs.writeFileSync(file, pack.fill(0, offset, offset + length))
+  await cipherlog('down')
+  expect((await attempt('restore', series, '--dry-run', '--force')).err).not.toContain('stays lost')
+  await cipherlog('restore', series, '--nodes', '1')
+  await cipherlog('up', '--detach')
+  const { entries } = await use((log) => log.log('events').read())
+  expect(entries.map(({ value }) => value)).toEqual(['early', 'late'])
+})
+
+test('accept-loss, doctor and backup say that a lost amount costs every later write', async () => {
+  const { series, attempt, cipherlog, use, loseAndAccept, finding } = await started()
+  await cipherlog(
+    'namespaces',
+    'create',
+    'totals',
+    '--machine',
+    'vector',
+    ...['--length', '2', '--max-abs', '9', '--max-count', '9'],
+  )
+  const { position } = await use(async (log) => {
+    const added = await log.vector('totals').add([1, 2])
+    await added.receipt({ published: true })
+    return added
+  })
+  const cost = /is an amount.*a restore loses every later write/
+  expect(await loseAndAccept(position)).toMatch(cost)
+  await expect.poll(() => finding('backups-cut')).toMatchObject({ says: expect.stringContaining(position) })
+  const { code, err } = await attempt('backup', series, '--keep', '1')
+  expect([code, err]).toEqual([1, expect.stringMatching(cost)])
+})
