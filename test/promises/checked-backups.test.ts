@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/server'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { backupsIn } from '@cipherlog/server/backup-folder'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { readManifest } from '@cipherlog/server/backup-folder'
 import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/admin/backup/checked-backup.ts'
 import { rebuildCompleted } from '../../packages/cli/src/admin/backup/completed-backup.ts'
@@ -141,6 +141,51 @@ describe('a new backup', () => {
       !path.includes('/entries/') || refusals-- <= 0 ? plans(path, options) : replica.backup('/no-such-file'),
     )
     expect(made.checked).toBe('restore')
+  })
+
+  /** A replica that gets a value before each checkpoint, and has erased that value when a pack of bodies is fetched. */
+  function erasing(name: string, erasuresMax: number): ClusterClient['backup'] {
+    const [orders, written] = [world.log.kv('orders'), [] as string[]]
+    let count = 0
+    return async (path, options) => {
+      if (path === '/barrier' && count < erasuresMax)
+        await orders.put(written[written.push(`${name} ${count++}`) - 1]!, 1)
+      if (path.includes('/tile/body/'))
+        for (const each of written.splice(0)) await world.log.untilErased(await orders.erase(each))
+      return replica.backup(path, options)
+    }
+  }
+
+  test.each([1, 2])('is extended until its checkpoint has the %i erasures that came during the copy', async (count) => {
+    const { made, path } = await backUp(`extended-${count}`, erasing(`extended ${count}`, count))
+    expect([made.checked, made.lostValues, await check(path)]).toEqual(['restore', undefined, 'restore'])
+    expect(await readdir(join(path, 'trail/tile/entries/000.p'))).toEqual([String(made.treeSize)])
+  })
+
+  test('keeps the bodies of a growing pack that were erased after its last checkpoint', async () => {
+    await world.log.kv('orders').put('early', 1)
+    let round = 0
+    const { made } = await backUp('growing', async (path, options) => {
+      if (path === '/barrier' && ++round === 2) await world.log.kv('orders').put('meanwhile', 1)
+      if (path.includes('/tile/body/') && round === 2 && options === undefined)
+        await world.log.untilErased(await world.log.kv('orders').erase('early'))
+      return replica.backup(path, options)
+    })
+    expect([made.checked, round]).toEqual(['restore', 2])
+  })
+
+  test('fails as unavailable after ten checkpoints that do not fit', async () => {
+    const isEnough = vi.fn().mockResolvedValue(false)
+    const options = {
+      mark: vi.fn(),
+      others: vi.fn(),
+      onProgress() {},
+      to: join(folder, 'never'),
+      earlier: [],
+      isEnough,
+    }
+    await expect(fetchBackup(replica, options)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+    expect(isEnough).toHaveBeenCalledTimes(10)
   })
 
   test('does not inherit a damaged file from the previous backup', async () => {

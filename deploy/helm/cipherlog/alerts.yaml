@@ -118,7 +118,7 @@ groups:
 
       - alert: CipherlogDamagedFile
         expr: |
-          cipherlog_finding{code=~"log-damaged|trail-damaged|values-lost|disk-decays"} or (
+          cipherlog_finding{code=~"log-damaged|trail-damaged|values-lost|backups-cut|disk-decays"} or (
             cipherlog_log_damaged_entries > 0 unless on (job, instance) cipherlog_node_info
           )
         labels: { severity: warning }

@@ -32,7 +32,7 @@ import {
 import { settleLeaf } from '@cipherlog/format/rescue'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import { checkOperation, claimOperation, decodeKeyEvent, judgeBody, RetentionPeriods } from '@cipherlog/registry'
-import { lossRemedy, AcceptedLosses } from './accepted-losses.ts'
+import { lossRemedy, AcceptedLosses } from './losses/accepted-losses.ts'
 import type { Remarks } from './report.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
 

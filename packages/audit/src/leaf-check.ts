@@ -18,7 +18,7 @@ import {
   zeroedCommands,
   type VerifiedLeaf,
 } from '@cipherlog/format'
-import { lossRemedy } from './accepted-losses.ts'
+import { lossRemedy } from './losses/accepted-losses.ts'
 import type { ErasedBodies } from './erased-bodies.ts'
 import type { Remarks } from './report.ts'
 import type { TrailLeaf } from './trail-leaves.ts'

@@ -7,10 +7,12 @@ import { describe, expect, test } from 'vitest'
 import type { AuditReport } from '@cipherlog/audit'
 import { besideByWebCrypto } from '@cipherlog/crypto/signature'
 import { decode, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import { bundleIn } from '@cipherlog/audit/rescue'
 import { leafKinds, leafRecord, verdicts } from '@cipherlog/format'
 import { inclusionProof } from '@cipherlog/merkle/tree'
-import { tilePath } from '@cipherlog/merkle/verify'
+import { bodyPath, tilePath } from '@cipherlog/merkle/verify'
 import { encodeReceipt, encodeTrustPolicy, verifyReceipt } from '@cipherlog/registry'
+import { readSlot } from '@cipherlog/storage'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
 import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
 import { reportPage, savedReport } from '../../../packages/web/src/audit/saved-report.ts'
@@ -140,6 +142,26 @@ test('a checkpoint of a log that the audit does not reach is a problem, but no f
   expect(end.report!.problems.map(({ code }) => code)).toEqual(['ERR_AUDIT_MISSING', 'ERR_AUDIT_MISSING'])
   const context = { trail: 'copy', trustedBy: 'user', filesOnly: false, earlier: earlier.length } as const
   expect(conclude(end, context).tone).toBe('bad')
+})
+
+test('a lost value passes only at the position that the user has typed', async () => {
+  const index = rich.leaves.findIndex(({ signed, body }) => {
+    const heads = body.length > 0 ? bundleIn(signed).heads : []
+    return heads.length === 1 && heads[0]!.op === 'put'
+  })
+  const files = edited((all) => {
+    const pack = all.get(bodyPath(index >> 8))!
+    const { offset, length } = readSlot(pack, index % 256)
+    pack.fill(0, offset, offset + length)
+  })
+  const context = { trail: 'copy', trustedBy: 'user', filesOnly: false, earlier: 0 } as const
+  const headlines = []
+  for (const position of [`${rich.origin}#${index}.1`, `${rich.origin}#${index}.0`]) {
+    const one = auditor()
+    await drop(one, files)
+    headlines.push(conclude(await one.audit({ ...request, acceptedLosses: [position] }), context).headline)
+  }
+  expect(headlines).toEqual(['Do not trust this trail', 'This trail is valid, apart from the accepted losses'])
 })
 
 describe('evidence does not supply its own trust', () => {

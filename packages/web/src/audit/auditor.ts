@@ -175,6 +175,7 @@ export class Auditor implements AuditThread {
         olderGenerations: olderGenerations.map(({ source }) => source),
         groups: groups.map(({ source }) => source),
         replay: !filesOnly,
+        acceptedLosses: request.acceptedLosses,
         onLeaf: (leaf) => logs.add(leaf),
         onRemark: (kind, remark) => {
           remarks.push({ kind, ...remark })

@@ -139,6 +139,10 @@ function validConclusion(report: AuditReport): Pick<Conclusion, 'tone' | 'headli
   const verb = (commands || leaves) === 1 ? 'is' : 'are'
   const signed =
     report.cosignedAt === undefined ? '' : `, as signed by the replicas on ${momentText(report.cosignedAt * 1000)}`
+  if (report.lostValues !== undefined) {
+    const says = `${what} ${verb} unchanged${signed}, but you have accepted the loss of ${countOfText(report.lostValues.length, 'value')}.`
+    return { tone: 'good', headline: 'This trail is valid, apart from the accepted losses', says }
+  }
   if (report.complete) {
     const says = `${what} ${verb} unchanged${signed}. Every verdict and sum was recomputed.`
     return { tone: 'good', headline: 'This trail is valid', says }

@@ -64,6 +64,7 @@ class AuditTab {
   /** The receipts and disclosures that trails must extend. */
   #proofs: Found['receipts'] = []
   #filesOnly = false
+  #losses = ''
   #running: Running | undefined
   #ended: Ended | undefined
   #receipts: readonly OpenReceipt[] = []
@@ -129,6 +130,8 @@ class AuditTab {
         this.#notice = ''
         void this.#audit(url, url)
       },
+      losses: this.#losses,
+      onLosses: (losses) => (this.#losses = losses),
       onFilesOnly: (filesOnly) => (this.#filesOnly = filesOnly),
     })}`
   }
@@ -374,7 +377,15 @@ class AuditTab {
     const { policy, by } = withTrust ? this.#trust() : { policy: undefined, by: 'trail' as const }
     const earlier = this.#earlierFor(url)
     const proofs = this.#proofs
-    const request = { earlier, proofs, filesOnly: this.#filesOnly, ...(url && { url }), ...(policy && { policy }) }
+    const acceptedLosses = this.#losses.match(/[^\s,]+/g) ?? []
+    const request = {
+      earlier,
+      proofs,
+      acceptedLosses,
+      filesOnly: this.#filesOnly,
+      ...(url && { url }),
+      ...(policy && { policy }),
+    }
     const context = { trail, trustedBy: by, filesOnly: this.#filesOnly, earlier: earlier.length + proofs.length }
     const running: Running = { context, problems: [], isPaused: false }
     this.#clearVerdicts()

@@ -18,6 +18,9 @@ export interface StartOptions {
   readonly onFiles: (input: HTMLInputElement) => void
   readonly onForget: () => void
   readonly onUrl: (url: string) => void
+  /** The positions of the lost values that the user accepts, as typed. */
+  readonly losses: string
+  readonly onLosses: (losses: string) => void
   readonly onFilesOnly: (filesOnly: boolean) => void
 }
 
@@ -78,6 +81,16 @@ export function startView(options: StartOptions): TemplateResult {
         />
         Verify only signatures and files (faster)</label
       >
+      <p class="line" ?hidden=${hasExport}>
+        <label for="accepted-losses">Positions of lost values that you accept</label>
+        <input
+          id="accepted-losses"
+          type="text"
+          spellcheck="false"
+          .value=${options.losses}
+          @input=${(event: Event) => options.onLosses((event.target as HTMLInputElement).value)}
+        />
+      </p>
     </section>`
 }
 

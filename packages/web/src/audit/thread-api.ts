@@ -45,6 +45,8 @@ export interface AuditRequest {
   readonly proofs?: Found['receipts']
   /** Verdicts and sums are not computed again. */
   readonly filesOnly: boolean
+  /** The positions of lost values that the user has typed. */
+  readonly acceptedLosses?: readonly string[]
 }
 
 /** The check of an export has a further step, which counts its records. */

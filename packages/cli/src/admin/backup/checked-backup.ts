@@ -92,13 +92,13 @@ export interface CheckedOptions extends Pick<ReviewOptions, 'acceptedOf'> {
  * @throws as `fetch` and {@link checkBackup}.
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
-  const { to, earlier, recipients } = options
-  if (recipients.length === 0) return fetchUntilUsable(options)
+  const { target, to, earlier, recipients, ...checks } = options
+  if (recipients.length === 0) return fetchUntilUsable({ ...checks, to, earlier })
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
-  const scratch = await scratchFor(options.target)
+  const scratch = await scratchFor(target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
+    const made = await fetchUntilUsable({ ...checks, to: plain, earlier: [] })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })

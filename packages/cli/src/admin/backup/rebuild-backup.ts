@@ -112,12 +112,12 @@ export async function rebuildBackup(
 export async function replayBackup(
   store: ReplayStore,
   backup: Backup,
-  options: Omit<Parameters<typeof rebuildInto>[2], 'verifier' | 'wrapsOf' | 'olderGenerations' | 'groups' | 'now'>,
+  checks: Omit<Parameters<typeof rebuildInto>[2], 'verifier' | 'wrapsOf' | 'olderGenerations' | 'groups' | 'now'>,
 ): ReturnType<typeof rebuildInto> {
   const verifier = createLazyVerifier({ threads: 2 })
   try {
     return await rebuildInto(store, trailDirectory(backup.trail), {
-      ...options,
+      ...checks,
       verifier,
       wrapsOf: await indexWraps(backup, store.scratch),
       olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),

@@ -184,7 +184,7 @@ async function rescueSources(
   const keptSince = Math.min(...manifests.map((each) => each?.followed?.keptSince ?? 0))
   if (until !== undefined && manifests.length > 0 && until < keptSince)
     warn(
-      `The backup has replaced values and wraps only since ${new Date(keptSince).toISOString()}. If the restore needs older ones, it fails.`,
+      `The backup has replaced values and wraps only since ${new Date(keptSince).toISOString()}. If the restore needs older ones, it names the gap.`,
     )
   // The backup point of many logs, and the end of a survivor, can be older than the copy.
   const isCurrent = ({ followed, rescued, logs }: Manifest): boolean =>

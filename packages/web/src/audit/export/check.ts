@@ -9,7 +9,7 @@ import type { AuditRequest, Progress } from '../thread-api.ts'
 import { EventTable } from '../viewer/event-table.ts'
 import type { ViewerLimits } from '../viewer/limits.ts'
 
-export interface ExportRequest extends Omit<AuditRequest, 'filesOnly'> {
+export interface ExportRequest extends Omit<AuditRequest, 'filesOnly' | 'acceptedLosses'> {
   readonly file: Blob
   readonly demands: Omit<ExportDemands, 'trustPolicy'>
 }

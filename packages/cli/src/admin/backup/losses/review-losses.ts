@@ -38,8 +38,9 @@ export async function reviewLosses(folder: string, found: Found, options: Review
   )
   const accepted = new Set(lostValues.length > 0 ? await acceptedOf?.({ ...found, lostValues }) : [])
   const open = lostValues.filter((position) => !accepted.has(position)).map(parsePosition)
-  if (!open.every(({ origin, leaf }) => wasReadEarlier(origin, leaf))) throw new UnsettledLoss()
   if (open.length > 0) {
+    // One certain loss decides, so that a replica cannot delay the choice of another by zeroing its newest values too.
+    if (!open.some(({ origin, leaf }) => wasReadEarlier(origin, leaf))) throw new UnsettledLoss()
     const problems = open.map(({ origin, leaf, command }) => {
       const generation = origin.split('/').at(-1)
       const message = `The value at ${origin}#${leaf}.${command} is missing, and no erasure or retention explains that.`

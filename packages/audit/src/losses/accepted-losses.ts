@@ -2,10 +2,10 @@
  * The lost values past which an audit continues. Only its user can name them: the log says nothing about a loss, so a host that
  * could name them could remove any value.
  */
-import { commandsWith, withBestBodies, verifyLeaf } from '@cipherlog/format'
-import type { Remarks } from './report.ts'
-import { unlessInvalid } from './rescue/trail-copy.ts'
-import type { TrailLeaf } from './trail-leaves.ts'
+import { DecodeError } from '@cipherlog/core'
+import { commandsWith, verifyLeaf, withBestBodies } from '@cipherlog/format'
+import type { Remarks } from '../report.ts'
+import type { TrailLeaf } from '../trail-leaves.ts'
 
 export const lossRemedy = (position: string): string =>
   `Repair it from another node or an older backup. If no copy has it, an audit or a test of a backup continues with \`--accept-loss ${position}\`, or with the option \`acceptedLosses\`.`
@@ -41,11 +41,16 @@ export class AcceptedLosses {
   withoutRemains(origin: string, leaf: TrailLeaf): TrailLeaf {
     const { index, record: entry, signed, body } = leaf
     if (body === undefined || !this.#leaves.has(`${origin}#${index}`)) return leaf
-    // The check of the leaf reports whatever else is wrong with it.
-    const verified = unlessInvalid(() => verifyLeaf({ entry, signed, body }, 'proven'))
-    const damaged = commandsWith(verified?.bodies ?? [], 'damaged')
-    const isAccepted = damaged.every((command) => this.#positions.has(`${origin}#${index}.${command}`))
-    return damaged.length > 0 && isAccepted ? { ...leaf, body: withBestBodies(verified!, [body]).body } : leaf
+    try {
+      const verified = verifyLeaf({ entry, signed, body }, 'proven')
+      const damaged = commandsWith(verified.bodies, 'damaged')
+      const isAccepted = damaged.every((command) => this.#positions.has(`${origin}#${index}.${command}`))
+      return damaged.length > 0 && isAccepted ? { ...leaf, body: withBestBodies(verified, [body]).body } : leaf
+    } catch (error) {
+      // The check of the leaf reports whatever else is wrong with it.
+      if (error instanceof DecodeError) return leaf
+      throw error
+    }
   }
 
   reportUnused(remarks: Remarks): void {
