@@ -2,37 +2,15 @@
  * The worst day, on real processes: after a year of rotations, a backup and a revocation, all nodes and keyrings are lost.
  * The `sh` blocks of docs/operating/recovery-kit.md run word for word, and bring the cluster back from the kit and the backup.
  */
-import { execFile } from 'node:child_process'
 import { cp, mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
-import { promisify } from 'node:util'
-import { run } from '@cipherlog/cli'
+import { join } from 'node:path'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, onTestFinished, test } from 'vitest'
-import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { root } from '../../scripts/pack/entries.ts'
+import { machineAt } from '../support/manual-machine.ts'
 import { codeBlocksOf } from '../support/manual.ts'
 import { quickenKeyring } from '../support/quick-keyring.ts'
-
-/** A machine with a working folder, and a passphrase for its keyring. */
-function machineAt(folder: string, passphrase: string) {
-  const env = { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_KIT_PASSPHRASE: 'in the safe' }
-  const directory = join(folder, '.cipherlog')
-  const PATH = [dirname(process.execPath), join(root, 'node_modules/.bin'), process.env['PATH']].join(':')
-  return {
-    directory,
-    shell: async (script: string) =>
-      (await promisify(execFile)('sh', ['-ec', script], { cwd: folder, env: { ...process.env, PATH, ...env } })).stdout,
-    async cipherlog(...args: readonly string[]): Promise<string> {
-      const io = testIo(env)
-      expect([args, await run(['--dir', directory, ...args], io), io.err()]).toEqual([args, 0, expect.anything()])
-      return io.out().trimEnd()
-    },
-    stop: () => run(['--dir', directory, 'down'], testIo(env)),
-  }
-}
 
 test('a kit and a backup bring back all data, and a revoked client stays out', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-worst-day-'))
