@@ -352,7 +352,7 @@ export class Cipherlog {
       const message = `${namespace} holds the indexes of ${indexes.namespace}, and has no values of its own; use ${indexes.namespace}.`
       throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
     }
-    return new Kv<T>(namespace, this.#reader, this.#writer, options)
+    return new Kv<T>(namespace, this.#reader, this.#writer, options, this.#log)
   }
 
   /**

@@ -1,14 +1,14 @@
-/** Exports with proofs, and their audit by an outsider. */
+/** Exports with proofs, their audit by an outsider, and exports of a past time. */
 import assert from 'node:assert/strict'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Cipherlog } from '@cipherlog/client'
+import type { Cipherlog, MissingValue, PastValue } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
 import { partitionedAppendsSince } from '@cipherlog/registry'
-import type { Write } from '../model.ts'
+import type { Command, Write } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { backUp } from './backups.ts'
-import { by, logNamespaces, oneOf, operation } from './operation.ts'
+import { by, kvNamespaces, logNamespaces, oneOf, operation } from './operation.ts'
 import { isOwed } from './reads.ts'
 
 /** Without a partition, all are exported. */
@@ -25,6 +25,7 @@ export const exporting = {
     3,
     { by, namespace: oneOf('events', ...logNamespaces), partition: oneOf('acme', 'acme', 'zenith', undefined) },
     async (scene, step) => {
+      for (const namespace of kvNamespaces) await exportAtTimes(scene, await scene.handle('veteran'), namespace)
       const audit = await provenExport(scene, await scene.handle(step.by), step)
       // A node need not have every log, but a backup does.
       if (scene.cluster.shape.nodes === 1 && !scene.taken.includes('addNode')) {
@@ -34,6 +35,46 @@ export const exporting = {
       await audit(scene.kept.backups.at(-1)!.path)
     },
   ),
+}
+
+/** Compares a `kv` namespace with the model, just after its middle write and just after its last one. */
+async function exportAtTimes({ model }: Scene, log: Cipherlog, namespace: string): Promise<void> {
+  // The model knows only hours, so the log gives the times. A transaction counts from its first part.
+  const [times, starts] = [new Map<string, { logTime: number; id: string }>(), new Map<string, number>()]
+  for await (const entry of log.watch({ namespace, caughtUp: true })) {
+    if (entry.caughtUp) break
+    const { position, logTime, transaction: id = position } = entry
+    times.set(position, { logTime, id })
+    starts.set(id, Math.min(logTime, starts.get(id) ?? Infinity))
+  }
+  const timeOf = ({ position }: Command): number => starts.get(times.get(position)!.id)!
+  const commands = model.stored.commands.filter((each) => each.namespace === namespace)
+  for (const moment of commands.length === 0 ? [] : [commands[commands.length >> 1]!, commands.at(-1)!]) {
+    const until = timeOf(moment) + 1
+    const [values, missing]: [PastValue[], MissingValue[]] = [[], []]
+    const options = { allPartitions: true, onMissing: (each: MissingValue) => missing.push(each) }
+    for await (const value of log.kv(namespace).listAt(until, options)) values.push(value)
+    const present = commands.filter(
+      (each) =>
+        each.op === 'put' &&
+        moment.hour < (each.expiresAt ?? Infinity) &&
+        model.versions(each).findLast((version) => timeOf(version) < until) === each,
+    )
+    const isAmong = (all: readonly { position: string }[], { position }: Command): boolean =>
+      all.some((each) => each.position === position)
+    const factsOf = (all: readonly (PastValue | Command)[]) =>
+      all
+        .map(({ position, partition, name, value }) => ({ position, partition, name, value }))
+        .toSorted((a, b) => a.position.localeCompare(b.position))
+    const expected = present.filter((each) => isOwed(each) || (!each.isErased && !isAmong(missing, each)))
+    assert.deepEqual(factsOf(values), factsOf(expected), 'an export at a time')
+    for (const { position, reason } of missing) {
+      const command = commands.find((each) => each.position === position)!
+      // The export cannot tell that an erased value was replaced under a later name key, if its successor is erased too.
+      const isExcused = !isOwed(command) && (command.isErased || present.includes(command))
+      assert.ok(isExcused && reason !== 'unreadable', `an export at a time calls ${position} missing (${reason})`)
+    }
+  }
 }
 
 /**

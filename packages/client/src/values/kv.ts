@@ -8,7 +8,7 @@ import type { Indexes } from '../indexes/indexes.ts'
 import type { StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
-import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
+import { eachWithDeadline, withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import { valueAt, versionsOf, historyOptionKinds, type HistoryOptions, type Version } from '../read/key-history.ts'
 import { ListedNames } from '../read/list-cursor.ts'
@@ -31,6 +31,9 @@ import {
 } from '../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
+import type { LogContext } from '../watch/log-entry.ts'
+import { millisecondsOf, type Moment } from '../watch/log-time.ts'
+import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
 import type { Done } from '../write/done.ts'
 import { subjectAndExpiryAfter, updateOptionKinds, type UpdateOptions } from '../write/update-options.ts'
 import type { WriteCallOptions, WriteTarget } from '../write/write.ts'
@@ -118,6 +121,12 @@ const findOneOptionKinds: OptionKinds<Omit<FindOptions, 'after' | 'limit'>> = {
 
 const findOptionKinds: OptionKinds<FindOptions> = { ...findOneOptionKinds, after: ['string'], limit: ['number'] }
 
+const listAtOptionKinds: OptionKinds<ListAtOptions> = {
+  ...callOptionKinds,
+  allPartitions: ['boolean'],
+  onMissing: ['function'],
+}
+
 type KvOperation = 'put' | 'delete' | 'check'
 
 /** The options of a write, with the look-up of a deletion's subject if they name none. */
@@ -139,8 +148,11 @@ export class Kv<T = Value> {
   readonly partition: string | undefined
   readonly #reader: Reader
   readonly #writer: Writer
+  /** Only the internal handles for the entries of indexes lack it. */
+  readonly #log: LogContext | undefined
 
-  constructor(namespace: string, reader: Reader, writer: Writer, { partition }: KvOptions = {}) {
+  constructor(namespace: string, reader: Reader, writer: Writer, { partition }: KvOptions = {}, log?: LogContext) {
+    this.#log = log
     this.namespace = namespace
     this.partition = partition === undefined ? undefined : checkedPartition(partition)
     this.#reader = reader
@@ -234,6 +246,26 @@ export class Kv<T = Value> {
     return readRunsWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
       listRuns(context, this, options, { after: last?.cursor ?? options.after, limit }, listed),
     ) as AsyncGenerator<Listed<T>>
+  }
+
+  /**
+   * Yields the names with the values that they had just before a log time, in the order in which those were written. Each
+   * value is proven, and so is that none is left out. The call reads the namespace's whole history, and keeps a few hundred
+   * bytes for each name in memory. Discard the values if the iteration throws.
+   * @param options.timeoutMs - the time to wait for each value. Default: no limit, as long as a replica answers.
+   * @throws CipherlogError `ERR_EXPORT_INCOMPLETE` after the last value if others of that time are no longer kept or cannot be
+   *   opened, unless there is `onMissing`; `ERR_EXPORT_RANGE` for a time in the future; otherwise as a proven `watch`.
+   */
+  listAt(time: Moment, options: ListAtOptions = {}): AsyncGenerator<PastValue<T>> {
+    checkOptions('listAt', options, listAtOptionKinds)
+    if (options.allPartitions === true && this.partition !== undefined)
+      throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
+    const [log, until] = [this.#log!, millisecondsOf('the time', time)]
+    const scope = { namespace: this.namespace, partition: this.partition }
+    return eachWithDeadline(log.clock, options, async function* (left) {
+      const { pastValues } = await import('../watch/proven/past-values.ts')
+      yield* pastValues(log, scope, until, options, left)
+    }) as AsyncGenerator<PastValue<T>>
   }
 
   /** Returns one page of {@link Kv.list}. `limit` defaults to 256. */

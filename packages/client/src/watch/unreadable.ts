@@ -4,6 +4,8 @@ import { keyEnds } from '@cipherlog/format/key-rules'
 import type { Registry } from '@cipherlog/registry'
 import { findSecret } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
+import { valueText } from '../verify/disclosure/disclosure-text.ts'
+import { describeRecord } from '../verify/export-lines.ts'
 
 /** The last of them is the fault of a replica that serves no body. */
 const problemsOfReader = new Set(['ERR_KEY_MISSING', 'ERR_POLICY_READ', 'ERR_DECODE_BODY'])
@@ -31,4 +33,35 @@ export async function hasEveryKey(
   return true
 }
 
-export { describeRecord } from '../verify/export-lines.ts'
+/** A value that a namespace had at a time, and that a list of that time lacks. */
+export interface MissingValue {
+  readonly position: string
+  /** The log time of the put, in milliseconds since 1970. */
+  readonly logTime: number
+  /** The client that wrote the value, 16 bytes. */
+  readonly client: Uint8Array
+  /** A name is sealed with its value. So it is known only if a later write of that name opens, or the namespace is ordered. */
+  readonly name?: string
+  readonly partition?: string
+  /** The value was erased, dropped by the namespace's retention, or lost by all replicas; or this client cannot open it. */
+  readonly reason: 'erased' | 'retention' | 'lost' | 'unreadable'
+  /** The code of the error, as in an entry of a watch. */
+  readonly problem: string
+}
+
+export function describeMissing(missing: MissingValue): string {
+  const { name, partition, reason, problem } = missing
+  const why = {
+    erased: 'is erased',
+    retention: 'is past its retention',
+    lost: 'is lost',
+    unreadable: `does not open (${problem})`,
+  }
+  const named =
+    name === undefined
+      ? ''
+      : ` under the name ${valueText(name)}${partition === undefined ? '' : ` in ${valueText(partition)}`}`
+  return `${describeRecord(missing)}${named}, ${why[reason]}`
+}
+
+export { describeRecord }

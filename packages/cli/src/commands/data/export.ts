@@ -5,7 +5,9 @@ import { pipeline } from 'node:stream/promises'
 import type {
   Cipherlog,
   CounterReading,
-  Kv,
+  Listed,
+  MissingValue,
+  PastValue,
   UnreadableSum,
   UnreadableValue,
   Warning,
@@ -16,7 +18,7 @@ import { CipherlogError, counted } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { acceptLossHelp, longLosses, shortPosition } from '../../arguments/positions.ts'
-import { parsePeriod } from '../../arguments/units.ts'
+import { parseMoment, parsePeriod } from '../../arguments/units.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { asUsageError, UsageError } from '../../exit-codes.ts'
@@ -55,6 +57,8 @@ interface Found {
   /** The cursor after the last record of a log. A position alone would leave out the partitions of other groups. */
   last: string | undefined
   hasFiles?: boolean
+  /** The values of a past time that the export lacks. Undefined unless a kv is exported at a time. */
+  missing?: MissingValue[]
 }
 
 /** @param found - is filled while the rows are read. @param until - the last position that is read. */
@@ -77,11 +81,14 @@ export function addExport(program: CliCommand): void {
     .option('--out <file>', 'write to this new file; default: standard output')
     .option('--after <position>', 'log: only records after this position, where an earlier export ended')
     .option('--since <time>', 'log: start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
-    .option('--until <time>', 'log: stop before this time, or after this position')
+    .option(
+      '--until <time>',
+      'log: stop before this time, or after this position; kv: write the values as they were at this time',
+    )
     .option('--proof', 'log: write JSON Lines that `audit export` can verify to be complete')
     .option(
       '--skip-unreadable',
-      'leave out records that this client cannot open, instead of failing; with --proof, list those that nobody can open',
+      'leave out records that this client cannot open, or values of --until that are no longer kept, instead of failing; with --proof, list those that nobody can open',
     )
     .option('--accept-loss <position>', `with --proof: ${acceptLossHelp}`, collect)
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
@@ -102,7 +109,10 @@ export function addExport(program: CliCommand): void {
       }
       const { withBundleStore } = await import('../../export/bundle-store.ts')
       const found = await withBundleStore((bundleStore) => withReadOnlyLog(context, write, { bundleStore }))
-      const { records, last, erased } = found
+      const { records, last, erased, missing } = found
+      const { describeMissing } = await import('@cipherlog/client/watch/unreadable')
+      for (const each of missing ?? []) context.output.warn(`The export is not complete: ${describeMissing(each)}.`)
+      const lacking = missing?.length ? `, and ${counted(missing.length, 'value')} of that time left out` : ''
       const unreadable = found.unreadable.count
       if (unreadable > 0) {
         context.output.warn(
@@ -114,11 +124,11 @@ export function addExport(program: CliCommand): void {
       }
       if (out !== undefined) {
         context.output.result(
-          { file: out, records, unreadable, erased, last },
-          `${counted(records, 'record')} written to ${out}`,
+          { file: out, records, unreadable, erased, last, missing },
+          `${counted(records, 'record')} written to ${out}${lacking}`,
         )
       }
-      if (records + unreadable + (erased ?? 0) === 0) warnOfEmptyPartition(context, options)
+      if (records + unreadable + (erased ?? missing?.length ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (found.hasFiles === true) {
         context.output.note(
           'The export has records of files, which `cipherlog import` does not take. Copy files with `cipherlog files get`.',
@@ -215,8 +225,10 @@ async function rowsOf(
     throw new UsageError('--partition is for a log or a kv.')
   if ((machine === 'counter' || machine === 'kv') && options.tag !== undefined)
     throw new UsageError('--tag is for a log.')
-  if ((machine === 'counter' || machine === 'kv') && (after ?? since ?? until) !== undefined)
-    throw new UsageError(`--after, --since and --until are for logs. A ${machine} is exported as it is now.`)
+  if (machine === 'counter' && (after ?? since ?? until) !== undefined)
+    throw new UsageError('--after, --since and --until are for logs. A counter is exported as it is now.')
+  if (machine === 'kv' && (after ?? since) !== undefined)
+    throw new UsageError('--after and --since are for logs. A kv is exported as it is now, or as it was at --until.')
   if (after !== undefined && since !== undefined) throw new UsageError('Choose one of --after and --since.')
   if (machine === 'counter') {
     if (cell.length === 0 && cells === undefined) return (found) => allSums(log, namespace, decimals, found, warn)
@@ -224,7 +236,15 @@ async function rowsOf(
     return (found) => sums(log, namespace, [...names], decimals, found)
   }
   if (machine === 'kv') {
-    return (found) => values(kvOf(log, namespace, options), options.partition === undefined, found)
+    const [kv, allPartitions] = [kvOf(log, namespace, options), options.partition === undefined]
+    const time = until === undefined ? undefined : parseMoment(until, Date.now())
+    return (found) => {
+      if (time === undefined)
+        return values(kv.list({ onProblem: problemsTo(found), allPartitions }), allPartitions, found)
+      const missing = (found.missing = new Array<MissingValue>())
+      const onMissing = options.skipUnreadable === true ? (each: MissingValue) => missing.push(each) : undefined
+      return values(kv.listAt(time, { onMissing, allPartitions, signal }), allPartitions, found)
+    }
   }
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
@@ -235,8 +255,12 @@ async function rowsOf(
 /** Makes a pass fail at its end unless it has yielded every record that is not erased. */
 function complete(read: ReadRows, { skipUnreadable }: ExportOptions, signal: AbortSignal): ReadRows {
   return async function* (found, until) {
-    yield* read(found, until)
-    // An iteration that was stopped ends as if there were no more.
+    try {
+      yield* read(found, until)
+    } catch (error) {
+      if (!signal.aborted) throw error
+    }
+    // An iteration that was stopped can end as if there were no more.
     if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
     const { records, unreadable } = found
     if (unreadable.count > 0 && skipUnreadable !== true) throw unreadable.error(records)
@@ -289,15 +313,19 @@ async function* records(
   else found.unreadable.add(firstWithheld, withheld)
 }
 
-/** The export of one partition does not name it, so that an import can put its values anywhere. */
-async function* values(kv: Kv, allPartitions: boolean, found: Found): AsyncGenerator<ExportedFields> {
-  const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
-  const onProblem = ({ position, client, error }: UnreadableValue): void =>
+const problemsTo =
+  (found: Found) =>
+  ({ position, client, error }: UnreadableValue): void =>
     found.unreadable.add({ position, client, problem: error.code })
-  for await (const { name, position, value, partition, expiresAt, subjectId } of kv.list({
-    onProblem,
-    allPartitions,
-  })) {
+
+/** The export of one partition does not name it, so that an import can put its values anywhere. */
+async function* values(
+  listed: AsyncIterable<Listed | PastValue>,
+  allPartitions: boolean,
+  found: Found,
+): AsyncGenerator<ExportedFields> {
+  const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
+  for await (const { name, position, value, partition, expiresAt, subjectId } of listed) {
     found.records++
     found.hasFiles ||= isPartitionOfFiles(partition ?? '')
     yield exportedFields(
@@ -368,6 +396,7 @@ async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
   if (columns.size > 0) yield* tableOf(columns, rows(found, first.last))
   // The second pass ends at the last record, so it may not meet all that are left out.
   if (first.unreadable.count > found.unreadable.count) found.unreadable = first.unreadable
+  if (columns.size === 0 && first.missing !== undefined) found.missing = first.missing
   found.erased = first.erased === undefined ? undefined : Math.max(found.erased ?? 0, first.erased)
 }
 

@@ -153,20 +153,13 @@ export class GoneBodies {
     return hasErasure && isBodyGone(judgeBody(head, { ...facts, isErased: await this.#isEnvelopeErased(head) }))
   }
 
-  async #isEnvelopeErased({ envelope, namespace, key }: CommandHead): Promise<boolean> {
-    if (envelope === undefined) return false
-    const id = toHex(envelope)
+  async #isEnvelopeErased(head: CommandHead): Promise<boolean> {
+    if (head.envelope === undefined) return false
+    const id = toHex(head.envelope)
     if (this.#erasedEnvelopes.get(id)) return true
-    try {
-      return await this.#whole.view.logs.reading(
-        () => routingKeyOf(namespace, key),
-        (log) => new EnvelopeFetcher(log).fetchFor(envelope, undefined, () => false),
-      )
-    } catch (error) {
-      if (!isErasure(error)) throw error
-      this.#erasedEnvelopes.set(id, true)
-      return true
-    }
+    const isErased = await isEnvelopeErased(this.#whole.view, head)
+    if (isErased) this.#erasedEnvelopes.set(id, true)
+    return isErased
   }
 
   /** A search that the reader has passed explains nothing more, so it is dropped. */
@@ -229,6 +222,19 @@ export class GoneBodies {
     for (const { namespace, key, command = 0 } of partitions)
       search.erased.set(partitionName(namespace, key), { generation, leaf, command })
     for (const { keyset } of subjects) this.#keysetsWithErasure.add(toHex(keyset!))
+  }
+}
+
+/** Whether a quorum calls the envelope of a sealed command erased. */
+export async function isEnvelopeErased({ logs }: LogContext['view'], { envelope, namespace, key }: CommandHead) {
+  try {
+    return await logs.reading(
+      () => routingKeyOf(namespace, key),
+      (log) => new EnvelopeFetcher(log).fetchFor(envelope!, undefined, () => false),
+    )
+  } catch (error) {
+    if (isErasure(error)) return true
+    throw error
   }
 }
 

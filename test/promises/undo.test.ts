@@ -1,0 +1,107 @@
+/** The commands and the program of docs/operating/undo.md run word for word, apart from their times and the name of a backup. */
+import { existsSync } from 'node:fs'
+import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { run } from '@cipherlog/cli'
+import { Cipherlog, inMemory } from '@cipherlog/client'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { machineAt } from '../support/manual-machine.ts'
+import { codeBlocksOf, linkPackage } from '../support/manual.ts'
+import { quickenKeyring } from '../support/quick-keyring.ts'
+
+const passphrase = 'of the tests'
+const blocks = (await codeBlocksOf('docs/operating/undo.md')).map(({ code }) => code)
+const [exportBefore, importBefore, program, runProgram, separate, importTenant] = blocks
+const folder = await mkdtemp(join(tmpdir(), 'cipherlog-undo-'))
+const machine = machineAt(folder, passphrase)
+let log: Cipherlog
+
+beforeAll(async () => {
+  await machine.cipherlog(
+    'init',
+    '--mode',
+    'production',
+    '--name',
+    'example.test/undo',
+    '--nodes',
+    '1',
+    '--base-port',
+    '0',
+  )
+  await quickenKeyring(machine.directory, passphrase)
+  await machine.cipherlog('up', '--detach')
+  await machine.cipherlog('namespaces', 'create', 'orders', '--machine', 'kv')
+  await machine.cipherlog('namespaces', 'create', 'events', '--machine', 'log')
+  log = await Cipherlog.open(machine.directory, { passphrase, memory: inMemory() })
+})
+afterAll(async () => {
+  await log?.close()
+  await machine.stop()
+  if (existsSync(join(folder, 'separate'))) await run(['--dir', join(folder, 'separate'), 'down'], testIo())
+  await rm(folder, { recursive: true, force: true })
+})
+
+async function now(): Promise<string> {
+  await sleep(20)
+  return sleep(20, new Date().toISOString())
+}
+
+async function orders(partition?: string): Promise<Record<string, unknown>> {
+  const found: Record<string, unknown> = {}
+  for await (const { name, value } of log.kv('orders', { partition }).list()) found[name] = value
+  return found
+}
+
+test('a bad import is undone: changed names get their values back, and added names are deleted', async () => {
+  const due = new Date('2027-01-01')
+  await log.kv('orders').put('ruined', { due }, { subject: 'ada', expiresIn: '30d' })
+  await log.kv('orders').put('repaired', { total: 2 })
+  await log.kv('orders', { partition: 'zenith' }).put('ruined', { total: 3 })
+  const ruined = await log.kv('orders').get('ruined')
+  await log.kv('orders').put('brief', { total: 5 }, { expiresIn: '2s' })
+  const began = await now()
+  await writeFile(join(folder, 'bad.csv'), 'id,total\nruined,0\nrepaired,0\nbrief,0\nadded,0\n')
+  for (const words of [[], ['--partition', 'zenith']])
+    await machine.cipherlog('import', 'orders', join(folder, 'bad.csv'), '--name-field', 'id', ...words)
+  const ended = await now()
+  await log.kv('orders').put('repaired', { total: 20 })
+  await log.kv('orders').put('later', { total: 4 })
+
+  // The old value of `brief` has expired by the time at which the program writes it again.
+  await sleep(2000)
+  await linkPackage(folder)
+  await writeFile(join(folder, 'undo.js'), program!)
+  const printed = await machine.shell(runProgram!.replace(/2026.*/, `${began} ${ended}`))
+  expect(printed).toBe('repaired has changed since the import, and stays\n')
+  expect(await orders()).toEqual({ ruined: { due }, repaired: { total: 20 }, later: { total: 4 } })
+  expect(await orders('zenith')).toEqual({ ruined: { total: 3 } })
+  const { subjectId, expiresAt } = ruined!
+  expect(await log.kv('orders').get('ruined')).toMatchObject({ subjectId, expiresAt })
+
+  await machine.shell(exportBefore!.replace('2026-12-24T18:00', began) + importBefore)
+  expect(await orders()).toEqual({ ruined: { due: due.toISOString() }, repaired: { total: 2 }, later: { total: 4 } })
+})
+
+test('an erased tenant returns from an older backup, and nothing else that was erased does', async () => {
+  await log.kv('orders', { partition: 'acme' }).put('first', { total: 1 }, { subject: 'noor' })
+  await log.log('events', { partition: 'acme' }).append({ action: 'login' }, { tags: { actor: 'noor' } })
+  await log.kv('orders', { partition: 'left' }).put('first', { total: 2 })
+  await machine.shell('cipherlog kit create olga.kit')
+  await machine.cipherlog('backup', join(folder, 'backups'), '--keep', '14')
+  const older = (await readdir(join(folder, 'backups'))).find((name) => /^\d/.test(name))!
+  for (const partition of ['acme', 'left']) await log.erasePartition(partition, { namespaces: ['orders', 'events'] })
+  // The name of a backup has whole seconds.
+  await sleep(1000)
+  await machine.cipherlog('backup', join(folder, 'backups'), '--keep', '14')
+  expect(await orders('acme')).toEqual({})
+
+  await machine.shell(separate!.replace('2026-12-20T03-31-55Z', older) + importTenant)
+  expect([await orders('acme'), await orders('left')]).toEqual([{ first: { total: 1 } }, {}])
+  const { entries } = await log.log('events', { partition: 'acme' }).read({ tags: { actor: 'noor' } })
+  expect(entries.flatMap(({ value }) => value ?? [])).toEqual([{ action: 'login' }])
+  await log.eraseSubject('noor')
+  expect(await orders('acme')).toEqual({})
+})
