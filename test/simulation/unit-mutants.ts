@@ -289,4 +289,23 @@ const interimMutants: readonly UnitMutant[] = [
   ),
 ]
 
-export const unitMutants: readonly UnitMutant[] = [...sdkMutants, ...nodeMutants, ...trustMutants, ...interimMutants]
+const audit = mutantsOf('audit')
+const planner = 'rescue/repeats/plan-repeats'
+
+const restoreMutants = [
+  audit(
+    'unknown-log-counts-as-newer',
+    [planner, 'time === undefined ? undefined : time + 1', 'undefined'],
+    planner,
+    'exactly the values',
+  ),
+  audit('root-log-precedes-no-group', [planner, 'this.#roots.has(log) || ', ''], planner, 'exactly the values'),
+]
+
+export const unitMutants: readonly UnitMutant[] = [
+  ...sdkMutants,
+  ...nodeMutants,
+  ...trustMutants,
+  ...interimMutants,
+  ...restoreMutants,
+]

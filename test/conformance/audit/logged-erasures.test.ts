@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { trailFiles } from '@cipherlog/audit'
-import { encode, toHex, utf8 } from '@cipherlog/core'
+import { emptyBytes, encode, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, erasuresOf, suites } from '@cipherlog/format'
 import { loggedChanges, loggedErasures } from '@cipherlog/storage'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
@@ -101,9 +101,9 @@ async function publishedErasures() {
   /** Searches three nodes, as the restore of a backup from before the erasures does. */
   const search = async (...edits: Edit[]) => {
     for (const node of [1, 2, 3]) await store(node, edits[node % edits.length]!)
-    const endOf = (log: string): number => (log === origin ? from : 0)
-    const lost = await lostChanges(folder, endOf, driver.ledger, { onUnknownErasures: () => Promise.resolve() })
-    return { ...lost, erased: [...new Set(lost.erasures.map(({ position }) => position!.leaf))].sort((a, b) => a - b) }
+    const log = { origin, range: { from: emptyBytes }, predecessors: [], held: from, logTime: 0 }
+    const lost = await lostChanges(folder, { logs: [log], serving: [origin], erasures: [] }, driver.ledger, {})
+    return { ...lost, erased: lost.repeats.map(({ erasure }) => erasure.position!.leaf).sort((a, b) => a - b) }
   }
   return { from, last, origin, leaves: driver.leaves, files, search }
 }

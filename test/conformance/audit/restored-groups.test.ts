@@ -165,8 +165,15 @@ test('a restored group holds nothing that was erased since, even if that needs s
     })
     const { entries } = root.ledger.directory!
     const policy = { ...trustPolicy, cluster: cluster.id }
-    const erasedAfter = () => Promise.resolve({ erasures: [nameOf('a'), ...others, nameOf('c')], warnings: [] })
-    const target = { copy, tables: memoryTables, trustPolicy: policy, peerId: idOf('r1'), isBackup: false, erasedAfter }
+    const findErasures = () => Promise.resolve({ found: [nameOf('a'), ...others, nameOf('c')], warnings: [] })
+    const target = {
+      copy,
+      tables: memoryTables,
+      trustPolicy: policy,
+      peerId: idOf('r1'),
+      isBackup: false,
+      findErasures,
+    }
     const order = { change: { type: 'move', comes: idOf('r1') } }
     const moving = { ...entries[1]!, order } as (typeof entries)[number]
     await expect(rebuildGroup(moving, entries, { ...target, isBackup: true })).rejects.toThrow(

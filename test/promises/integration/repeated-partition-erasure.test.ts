@@ -110,10 +110,10 @@ test('a second call waits for the groups in which only the first has erased part
   expect(originsOf(ofFile)).toEqual(expect.arrayContaining(originsOf(first)))
 })
 
-test('a dry run warns of the partitions for which the restore has no room', async () => {
+test('a dry run warns of the partitions for which the list of the restore has no room', async () => {
   const lines = Array.from({ length: 20_000 }, (_, i) => `partition plans ${String(i).padStart(32, '0')}\n`)
   await writeFile(beside('many'), lines.join(''))
   await cipherlog('down')
   const result = await cipherlog(`--json restore ${beside('saved')} --erasures ${beside('many')} --dry-run`)
-  expect(result).toMatch(/erased data would return, because the restore has no room for [\d,]+ erasures/)
+  expect(result).toMatch(/no room for [\d,]+ erased partitions. Their data stays erased/)
 })

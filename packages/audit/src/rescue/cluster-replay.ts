@@ -27,7 +27,7 @@ import { inheritance } from '../groups/group-trails.ts'
 import { kindOf } from '../leaf-check.ts'
 import { attestationIn, type Attestation, type OlderGeneration } from '../replay-leaf.ts'
 import { TableList, TableMap } from '../store/tables.ts'
-import { erasedByList, erasedInLeaf, RescuedErasures } from './erasures.ts'
+import { erasedInLeaf } from './erasures.ts'
 import type { BaseChoice, ChosenBase } from './bases/base-choice.ts'
 import { ProvenLeaves } from './bases/proven-leaves.ts'
 import { beginSkipped, chooseLogs, type BegunLog } from './bases/skipped-logs.ts'
@@ -40,6 +40,7 @@ import {
   type TrailEnd,
   type TrailSink,
 } from './rebuilt-log.ts'
+import type { Erasure } from './repeats/erasure.ts'
 import { unusable } from './sources.ts'
 import { checkpointIn } from './trail-copy.ts'
 import { RescuedTransactions } from './transactions.ts'
@@ -66,7 +67,8 @@ export class ClusterReplay {
   /** The SHA-256 of each envelope's wraps, by its id, in hex. A faulty writer may have sent each group other wraps. */
   readonly wrapDigests: TableMap<string[]>
   readonly transactions: RescuedTransactions
-  readonly erasures = new RescuedErasures()
+  /** The commands of this generation that erase a subject. Another group may lack its part of the same call. */
+  readonly erasedSubjects: Erasure[] = []
   /** The namespaces in which a `settle` leaf of this generation erases a partition. */
   readonly partitionsErasedIn = new Set<string>()
   readonly values: LostValues
@@ -238,7 +240,6 @@ export class ClusterReplay {
       )
       if (next === undefined) {
         if (log.base !== undefined) this.#checkEventsOfBase(log)
-        if (erasures !== undefined) this.erasures.see(log, erasedByList(erasures, registry), start.startedAt, true)
         if (entry?.recorded !== undefined) log.checkCosigned(entry.recorded, 'the root log')
       }
       waiting.push(...(replacement === undefined ? log.ledger.successors : [replacement]).map(startOf))
@@ -319,7 +320,8 @@ export class ClusterReplay {
     if (bundle === undefined) return
     // The root log lacks the newest key events of a group until it has caught up.
     const { registry } = (log instanceof RebuiltLog ? log : this.root).ledger
-    this.erasures.see(log, erasedInLeaf(leaf, registry), logTime)
+    for (const erasure of erasedInLeaf(leaf, { origin: log.name.origin, leaf: leafIndex }, registry))
+      if (erasure.subject !== undefined) this.erasedSubjects.push(erasure)
   }
 
   /** The log time at which the root log first recorded more leaves of a group than the sources hold. */

@@ -1,135 +1,167 @@
 /** Keeps erased data erased in a rescue: in groups that lag, and before the leaves that the rescue leaves out. */
-import { compareBytes, decode, fromHex, toHex } from '@cipherlog/core'
+import { decode, fromHex, toHex } from '@cipherlog/core'
 import {
   erasuresOf,
   leafKinds,
-  leafRecord,
   successorStart,
   suites,
   unsignedLeaf,
   type CommandBundle,
-  type ListedErasures,
   type VerifiedLeaf,
 } from '@cipherlog/format'
-import { settledItemsMax, type SettleLeaf } from '@cipherlog/format/rescue'
+import { settledItemsMax } from '@cipherlog/format/rescue'
+import type { Ledger } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { hasErasablePartitions, rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
+import { hasErasablePartitions, originOfGroup, rangeContains, routingKeyOf, type Registry } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
-import { precedes, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
-import { bundleIn, unlessInvalid, type TrailCopy } from './trail-copy.ts'
+import type { ClusterReplay } from './cluster-replay.ts'
+import type { RebuiltLog, TrailSink } from './rebuilt-log.ts'
+import { describeCopy, type CopiedLog, type Copy } from './repeats/copy.ts'
+import type { Erasure } from './repeats/erasure.ts'
+import { planRepeats, type Repeat } from './repeats/plan-repeats.ts'
+import { bundleIn, unlessInvalid } from './trail-copy.ts'
 
-type Erased = Pick<SettleLeaf, 'names' | 'subjects' | 'partitions'>
-
-/** A client erases a subject in all groups within this time, or its call fails. */
-const spreadMsMax = 60_000
-/** Erasures of one subject in two groups within this time belong to one call, in whichever order. */
-const sameCallMs = 1_000
-const keysetBytes = 16
-
-export class RescuedErasures {
-  /** By keyset and subject in hex: the log times of its erasures in each log. */
-  readonly #subjects = new Map<
-    string,
-    { readonly log: Lineage; readonly time: number; readonly isRepeated: boolean }[]
-  >()
-  readonly #later: (Erased & { readonly range: KeyRange | undefined })[] = []
-
-  /** @param isRepeated - the restore of a group has listed it, so it says nothing about other groups. */
-  see(log: Lineage, { subjects = [] }: Erased, time: number, isRepeated = false): void {
-    for (const subject of subjects) {
-      const name = subject.map(toHex).join('')
-      this.#subjects.set(name, [...(this.#subjects.get(name) ?? []), { log, time, isRepeated }])
-    }
-  }
-
-  /** Collects the erasures in the leaves of a copy that the rescue leaves out. */
-  async seeLeftOut(copy: TrailCopy, log: RebuiltLog | undefined, registry: Registry): Promise<void> {
-    const start = await copy.leaf(0)
-    const range = start && unlessInvalid(() => decode(successorStart, decode(unsignedLeaf, start.signed)[0]))
-    for await (const leaf of copy.leavesFrom(log?.held ?? 0)) {
-      const erased = unlessInvalid(() => erasedInLeaf(leaf.verified, registry))
-      if (erased?.names?.length || erased?.partitions?.length || erased?.subjects?.length)
-        this.#later.push({ ...erased, range })
-      if (log && erased?.subjects?.length && kindOf(leaf.record) === leafKinds.commandBundle) {
-        this.see(log, erased, decode(leafRecord, leaf.record).logTime)
-      }
-    }
-  }
-
-  /** Adds to a serving log the erasures that it lacks. @returns their number. */
-  async settle(log: RebuiltLog): Promise<number> {
-    const range = log.ledger.role.kept!
-    const later = this.#later.filter((each) => each.range === undefined || overlap(each.range, range))
-    const inRange = (kind: 'names' | 'partitions') =>
-      later
-        .flatMap((each) => each[kind] ?? [])
-        .filter(([namespace, key]) => rangeContains(range, routingKeyOf(namespace, key)))
-    const names = inRange('names')
-    // A namespace that was created later has nothing to erase, and must not raise the rules.
-    const partitions = inRange('partitions').filter(([name]) => {
-      const namespace = log.ledger.registry.namespace(name)
-      return namespace !== undefined && hasErasablePartitions(namespace)
-    })
-    const lacking = [...this.#subjects.keys()].filter((name) => this.#lacks(log, name))
-    const subjects = [
-      ...new Set([...later.flatMap((each) => each.subjects ?? []).map((each) => each.map(toHex).join('')), ...lacking]),
-    ].map((name): [Uint8Array, Uint8Array] => [
-      fromHex(name.slice(0, 2 * keysetBytes)),
-      fromHex(name.slice(2 * keysetBytes)),
-    ])
-    const { erasures: step } = settledItemsMax
-    for (let at = 0; at < names.length; at += step) await log.settle({ names: names.slice(at, at + step) })
-    for (let at = 0; at < subjects.length; at += step) await log.settle({ subjects: subjects.slice(at, at + step) })
-    for (let at = 0; at < partitions.length; at += step)
-      await log.settle({ partitions: partitions.slice(at, at + step) })
-    return names.length + subjects.length + partitions.length
-  }
-
-  /**
-   * Whether a log ends before an erasure of a subject that another group has. An erasure that it has must not be repeated,
-   * because the subject may have been written again. Clocks differ, so the numbers of recent erasures must differ too.
-   */
-  #lacks(log: RebuiltLog, subject: string): boolean {
-    const recent = this.#subjects.get(subject)!.filter(({ time }) => time >= log.ledger.logTime - 10 * spreadMsMax)
-    const own = recent.filter((each) => precedes(each.log, log))
-    return recent.some(({ log: other, time, isRepeated }) => {
-      if (isRepeated || precedes(other, log) || time < log.ledger.logTime - spreadMsMax) return false
-      const isMatched = own.some((each) => each.time >= time - sameCallMs)
-      return (
-        time > log.ledger.logTime + spreadMsMax ||
-        (!isMatched && recent.filter((each) => precedes(each.log, other)).length > own.length)
-      )
-    })
-  }
+/** What a rescue knows about erasures before it repeats any. */
+export interface FoundInRescue {
+  readonly copy: Copy
+  /** The erasures in the leaves that the rescue leaves out. */
+  readonly leftOut: readonly Erasure[]
+  readonly root: Ledger
+  /** The origins of the serving logs that get a tail in any case. */
+  readonly tails: ReadonlySet<string>
+  /** The length of the policy chain. */
+  readonly chainBytes: number
 }
 
-const overlap = (a: KeyRange, b: KeyRange): boolean =>
-  (a.to === undefined || compareBytes(b.from, a.to) < 0) && (b.to === undefined || compareBytes(a.from, b.to) < 0)
+/**
+ * Adds to each serving log the erasures that it lacks, and closes its batch. Those of the sources always go into `settle`
+ * leaves, because they explain the ciphertexts that the sources have overwritten.
+ * @returns their number.
+ */
+export async function settleErasures(
+  cluster: ClusterReplay,
+  findFurther?: (found: FoundInRescue) => Promise<readonly Repeat[]>,
+): Promise<number> {
+  const { root, serving } = cluster
+  const { erasures: leftOut, logs: unreached } = await findLeftOut(cluster)
+  const replayed = copyOf(cluster)
+  const copy = {
+    ...replayed,
+    logs: [...replayed.logs, ...unreached],
+    erasures: [...replayed.erasures, ...cluster.erasedSubjects],
+  }
+  const { repeats } = planRepeats(copy, { found: leftOut })
+  const tails = new Set([
+    ...serving.flatMap(({ name, published, end }) => (published?.size === end.treeSize ? [] : name.origin)),
+    ...repeats.flatMap((each) => (isApplicable(each.erasure, root.ledger.registry) ? each.logs : [])),
+  ])
+  const found = { copy, leftOut, root: root.ledger, tails, chainBytes: cluster.chains.get(root)!.length }
+  const all = [...repeats, ...((await findFurther?.(found)) ?? [])]
+  let count = 0
+  for (const log of serving) {
+    const lacking = all.flatMap(({ erasure, logs }) => (logs.includes(log.name.origin) ? erasure : []))
+    count += await settle(log, lacking, root.ledger.registry)
+    await log.close()
+  }
+  return count
+}
 
-export function erasedInLeaf(leaf: VerifiedLeaf, registry: Registry): Erased {
+/** The groups follow from the logs themselves, because the directory may be behind them, or ahead. */
+function copyOf({ root, logs, skipped, starts, serving, options }: ClusterReplay): Copy {
+  const groups = [
+    ...[...starts].map(([log, start]) => ({ log, start })),
+    ...[...skipped.values()].flatMap((log) => (log.entry ? { log, start: log.entry } : [])),
+  ].map(({ log, start: { group, generation, from, to } }) => {
+    const successors = log.successors.length === 0 ? undefined : log.successors.map(({ name }) => fromHex(name.group))
+    return { group, generation, from, to, successors, recorded: log.end }
+  })
+  const ends = new Map([...logs].map(([origin, { held, ledger }]) => [origin, { held, logTime: ledger.logTime }]))
+  return describeCopy(root.ledger, options.sources.policy, {
+    ends,
+    groups,
+    serving: serving.map(({ name }) => name.origin),
+  })
+}
+
+/** @returns also the groups that the replay has not reached. */
+async function findLeftOut({ root, serving, logs, skipped, options }: ClusterReplay) {
+  const { registry } = root.ledger
+  const erasures: Erasure[] = []
+  const unreached = new Map<string, CopiedLog>()
+  for (const copy of options.sources.copies) {
+    if ([...skipped.keys()].some((origin) => copy.isOf(origin))) continue
+    const log = [...logs.values()].find((each) => each.copies.includes(copy))
+    if (log === undefined ? !copy.of.isCurrent : log !== root && !serving.includes(log)) continue
+    await copy.refresh()
+    let origin = log?.name.origin
+    const first = origin === undefined ? await copy.leaf(0) : undefined
+    const start = first && unlessInvalid(() => decode(successorStart, decode(unsignedLeaf, first.signed)[0]))
+    if (start !== undefined && !logs.has(originOfGroup(registry, start))) {
+      origin = originOfGroup(registry, start)
+      const predecessors = start.predecessors.map((each) => each.origin)
+      unreached.set(origin, { origin, range: { from: start.from, to: start.to }, predecessors, held: 0 })
+    }
+    for await (const { index, verified } of copy.leavesFrom(log?.held ?? 0)) {
+      const position = origin === undefined ? undefined : { origin, leaf: index }
+      for (const erasure of unlessInvalid(() => erasedInLeaf(verified, position, registry)) ?? [])
+        erasures.push(erasure)
+    }
+  }
+  return { erasures, logs: [...unreached.values()] }
+}
+
+/** A namespace that was created later has no partition to erase, and must not raise the rules. */
+export function isApplicable({ partition }: Erasure, registry: Pick<Registry, 'namespace'>): boolean {
+  if (partition === undefined) return true
+  const namespace = registry.namespace(partition.namespace)
+  return namespace !== undefined && hasErasablePartitions(namespace)
+}
+
+async function settle(log: RebuiltLog, erasures: readonly Erasure[], registry: Registry): Promise<number> {
+  const sealed = registry.namespaces().filter(({ suite, application }) => suite === suites.hpkeXwing && !application)
+  const names = distinct(erasures.flatMap(({ name }) => (name ? [[name.namespace, name.key]] : [])))
+  const subjects = distinct(
+    erasures.flatMap(({ subject, scope }) =>
+      subject ? (scope ? [scope] : sealed).map(({ keyset }): [Uint8Array, Uint8Array] => [keyset, subject]) : [],
+    ),
+  )
+  const partitions = distinct(
+    erasures
+      .filter((each) => isApplicable(each, log.ledger.registry))
+      .flatMap(({ partition }) => (partition ? [[partition.namespace, partition.partition]] : [])),
+  )
+  const { erasures: step } = settledItemsMax
+  for (let at = 0; at < names.length; at += step) await log.settle({ names: names.slice(at, at + step) })
+  for (let at = 0; at < subjects.length; at += step) await log.settle({ subjects: subjects.slice(at, at + step) })
+  for (let at = 0; at < partitions.length; at += step) await log.settle({ partitions: partitions.slice(at, at + step) })
+  return names.length + subjects.length + partitions.length
+}
+
+function distinct<T extends string | Uint8Array>(pairs: readonly [T, Uint8Array][]): [T, Uint8Array][] {
+  const keyOf = ([first, second]: [T, Uint8Array]) =>
+    `${typeof first === 'string' ? first : toHex(first)} ${toHex(second)}`
+  return [...new Map(pairs.map((pair) => [keyOf(pair), pair])).values()]
+}
+
+export function erasedInLeaf(leaf: VerifiedLeaf, position: Erasure['position'], registry: Registry): Erasure[] {
   // The list in a group start concerns the logs before it.
-  if (leaf.kind === leafKinds.groupStart) return {}
+  if (leaf.kind === leafKinds.groupStart) return []
   const { names, subjects, partitions, listed } = erasuresOf(
     leaf,
     (name) => registry.namespace(name)?.application !== undefined,
   )
-  if (listed !== undefined) return erasedByList(listed, registry)
-  return {
-    names: names.map(({ namespace, key }) => [namespace, key.slice()]),
-    partitions: partitions.map(({ namespace, key }) => [namespace, key.slice()]),
-    subjects: subjects.map(({ keyset, subject }) => [keyset!.slice(), subject.slice()]),
-  }
-}
-
-/** The list of a group's restore names subjects in all keysets. */
-export function erasedByList({ names, subjects, partitions }: ListedErasures, registry: Registry): Erased {
-  const sealed = registry.namespaces().filter(({ suite, application }) => suite === suites.hpkeXwing && !application)
-  const keysets = [...new Set(sealed.map(({ keyset }) => toHex(keyset)))].map((keyset) => fromHex(keyset))
-  return {
-    names,
-    partitions,
-    subjects: keysets.flatMap((keyset) => subjects.map((subject): [Uint8Array, Uint8Array] => [keyset, subject])),
-  }
+  const carrier = listed !== undefined ? 'list' : leaf.kind === leafKinds.settle ? 'settle' : undefined
+  const found = { position, logTime: leaf.logTime, carrier } as const
+  return [
+    ...names.map(({ namespace, key }) => ({ ...found, name: { namespace, key: key.slice() } })),
+    ...partitions.map(({ namespace, key }) => ({ ...found, partition: { namespace, partition: key.slice() } })),
+    ...subjects.map(({ subject, keyset, namespace = '*' }) => ({
+      ...found,
+      subject: subject.slice(),
+      // A `settle` leaf keeps only the keyset of each command. No namespace and no client have these names.
+      scope: keyset && { namespace, keyset: keyset.slice(), client: leaf.bundle?.client.slice() ?? new Uint8Array(16) },
+    })),
+  ]
 }
 
 /** Overwrites the bodies in the new trail of a log that the serving logs have erased. No node would do it for a `settle` leaf. */

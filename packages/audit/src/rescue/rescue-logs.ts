@@ -14,7 +14,7 @@ import { proveValues } from './bases/needed-tiles.ts'
 import { checkTimeOfBase, checkTransactions, lookBack } from './bases/skipped-leaves.ts'
 import { ClusterReplay, type ReplayOptions } from './cluster-replay.ts'
 import { settleDirectory } from './directory.ts'
-import { overwriteErased } from './erasures.ts'
+import { overwriteErased, settleErasures } from './erasures.ts'
 import { gapsOfHoles, gapsOfValues, type LossOptions } from './lost-values.ts'
 import {
   claimedOf,
@@ -45,6 +45,8 @@ export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'>, 
   readonly bases?: BaseOptions | undefined
   /** The source is one backup, whose logs should end together. Nothing is added to them, but every check applies. */
   readonly isOrdinary?: boolean | undefined
+  /** Returns further erasures for `settle` leaves. Each attempt that finishes the logs calls it, and the last call counts. */
+  readonly findRepeats?: Parameters<typeof settleErasures>[1]
   /** Makes an empty trail, or one with only its end. It can be called again for the same log, and for logs that the plan then lacks. */
   readonly createTrail: ReplayOptions['createTrail']
   /** Gets the wraps of each envelope that the restored cluster needs, once. */
@@ -137,7 +139,7 @@ async function rescueWith(
     }
     gaps.push(...tornTransactions(cluster))
     const hasBases = cluster.based.length > 0
-    const { dropped, ...added } = await finish(cluster, sources, endsTogether)
+    const { dropped, ...added } = await finish(cluster, options, endsTogether)
     const { lostValues, holes } = await cluster.values.settle(cluster, {
       now: options.now,
       expectedLosses: options.expectedLosses,
@@ -286,27 +288,14 @@ function stepBack(cluster: ClusterReplay, sizes: Map<RebuiltLog, number>, until:
 /** Adds the leaves above `held`. */
 async function finish(
   cluster: ClusterReplay,
-  { copies }: OpenedSources,
+  { findRepeats }: RescueOptions,
   endsTogether: boolean,
 ): Promise<RescuePlan['added'] & { readonly dropped: readonly string[] }> {
-  const { root, serving, erasures, logs } = cluster
-  const { registry } = root.ledger
+  const { root } = cluster
   const skipped = [...cluster.skipped.values()]
   if (endsTogether) return { keyEvents: 0, transactions: 0, erasures: 0, dropped: [] }
-  for (const copy of copies) {
-    if (skipped.some(({ name }) => copy.isOf(name.origin))) continue
-    const log = [...logs.values()].find((each) => each.copies.includes(copy))
-    const isLeftOut = log === undefined ? copy.of.isCurrent : log === root || serving.includes(log)
-    if (!isLeftOut) continue
-    await copy.refresh()
-    await erasures.seeLeftOut(copy, log, registry)
-  }
   const { finished, dropped } = await cluster.transactions.finish(cluster.groups)
-  let erased = 0
-  for (const log of serving) {
-    erased += await erasures.settle(log)
-    await log.close()
-  }
+  const erased = await settleErasures(cluster, findRepeats)
   await settleDirectory(
     root,
     cluster.starts,

@@ -48,7 +48,7 @@ interface ScopedErasures extends ListedErasures {
 
 /** The changes in a trail from a leaf on. Times are log times in milliseconds. */
 export interface LoggedChanges {
-  readonly erasures: (LoggedErasures & ScopedErasures & { readonly logTime: number })[]
+  readonly erasures: (LoggedErasures & ScopedErasures & { readonly logTime: number; readonly kind: number })[]
   /** Those that were applied. */
   readonly keyEvents: { readonly leaf: number; readonly signed: Uint8Array }[]
   /** The number of leaves that the trail has or has published, and the latter alone. */
@@ -127,7 +127,7 @@ export async function loggedChanges(
         for (const { group } of decode(groupCheckpoints, decode(unsignedLeaf, leaf.signed)[0]).checkpoints)
           groups.add(toHex(group))
       const erased = scopedErasuresOf(leaf)
-      if (erased !== undefined) found.erasures.push({ leaf: index, logTime: leaf.logTime, ...erased })
+      if (erased !== undefined) found.erasures.push({ leaf: index, logTime: leaf.logTime, kind: leaf.kind, ...erased })
     }
   }
   if (next < size) unread.push({ from: next, to: size })

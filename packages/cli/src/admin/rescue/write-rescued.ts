@@ -23,7 +23,9 @@ import { addNamedFiles } from '../backup/named-files.ts'
 import { withRescueTools, type ToolOptions } from './rescue-tools.ts'
 
 export interface WriteOptions
-  extends ToolOptions, Pick<RescueOptions, 'until' | 'completeUntil' | 'isOrdinary' | 'expectedLosses'> {
+  extends
+    ToolOptions,
+    Pick<RescueOptions, 'until' | 'completeUntil' | 'isOrdinary' | 'expectedLosses' | 'findRepeats'> {
   /** With bases, they hold the states of the plan. */
   readonly tables?: Tables
   readonly onProgress: (progress: AuditProgress) => void
@@ -51,6 +53,7 @@ export async function writeRescued(to: string, options: WriteOptions): Promise<W
         completeUntil,
         isOrdinary,
         expectedLosses: options.expectedLosses,
+        findRepeats: options.findRepeats,
         now: Date.now(),
         bases: bases && { stored: bases, onRejected: warn },
         tables: (bases && options.tables) ?? own,

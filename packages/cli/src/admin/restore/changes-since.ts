@@ -6,21 +6,28 @@ import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { errorCode } from '@cipherlog/core'
+import { erasuresInList, type Erasure } from '@cipherlog/audit/rescue'
+import { decode, errorCode, plainBytes } from '@cipherlog/core'
+import { leafKinds, policyChain } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
-import { majorityOf, originOfGroup, type Registry } from '@cipherlog/registry'
+import {
+  clusterOfSigned,
+  majorityOf,
+  openPolicyChain,
+  originOfGroup,
+  policyChainBytesMax,
+  type Registry,
+} from '@cipherlog/registry'
 import { trailsIn } from '@cipherlog/server/backup-folder'
 import { copyFolderWithHoles, createLevelStateStore, loggedChanges, unreadInAll } from '@cipherlog/storage'
 import { readText, unlessMissing } from '../../files.ts'
-import { generationOf, joinChanges, parseChanges, type Changes, type Erasure } from './erasure-list.ts'
+import { generationOf, joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
+import { policyOf } from '../backup/rebuild-backup.ts'
 
-/** Returns the number of leaves that a backup has of a log. Later leaves were written after the backup. */
+/** Returns the number of leaves that a backup has of a log. A search of a trail begins there. */
 export type EndOf = (origin: string) => number
-
-export const isAfterBackup = ({ position }: Erasure, endOf: EndOf): boolean =>
-  position === undefined || position.leaf >= endOf(position.origin)
 
 /** The changes that were found on the local nodes. */
 export interface ChangesOnNodes extends Changes {
@@ -108,12 +115,22 @@ export async function changesInLogs(clusterDirectory: string, dataDir: string, e
  */
 export async function changesInSource(source: string, endOf: EndOf): Promise<Changes | undefined> {
   if (!(await stat(source)).isDirectory()) {
-    const { erasures, ...others } = parseChanges(await readText(source))
-    return { ...others, erasures: erasures.filter((each) => isAfterBackup(each, endOf)) }
+    return withTimeLimits(parseChanges(await readText(source)))
   }
   const folder = dataIn(source)
   const root = await changesIn(join(folder, 'trail'), endOf)
   return root && joinChanges([root, ...(await changesBeside(folder, endOf))])
+}
+
+/** An erasure is not younger than the earliest search that has passed it. */
+function withTimeLimits({ erasures, events, ends }: Changes): Changes {
+  const byLog = Map.groupBy(
+    ends.filter(({ logTime }) => logTime > 0).toSorted((a, b) => a.logTime - b.logTime),
+    ({ origin }) => origin,
+  )
+  const limitOf = ({ position }: Erasure) =>
+    position && byLog.get(position.origin)?.find(({ size }) => size > position.leaf)?.logTime
+  return { erasures: erasures.map((each) => ({ ...each, logTimeMax: limitOf(each) })), events, ends }
 }
 
 export const dataIn = (source: string): string => (existsSync(join(source, 'trail')) ? source : join(source, 'data'))
@@ -133,8 +150,45 @@ export async function findUnreadTrails(sources: readonly string[]): Promise<stri
 /** Searches the older generations and the groups beside a trail, skipping unreadable ones. */
 async function changesBeside(folder: string, endOf: EndOf): Promise<Changes[]> {
   const trails = (await trailsIn(folder)).slice(1).map(({ name }) => join(folder, name))
-  return (await Promise.all(trails.map((trail) => changesIn(trail, endOf)))).flatMap((found) => found ?? [])
+  return changesInTrails(join(folder, 'trail'), trails, endOf)
 }
+
+/**
+ * The position of a `settle` leaf also names the lost leaf that its rescue has left out. So its erasures get the position of
+ * that rescue's group start.
+ * @param root - the trail of the newest root log, whose policy chain names the rescues.
+ */
+export async function changesInTrails(root: string, trails: readonly string[], endOf: EndOf): Promise<Changes[]> {
+  const found = (await Promise.all(trails.map((trail) => changesIn(trail, endOf)))).flatMap((each) => each ?? [])
+  const isSettled = ({ carrier }: Erasure): boolean => carrier === 'settle'
+  if (!found.some(({ erasures }) => erasures.some(isSettled))) return found
+  const rescues = await rescuesOf(root)
+  const located = (erasure: Erasure): Erasure => {
+    const origin = isSettled(erasure) ? rescues.get(erasure.position!.origin) : undefined
+    return origin === undefined ? erasure : { ...erasure, position: { origin, leaf: 0 } }
+  }
+  return found.map((each) => ({ ...each, erasures: each.erasures.map(located) }))
+}
+
+/** By the origin of each log with a tail: the root log that its rescue has begun. It is empty if the chain cannot be read. */
+async function rescuesOf(root: string): Promise<Map<string, string>> {
+  try {
+    const chain = plainBytes(await readFile(join(root, 'policy-chain')))
+    const policy = openPolicyChain(chain, policyOf(clusterOfSigned(decode(policyChain, chain, policyChainBytesMax)[0])))
+    return new Map(
+      policy.groupStarts.flatMap(({ start: { rescue, generation } }) =>
+        (rescue?.logs ?? []).map(({ origin }) => [origin, policy.originOf(generation)] as const),
+      ),
+    )
+  } catch (error) {
+    if (!isDamage(error)) throw error
+    return new Map()
+  }
+}
+
+/** The disk may be damaged, which is why there is a restore. */
+const isDamage = (error: unknown): boolean =>
+  errorCode(error) !== undefined || (error as NodeJS.ErrnoException).syscall !== undefined
 
 /** The log of a trail, as its checkpoint says. */
 export const originOfTrail = async (trail: string): Promise<string> => (await checkpointOfTrail(trail)).origin
@@ -155,7 +209,7 @@ export function findUnverified({
 }
 
 /** Undefined if the trail does not say which log it has. {@link findUnverified} finds what else it lacks. */
-export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefined> {
+async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefined> {
   try {
     const origin = await originOfTrail(trail)
     const end = endOf(origin)
@@ -164,17 +218,14 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
     const { size, logIndex, unread, publishedSize, log = '' } = logged
     // Under a damaged origin, erasures from before the backup would look new, and remove later values.
     if (!origin.endsWith(log)) return undefined
-    const erasures = logged.erasures.flatMap(
-      ({ leaf, logTime, names, subjects, scopes, partitions = [] }): Erasure[] => [
-        ...partitions.map(([namespace, partition]) => ({
-          partition: { namespace, partition },
-          position: { origin, leaf },
-          logTime,
-        })),
-        ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
-        ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
-      ],
-    )
+    const erasures = logged.erasures.flatMap(({ leaf, logTime, kind, scopes, ...erased }): Erasure[] => {
+      const carrier = scopes === undefined ? 'list' : kind === leafKinds.settle ? 'settle' : undefined
+      const found = { position: { origin, leaf }, logTime, carrier } as const
+      return [
+        ...erasuresInList({ ...erased, subjects: [] }).map((each) => ({ ...each, ...found })),
+        ...erased.subjects.map((subject, i) => ({ subject, scope: scopes?.[i], ...found })),
+      ]
+    })
     const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
     // A restore may have given up groups of an older generation.
     const groups = basename(trail) === 'trail' && logged.groups.size > 0 && { groups: logged.groups }
@@ -184,8 +235,7 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
       ends: [{ origin, size, logTime: logged.logTime, logIndex, trail: { unread, publishedSize }, ...groups }],
     }
   } catch (error) {
-    // The disk may be damaged, which is why there is a restore.
-    if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error
+    if (!isDamage(error)) throw error
     return undefined
   }
 }
@@ -204,7 +254,7 @@ async function groupsOf(dataDirectory: string, log: Pick<Registry, 'cluster' | '
       await state.close()
     }
   } catch (error) {
-    if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error
+    if (!isDamage(error)) throw error
     // No trail has this origin, so it counts as unknown.
     return [`the groups in ${dataDirectory}`]
   } finally {

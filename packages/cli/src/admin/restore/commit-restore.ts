@@ -21,12 +21,11 @@ import {
   type RestoredGroup,
 } from '@cipherlog/server'
 import type { TomlTable } from 'smol-toml'
-import { renameDurably, replaceContent, unlessMissing } from '../../files.ts'
+import { renameDurably, unlessMissing } from '../../files.ts'
 import { giveModules, writeFiles } from '../backup/named-files.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { clusterFiles, hostDirectory, listNodes, nodeFiles, type NodeFiles } from '../cluster/layout.ts'
 import { apiUrl, peersAddress, writeEndpoints, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
-import { formatErasures } from './erasure-list.ts'
 import { recordGeneration } from './generation.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { carrySettings, type CarriedSettings } from './node-settings.ts'
@@ -47,22 +46,15 @@ export async function commitRestore(
   prepared: PreparedRestore,
   scratch: string,
 ) {
-  const {
-    old,
-    lost,
-    keyring,
-    generation,
-    ended,
-    erasures: { rest },
-  } = prepared
+  const { old, lost, keyring, generation } = prepared
   const { registry, origin, treeSize } = old
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
   const staged = await stageNodes(profile, options, keys, prepared, scratch)
-  /** File with erasures that a group start has no room for, so that their contents are back. */
-  const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
-  if (erasures !== undefined) await replaceContent(erasures, formatErasures(rest))
-  // Nobody knows whether the operator repeats the rest, so a later restore has to repeat all.
-  await recordRepeated(profile.directory, generation, rest.length > 0 ? [] : lost.erasures)
+  await recordRepeated(
+    profile.directory,
+    generation,
+    lost.repeats.map(({ erasure }) => erasure),
+  )
   const leftOut = (prepared.rescued?.plan.laterEvents ?? []).map((signed) => ({
     signed,
     position: { origin, leaf: treeSize },
@@ -76,7 +68,7 @@ export async function commitRestore(
   })
   await recordBases(profile.directory, { restored: old.generation, generation }, prepared.rescued?.plan)
   await recordGeneration(profile.directory, generation)
-  return { ...(await replaceNodes(profile, options, prepared, { keys, staged })), erasures, ...outcome }
+  return { ...(await replaceNodes(profile, options, prepared, { keys, staged })), ...outcome }
 }
 
 /** Signs the group start, and begins the new logs in the states of the old ones. */
@@ -93,7 +85,7 @@ async function beginGeneration(prepared: PreparedRestore, keys: readonly NodeKey
     possessions: keys.map(({ answer }, i) => [i, possessionOf(answer, roles.answer, cluster)]),
     startedAt: Math.max(Date.now(), old.logTime, ...groups.map(({ logTime }) => logTime)),
     groups,
-    erasures: prepared.erasures.first,
+    erasures: prepared.carriers.listed,
     rescue: prepared.rescued?.plan.rescue,
   })
   const signed = signGroupStart(start, signers)

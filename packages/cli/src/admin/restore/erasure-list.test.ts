@@ -1,8 +1,9 @@
+import type { Erasure } from '@cipherlog/audit/rescue'
 import { listedErasuresBytesMax, listedErasures } from '@cipherlog/format'
 import { encode } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { expect, test } from 'vitest'
-import { fitting, formatErasures, blindedOf, parseErasures, roomBeside, type Erasure } from './erasure-list.ts'
+import { fitting, formatErasures, blindedOf, parseErasures, roomBeside } from './erasure-list.ts'
 
 const position = { origin: 'test.example/0123456789abcdef/00000000000000000000000000000000/0', leaf: 17 }
 const name = { namespace: 'customers', key: Uint8Array.of(0, 10, 255) }
@@ -54,7 +55,7 @@ test('the policy chain stays within the limit of clients, however many restores 
   let chain = new Uint8Array(2000)
   const rooms: number[] = []
   for (let restores = 0; restores < 100; restores++) {
-    rooms.push(Math.max(0, roomBeside(chain)))
+    rooms.push(Math.max(0, roomBeside(chain.length)))
     chain = new Uint8Array(chain.length + rooms.at(-1)! + 4000)
   }
   expect(chain.length).toBeLessThan(policyChainBytesMax)

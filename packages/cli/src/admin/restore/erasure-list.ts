@@ -7,26 +7,14 @@
  * searched: origin#size and the log time there. A line `scope` has the subject, namespace, keyset, client and position of
  * the command behind a line `subject`.
  */
+import { targetOf, type Erasure } from '@cipherlog/audit/rescue'
 import type { BlindedErasures } from '@cipherlog/client'
-import { encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
+import { counted, encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
 import { listedErasures, listedErasuresBytesMax, type ListedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import type { LeafRange } from '@cipherlog/storage'
 import { UsageError } from '../../exit-codes.ts'
-
-/** One name, one partition or one subject. */
-export interface Erasure {
-  readonly name?: BlindedErasures['names'][number]
-  readonly partition?: NonNullable<BlindedErasures['partitions']>[number]
-  readonly subject?: Uint8Array
-  /** Where a command has erased the subject, and whose it was. Absent: in all keysets. */
-  readonly scope?: { readonly namespace: string; readonly keyset: Uint8Array; readonly client: Uint8Array } | undefined
-  /** Absent in a list that was written by hand: the erasure is newer than any backup. */
-  readonly position?: { readonly origin: string; readonly leaf: number }
-  /** In milliseconds. Only trails have it. */
-  readonly logTime?: number
-}
 
 export interface ListedEvent {
   readonly signed: Uint8Array
@@ -87,9 +75,9 @@ const endPattern = new RegExp(`^end ${logPosition} ([0-9]{1,15})$`)
 export function formatChanges({ erasures, events, ends }: Changes): string {
   const lines = [
     ...erasures.flatMap(({ subject, scope, position: at }) =>
-      scope === undefined
+      scope === undefined || at === undefined
         ? []
-        : `scope ${toHex(subject!)} ${scope.namespace} ${toHex(scope.keyset)} ${toHex(scope.client)} ${at!.origin}#${at!.leaf}\n`,
+        : `scope ${toHex(subject!)} ${scope.namespace} ${toHex(scope.keyset)} ${toHex(scope.client)} ${at.origin}#${at.leaf}\n`,
     ),
     ...events.map(({ signed, position: at }) => `event ${toBase64(signed)} ${at.origin}#${at.leaf}\n`),
     ...ends.map(({ origin, size, logTime, trail }) => `end ${origin}#${trail?.unread[0]?.from ?? size} ${logTime}\n`),
@@ -129,11 +117,6 @@ function parseScopes(text: string): Erasure[] {
 const malformed = (line: number): UsageError =>
   new UsageError(`Line ${line + 1} is not part of a list of erasures as \`cipherlog erase --export\` writes it.`)
 
-function targetOf({ name, partition, subject }: Erasure): string {
-  if (partition !== undefined) return `partition ${partition.namespace} ${toHex(partition.partition)}`
-  return name === undefined ? `subject ${toHex(subject!)}` : `name ${name.namespace} ${toHex(name.key)}`
-}
-
 /** A line for each erasure. */
 export function formatErasures(erasures: readonly Erasure[]): string {
   const lines = erasures.map((erasure) => {
@@ -172,6 +155,18 @@ export function blindedOf(erasures: readonly Erasure[]): BlindedErasures {
   }
 }
 
+const doubtsNamedMax = 20
+
+/** @param doubts - as `planRepeats` returns them. */
+export function doubtWarnings(doubts: readonly Erasure[]): string[] {
+  if (doubts.length === 0) return []
+  const named = formatErasures(doubts.slice(0, doubtsNamedMax)).trimEnd().replaceAll('\n', ', ')
+  const more = doubts.length > doubtsNamedMax ? `, and ${doubts.length - doubtsNamedMax} more` : ''
+  return [
+    `The sources do not show that the restored logs have ${counted(doubts.length, 'erasure')}, although these logs may have values from later. The restore repeats each, which erases those values too: ${named}${more}.`,
+  ]
+}
+
 export const countListed = ({ names, subjects, partitions = [] }: ListedErasures): number =>
   names.length + subjects.length + partitions.length
 
@@ -182,8 +177,8 @@ const setsBytesMax = 1_048_576
  * Room for the list of a group start, which is in every later policy chain. Clients take a chain of limited length, so three quarters
  * of what is left stay for later restores.
  */
-export function roomBeside(policyChain: Uint8Array): number {
-  return Math.min(listedErasuresBytesMax, Math.floor((policyChainBytesMax - setsBytesMax - policyChain.length) / 4))
+export function roomBeside(chainBytes: number): number {
+  return Math.min(listedErasuresBytesMax, Math.floor((policyChainBytesMax - setsBytesMax - chainBytes) / 4))
 }
 
 /** Splits a list into parts that a key event can hold. */

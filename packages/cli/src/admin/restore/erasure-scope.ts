@@ -4,10 +4,11 @@
  *
  * Invariant: a restore erases a subject only in keysets in which a client has erased it, or had the right to complete that.
  */
+import type { Erasure } from '@cipherlog/audit/rescue'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import { hasErasablePartitions, type Registry } from '@cipherlog/registry'
-import { formatErasures, type Erasure } from './erasure-list.ts'
+import type { Registry } from '@cipherlog/registry'
+import { formatErasures } from './erasure-list.ts'
 
 export interface ScopedErasures {
   readonly listed: readonly Erasure[]
@@ -43,20 +44,5 @@ export function withinScope(found: readonly Erasure[], registry: Registry, logTi
   }
 }
 
-/**
- * Leaves out the partitions of which the backup can have nothing, because listing one would raise its rules. An application's own
- * machine can apply a command that only looks like such an erasure.
- */
-export function withoutAbsentPartitions(
-  erasures: readonly Erasure[],
-  registry: Pick<Registry, 'namespace'>,
-): Erasure[] {
-  return erasures.filter(({ partition }) => {
-    if (partition === undefined) return true
-    const namespace = registry.namespace(partition.namespace)
-    return namespace !== undefined && hasErasablePartitions(namespace)
-  })
-}
-
 export const partlyErasedWarning = (subject: string): string =>
-  `A subject was erased in only some keysets, by a client without a known right to the others. A restore cannot repeat that, so its data is back. To erase it in all keysets, give \`cipherlog erase --list\` a file with the line: subject ${subject}`
+  `A subject was erased in only some keysets, by a client without a known right to the others. The restore of a group cannot repeat that, so its data is back. To erase it in all keysets, give \`cipherlog erase --list\` a file with the line: subject ${subject}`

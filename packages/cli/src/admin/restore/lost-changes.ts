@@ -1,25 +1,29 @@
 /** Collects what a restore of a cluster must repeat, from the old nodes and the given sources, and says what stays unknown. */
+import { planRepeats, targetOf, type Copy, type Erasure, type Repeat } from '@cipherlog/audit/rescue'
 import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../../exit-codes.ts'
 import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
-import { checkGroups, formatErasures, generationOf, joinChanges, type Changes } from './erasure-list.ts'
-import { withinScope, type ScopedErasures } from './erasure-scope.ts'
-import { withoutApplied } from './repeated-erasures.ts'
+import { checkGroups, generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { readRepeated } from './repeated-erasures.ts'
 
 export interface SearchOptions {
   /** Exported lists, and folders of newer backups or nodes, that know later erasures and revocations. */
   readonly erasures?: readonly string[]
   /** Further such folders. One that cannot be read counts for nothing. */
   readonly newerBackups?: readonly string[]
-  /**
-   * Called if nobody can say what was erased or revoked after the backup. Nothing has changed yet, so it may throw.
-   * @param groups - empty: nothing is known at all. Else the origins of groups of which nothing is known.
-   */
-  readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
+  /** The folders that are restored. */
+  readonly sources?: readonly { readonly folder: string }[]
 }
 
-export interface LostChanges extends Changes, Pick<ScopedErasures, 'partlyErased'> {
+export interface LostChanges extends Omit<Changes, 'erasures'> {
+  readonly repeats: readonly Repeat[]
+  readonly doubts: readonly Erasure[]
+  /**
+   * Set if nobody can say what was erased or revoked after the backup. Empty: nothing is known at all. Else the origins of
+   * groups of which nothing is known.
+   */
+  readonly unknown: readonly string[] | undefined
   /** The newest generation of the root log that any source has. */
   readonly generation: number
   /** The kinds of changes that may be undone if they came after `searchedUntil`. */
@@ -55,25 +59,26 @@ export async function changesInNamed(sources: readonly string[], endOf: EndOf, o
   return found
 }
 
-/**
- * @param endOf - where the backup ends each log.
- * @param rescued - the folder of the backup, if a rescue has added erasures to it. Nodes of an earlier attempt have them too.
- */
+/** @param leftOut - the erasures that a rescue has found in its sources. */
 export async function lostChanges(
   directory: string,
-  endOf: EndOf,
+  copy: Copy,
   { registry, logTime, origin }: Ledger,
-  { erasures: named = [], newerBackups = [], onUnknownErasures }: SearchOptions,
-  rescued?: string,
+  { erasures: named = [], newerBackups = [], sources = [] }: SearchOptions,
+  leftOut: readonly Erasure[] = [],
 ): Promise<LostChanges> {
-  const found = await changesInNamed(named, endOf, origin)
+  const held = new Map(copy.logs.map((log) => [log.origin, log.held]))
+  const found = await changesInNamed(named, (log) => held.get(log) ?? 0, origin)
   // A damaged checkpoint can name another cluster, and its trail is then not searched.
-  const endOfOwn: EndOf = (log) => (clusterOf(log) === clusterOf(origin) ? endOf(log) : Infinity)
+  const endOfOwn: EndOf = (log) => (clusterOf(log) === clusterOf(origin) ? (held.get(log) ?? 0) : Infinity)
+  // An earlier restore has searched the local nodes for what was lost at the ends that it gave the logs.
+  const isOpen = (log: string): boolean => !held.has(log) || log === origin || copy.serving.includes(log)
+  const endOf: EndOf = (log) => (isOpen(log) ? endOfOwn(log) : Infinity)
   for (const backup of newerBackups) {
     const changes = await changesInSource(backup, endOfOwn)
     if (changes !== undefined) found.push(changes)
   }
-  const local = await changesOnNodes(directory, endOfOwn, registry)
+  const local = await changesOnNodes(directory, endOf, registry)
   const { erasures, events, ends } = joinChanges([...found, local].map((each) => checkGroups(each).changes))
   const rootPrefix = origin.slice(0, origin.lastIndexOf('/') + 1)
   const unverified = findUnverified({ ends })
@@ -83,30 +88,21 @@ export async function lostChanges(
   // A crash can tear the leaves after the checkpoint, which is worth a warning and no question.
   const unknown = [...local.unknown, ...unverified.flatMap((each) => (each.isPublished ? each.origin : []))]
   const isKnown = local.isKnown && !unknown.some(isRoot)
-  if (found.length === 0 && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
+  const isBlind = found.length === 0 && (!isKnown || unknown.length > 0)
   const roots = ends.filter((end) => isRoot(end.origin))
   // A later generation says nothing about the end of the backup's own.
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
   const canErase = registry.rulesVersion >= erasuresSince
-  const due = canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : []
-  const settled = rescued === undefined ? undefined : await changesInSource(rescued, endOf)
-  const lines = new Set(settled?.erasures.map((each) => formatErasures([each])))
-  const { listed, partlyErased } = withinScope(
-    // A partition is listed although a `settle` leaf has erased it, because machines and bridges read only the list.
-    [
-      ...due.filter((each) => !lines.has(formatErasures([each]))),
-      ...(settled?.erasures.filter(({ partition }) => partition !== undefined) ?? []),
-    ],
-    registry,
-    logTime,
-  )
+  const planned = canErase
+    ? await plan(copy, [...leftOut, ...erasures], await readRepeated(directory, origin), sources)
+    : { repeats: [], doubts: [] }
   const later = new Map<string, number>()
   for (const { origin: log, size } of local.ends)
     if (endOf(log) > 0) later.set(log, Math.max(later.get(log) ?? 0, size - endOf(log)))
   return {
     laterLeavesHere: [...later.values()].reduce((sum, count) => sum + count, 0),
-    erasures: listed,
-    partlyErased,
+    ...planned,
+    unknown: isBlind ? (isKnown ? unknown : []) : undefined,
     events,
     ends: joinChanges([...found, local]).ends,
     generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
@@ -117,4 +113,23 @@ export async function lostChanges(
     unverified: unverified.map((each) => `${each.origin}#${each.leaf}`),
     searchedUntil: hasAllEvents || unverified.length > 0 ? logTime : Math.max(logTime, ...times),
   }
+}
+
+/** The copy's own erasures take a search of all its leaves, so they are read only if they can change the plan. */
+async function plan(
+  copy: Copy,
+  found: readonly Erasure[],
+  repeated: Awaited<ReturnType<typeof readRepeated>>,
+  sources: NonNullable<SearchOptions['sources']>,
+): Promise<ReturnType<typeof planRepeats>> {
+  const first = planRepeats(copy, { found, repeated })
+  const repetitions = first.repeats
+    .map(({ erasure }) => erasure)
+    .filter(({ carrier, position }) => carrier !== undefined || position?.leaf === 0)
+  const open = new Set([...first.doubts, ...repetitions].map(targetOf))
+  if (open.size === 0) return first
+  const own: Changes[] = []
+  for (const { folder } of sources) own.push(...[await changesInSource(folder, () => 0)].flatMap((each) => each ?? []))
+  const alike = joinChanges(own).erasures.filter((each) => open.has(targetOf(each)))
+  return planRepeats(copy, { found: [...found, ...alike], repeated })
 }

@@ -46,4 +46,4 @@ export function allDecrypted<T>(
 }
 
 /** Erasures and key events are in the signed parts of a trail, which are verified against its hashes. */
-const isSearched = (path: string): boolean => /(^|\/)(checkpoint|tile\/(0|entries|bundle)\/.*)$/.test(path)
+const isSearched = (path: string): boolean => /(^|\/)(checkpoint|policy-chain|tile\/(0|entries|bundle)\/.*)$/.test(path)

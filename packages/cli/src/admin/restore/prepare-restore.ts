@@ -1,15 +1,16 @@
 /** The first phase of a restore finds out all that can make it fail or lose data. It changes nothing outside its scratch folder. */
 import { join } from 'node:path'
+import { describeCopy, isApplicable, type FoundInRescue, type Repeat } from '@cipherlog/audit/rescue'
 import type { Tables } from '@cipherlog/audit/store'
 import { openKeyringFile, type Keyring } from '@cipherlog/client'
 import type { Profile } from '@cipherlog/client/profile'
-import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { KeyQuorum } from '@cipherlog/format'
-import { rescue as rescueCodec } from '@cipherlog/format/rescue'
 import { baseStream, digestOfStream, Ledger } from '@cipherlog/machine'
-import { openPolicyChain, signersOf, type OperatorSigner, rulesAfterStart } from '@cipherlog/registry'
+import { openPolicyChain, originOfGroup, signersOf, type OperatorSigner, rulesAfterStart } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { readIdentity } from '@cipherlog/storage'
+import { readTrustPolicy } from '../../files.ts'
 import {
   filesOfCircuit,
   filesOfNamespace,
@@ -20,15 +21,18 @@ import {
 } from '../backup/named-files.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import { listNodes } from '../cluster/layout.ts'
-import { originOfTrail, type EndOf } from './changes-since.ts'
-import { fitting, roomBeside } from './erasure-list.ts'
-import { withoutAbsentPartitions } from './erasure-scope.ts'
+import { chooseCarrier, type Carriers } from './carriers.ts'
+import { doubtWarnings, roomBeside } from './erasure-list.ts'
+import { withinScope } from './erasure-scope.ts'
 import { chooseGeneration } from './generation.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { lostChanges, type LostChanges } from './lost-changes.ts'
-import { rebuildSources, type Rebuilt } from './rebuild-sources.ts'
+import { rebuildSources, type Rebuilt, type Work } from './rebuild-sources.ts'
 import { findUnpublishedErasure } from './unpublished-erasures.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
+
+/** The group start also names each tail, with its origin and its newest checkpoints. */
+const tailBytesMax = 768
 
 export interface PreparedRestore extends Rebuilt {
   /** The root log at its end. */
@@ -38,8 +42,7 @@ export interface PreparedRestore extends Rebuilt {
   readonly keyring: Keyring
   readonly signers: readonly OperatorSigner[]
   readonly lost: LostChanges
-  /** The lost erasures for which the group start has room, and the others. */
-  readonly erasures: ReturnType<typeof fitting>
+  readonly carriers: Carriers
   /** The rules version of the new generation. */
   readonly rules: number
   /** The generation under whose number the old files are set aside, and the new one. */
@@ -62,19 +65,13 @@ export async function prepareRestore(
     ...[...(options.erasures ?? []), ...(options.newerBackups ?? [])],
     ...(await listNodes(profile.directory)).map((node) => node.dataDirectory),
   ]
-  const rebuilt = await rebuildSources({ profile, options, scratch, tables, others })
-  const old = await Ledger.open(rebuilt.state, ledgerOptions(rebuilt.machines))
-  if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
+  const { rebuilt, found, carriers } = await rebuildWithErasures({ profile, options, scratch, tables, others })
+  const old = await rootOf(rebuilt)
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
   const { rescue } = rebuilt.rescued?.plan ?? {}
-  const found = await lostChanges(
-    profile.directory,
-    await endsOf(rebuilt, old),
-    old,
-    options,
-    rescue && rebuilt.rescued!.folder,
-  )
+  if (found.unknown !== undefined) await options.onUnknownErasures(found.unknown)
+  for (const warning of doubtWarnings(found.doubts)) options.warn(warning)
   for (const position of found.unverified)
     options.warn(
       `No copy has the later leaf ${position} intact, so what it has erased or revoked may return. Name another node, a newer backup or a list with --erasures.`,
@@ -98,7 +95,6 @@ export async function prepareRestore(
   const unknown = new Set(await unknownTo(options, rebuilt, old, found))
   if (crashed !== undefined || unsearched.length > 0) unknown.add('erasures')
   const lost = { ...found, searchedUntil, mayHaveReturned: [...unknown] }
-  const room = roomBeside(rebuilt.policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0)
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })
   const own = options.sources.flatMap(({ folder, machinesDir }): FileSource[] => [
     folderSource(folder),
@@ -110,7 +106,6 @@ export async function prepareRestore(
     ...own,
     ...others.flatMap((source) => [source, join(source, 'data')]).map(folderSource),
   ])
-  const erasures = fitting(withoutAbsentPartitions(lost.erasures, registry), room)
   return {
     ...rebuilt,
     ...generations,
@@ -119,12 +114,67 @@ export async function prepareRestore(
     keyring,
     signers,
     lost,
-    erasures,
-    rules: rulesAfterStart(registry.rulesVersion, { rescue, erasures: erasures.first }),
+    carriers,
+    rules: rulesAfterStart(registry.rulesVersion, { rescue, erasures: carriers.listed }),
     modules,
     ceremonies,
     filesLacking,
   }
+}
+
+async function rootOf({ state, machines }: Rebuilt): Promise<Ledger> {
+  const root = await Ledger.open(state, ledgerOptions(machines))
+  if (root === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
+  return root
+}
+
+/** A rescue plans the erasures before it finishes the logs. An ordinary restore that needs `settle` leaves continues as a rescue. */
+async function rebuildWithErasures(work: Work): Promise<{ rebuilt: Rebuilt; found: LostChanges; carriers: Carriers }> {
+  const { profile, options } = work
+  const demandsWitnesses = (await readTrustPolicy(profile.trustPolicyFile)).witnessesRequired > 0
+  let planned: { found: LostChanges; carriers: Carriers } | undefined
+  async function findRepeats({ copy, leftOut, root, tails, chainBytes }: FoundInRescue): Promise<readonly Repeat[]> {
+    const found = await lostChanges(profile.directory, copy, root, options, leftOut)
+    const carriers = chooseCarrier(scoped(found.repeats, root), {
+      rules: root.registry.rulesVersion,
+      demandsWitnesses,
+      acceptsTail: options.settle === true,
+      room: roomBeside(chainBytes) - tailBytesMax * (copy.serving.length + 1),
+      serving: copy.serving,
+      tails,
+    })
+    planned = { found, carriers }
+    return carriers.settled
+  }
+  let rebuilt = await rebuildSources({ ...work, findRepeats })
+  if (planned === undefined && (await findRepeats(await describeOrdinary(rebuilt))).length > 0)
+    rebuilt = await rebuildSources({ ...work, findRepeats, needsRescue: true })
+  return { rebuilt, ...planned! }
+}
+
+async function describeOrdinary(rebuilt: Rebuilt): Promise<FoundInRescue> {
+  const root = await rootOf(rebuilt)
+  const { registry, directory, origin, treeSize, logTime } = root
+  const groups = rebuilt.groups.map(
+    ({ group, end, logTime: time }) =>
+      [originOfGroup(registry, directory!.present(group)!), { held: end.treeSize, logTime: time }] as const,
+  )
+  const copy = describeCopy(root, openPolicyChain(rebuilt.policyChain, policyOf(registry.cluster)), {
+    ends: new Map([[origin, { held: treeSize, logTime }], ...groups]),
+    serving: directory === undefined ? [origin] : groups.map(([each]) => each),
+  })
+  return { copy, leftOut: [], root, tails: new Set(), chainBytes: rebuilt.policyChain.length }
+}
+
+/** Leaves out what erases nothing, and takes the scope from each subject that a restore may erase in all keysets. */
+function scoped(repeats: readonly Repeat[], { registry, logTime }: Ledger): Repeat[] {
+  const erasures = repeats.map(({ erasure }) => erasure).filter((each) => isApplicable(each, registry))
+  const { listed, partlyErased } = withinScope(erasures, registry, logTime)
+  const [whole, partial] = [new Set(listed), new Set(partlyErased)]
+  return repeats.flatMap(({ erasure, logs }) => {
+    if (whole.has(erasure)) return { erasure: { ...erasure, scope: undefined }, logs }
+    return erasure.scope !== undefined && partial.has(toHex(erasure.subject!)) ? { erasure, logs } : []
+  })
 }
 
 /** A majority of the nodes has every acknowledged change, wherever their folders are. A group may have had other members. */
@@ -157,19 +207,6 @@ export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorS
   if (signers.length >= operators.threshold) return signers
   const message = `${operators.threshold} of those who were operators at the time of the backup must sign, and this keyring has the keys of ${signers.length}. Bring their keys together with \`cipherlog kit recover A.kit B.kit\`. If operators have changed since, restore a newer backup, or use the keyring from that time.`
   throw new CipherlogError('ERR_KEY_MISSING', message)
-}
-
-/** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
-async function endsOf({ backup, groups, rescued }: Rebuilt, { origin, treeSize }: Ledger): Promise<EndOf> {
-  const ends = new Map([[origin, treeSize]])
-  const serving = new Map(groups.map(({ group, end }) => [toHex(group), end.treeSize]))
-  for (const { group, path } of backup.groupTrails) {
-    ends.set(await originOfTrail(path), serving.get(group) ?? Infinity)
-  }
-  for (const { path } of backup.olderTrails) ends.set(await originOfTrail(path), Infinity)
-  for (const tail of rescued?.plan.rescue?.logs ?? [])
-    if (ends.get(tail.origin) !== Infinity) ends.set(tail.origin, tail.held)
-  return (each) => ends.get(each) ?? 0
 }
 
 /** The end of a log that a restore continues. Two ways to restore the same sources give the same. Hashes are in hex. */

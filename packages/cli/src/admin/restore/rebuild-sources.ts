@@ -2,7 +2,14 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findShortfall, gapsOfHoles, gapsOfValues, NoValidBase, type RescuePlan } from '@cipherlog/audit/rescue'
+import {
+  findShortfall,
+  gapsOfHoles,
+  gapsOfValues,
+  NoValidBase,
+  type RescueOptions,
+  type RescuePlan,
+} from '@cipherlog/audit/rescue'
 import type { Tables } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
 import { CipherlogError, equalBytes, errorCode, fromHex, plainBytes } from '@cipherlog/core'
@@ -38,13 +45,15 @@ export interface Rebuilt extends Omit<RebuiltBackup, 'report'> {
   readonly copiedAt: number
 }
 
-interface Work {
+export interface Work extends Pick<RescueOptions, 'findRepeats'> {
   readonly profile: Profile
   readonly options: RestoreOptions
   readonly scratch: string
   readonly tables: Tables
   /** Further folders, which may have the trail of an ended group. */
   readonly others: readonly string[]
+  /** The logs of a single backup must be finished too, because erasures need `settle` leaves. */
+  readonly needsRescue?: boolean
 }
 
 /** @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID` */
@@ -70,6 +79,7 @@ export async function rebuildSources(work: Work): Promise<Rebuilt> {
     )
   const copiedAt = Math.max(0, ...manifests.map((each) => each?.time ?? 0))
   const isOrdinary =
+    work.needsRescue !== true &&
     sources.length === 1 &&
     backups.length === 1 &&
     existsSync(join(backups[0]!.folder, backupFiles.genesis)) &&
@@ -199,6 +209,7 @@ async function rescueSources(
     bases: bases?.files,
     isOrdinary,
     expectedLosses: manifests.flatMap((each) => each?.lostValues ?? []),
+    findRepeats: work.findRepeats,
     tables,
     onBatch,
     onProgress: progress.of('rescue'),

@@ -4,7 +4,7 @@
  */
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RescuePlan } from '@cipherlog/audit/rescue'
+import { erasuresInList, targetOf, type RescuePlan } from '@cipherlog/audit/rescue'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
 import { partitionErasuresSince } from '@cipherlog/registry'
@@ -12,8 +12,8 @@ import { withScratchTables } from '@cipherlog/storage'
 import { isRestoreScratch, listNodes } from '../cluster/layout.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
 import type { SourceFolder } from '../rescue/sources.ts'
+import { receiptGrowthOf } from './carriers.ts'
 import { commitRestore, type Committed } from './commit-restore.ts'
-import { countListed } from './erasure-list.ts'
 import type { LostChanges, SearchOptions } from './lost-changes.ts'
 import { logEnds, prepareRestore, type LogEnd, type PreparedRestore } from './prepare-restore.ts'
 import { lostEvents } from './revocations/lost-events.ts'
@@ -32,6 +32,10 @@ export interface RestoreOptions extends SearchOptions {
   readonly generation?: number | undefined
   /** Only names the lost revocations, and does not repeat them. */
   readonly skipRevocations?: boolean | undefined
+  /** Accepts a tail and rules 6, so that `settle` leaves may carry the repeated erasures. */
+  readonly settle?: boolean | undefined
+  /** Called if nobody can say what was erased or revoked after the backup. Nothing has changed yet, so it may throw. */
+  readonly onUnknownErasures: (groups: NonNullable<LostChanges['unknown']>) => Promise<void>
   readonly onStep?: (step: string) => void
   /** Leaves out what was written after this time, in milliseconds. */
   readonly until?: number | undefined
@@ -53,10 +57,7 @@ export interface RestoreOptions extends SearchOptions {
 }
 
 /** The result of the first phase. */
-export interface Planned extends Pick<
-  LostChanges,
-  'mayHaveReturned' | 'searchedUntil' | 'partlyErased' | 'laterLeavesHere'
-> {
+export interface Planned extends Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'laterLeavesHere'> {
   readonly generation: number
   /** Number of leaves in the root log. */
   readonly treeSize: number
@@ -64,8 +65,15 @@ export interface Planned extends Pick<
   readonly leaves: number
   /** Number of names, subjects and partitions that were erased after the restored leaves, and stay erased. */
   readonly erased: number
-  /** The number of further ones for which the restore has no room. Their data returns until the operator erases it. */
-  readonly erasuresLeft: number
+  /** Both fields are empty, because a restore repeats every erasure or fails. They stay for programs that read them. */
+  readonly erasuresLeft: 0
+  readonly partlyErased: readonly []
+  /** The bytes that the listed erasures add to every later receipt and disclosure. */
+  readonly receiptGrowthBytes: number
+  /** Whether a log gets a tail only to carry erasures. */
+  readonly addsTail: boolean
+  /** The number of erased partitions that only `settle` leaves carry, because the list has no room for them. */
+  readonly unlistedPartitions: number
   /** Set if repeating the erasure of a partition needs newer rules than the backup has. */
   readonly raisedRules: { readonly from: number; readonly to: number } | undefined
   /** The namespaces with indexes in which such an erasure is repeated. The deletions of their entries are lost. */
@@ -140,34 +148,36 @@ function plannedOf({
   old,
   leaves,
   lost,
-  erasures: { first, rest },
+  carriers: { listed, settled, addsTail, unlistedPartitions },
   filesLacking,
   seed,
   holes,
   rules,
   rescued,
 }: PreparedRestore): Planned {
-  const { mayHaveReturned, partlyErased, searchedUntil, laterLeavesHere } = lost
+  const { mayHaveReturned, searchedUntil, laterLeavesHere } = lost
   const { registry } = old
   const isRaised = registry.rulesVersion < partitionErasuresSince && rules >= partitionErasuresSince
   const namespaces = new Set([
-    ...(first.partitions ?? []).map(([name]) => name),
-    ...rest.flatMap(({ partition }) => partition?.namespace ?? []),
+    ...(listed.partitions ?? []).map(([name]) => name),
     ...(rescued?.plan.partitionsErasedIn ?? []),
   ])
   return {
     generation,
     treeSize: old.treeSize,
     leaves,
-    erased: countListed(first),
-    erasuresLeft: rest.length,
+    erased: new Set([...erasuresInList(listed), ...settled.map(({ erasure }) => erasure)].map(targetOf)).size,
+    erasuresLeft: 0,
+    receiptGrowthBytes: receiptGrowthOf(listed),
+    addsTail,
+    unlistedPartitions,
     raisedRules: isRaised ? { from: registry.rulesVersion, to: rules } : undefined,
     staleIndexes: [...namespaces].filter((name) => registry.indexesOf(name)?.definitions !== undefined),
     filesLacking,
     seed,
     holes,
     mayHaveReturned,
-    partlyErased,
+    partlyErased: [],
     searchedUntil,
     laterLeavesHere,
   }

@@ -2,17 +2,18 @@
  * Rebuilds a group that has permanently lost its majority, on one node. Its data come from the published trail of a
  * surviving node, or from a backup. That copy is audited first.
  */
+import { describeCopy, isApplicable, planRepeats, type Copy } from '@cipherlog/audit/rescue'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { CipherlogError, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import { parsePosition, successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
-import { originOfGroup } from '@cipherlog/registry'
+import { openPolicyChain, originOfGroup, type PolicyView } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { UsageError } from '../../exit-codes.ts'
-import { checkpointOfTrail, type EndOf } from './changes-since.ts'
+import { checkpointOfTrail } from './changes-since.ts'
 import type { GroupCopy, GroupErasures } from './group-erasures.ts'
-import { countListed, inLists } from './erasure-list.ts'
-import { withinScope, withoutAbsentPartitions, type ScopedErasures } from './erasure-scope.ts'
+import { countListed, doubtWarnings, inLists } from './erasure-list.ts'
+import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { ledgerOptions } from './ledger-options.ts'
 import { machinesOf } from '../backup/named-files.ts'
 import { replayBackup } from '../backup/rebuild-backup.ts'
@@ -53,11 +54,10 @@ export async function rebuildGroup(
     readonly peerId: Uint8Array
     /** False: the copy is that of a node, whose logs end at different moments. */
     readonly isBackup: boolean
-    /** Returns the known erasures that the copy lacks. */
-    readonly erasedAfter: (copy: GroupCopy) => Promise<GroupErasures>
+    readonly findErasures: (copy: GroupCopy) => Promise<GroupErasures>
   },
 ): Promise<RestorableGroup> {
-  const { copy, trustPolicy, peerId, isBackup, erasedAfter } = options
+  const { copy, trustPolicy, peerId, isBackup, findErasures } = options
   const comes = lost.order?.change.type === 'move' ? lost.order.change.comes : undefined
   // The node resumes that move when it starts, and its joining replica then owns the trail that holds the restored values.
   if (isBackup && comes !== undefined && equalBytes(comes, peerId)) {
@@ -66,7 +66,7 @@ export async function rebuildGroup(
     )
   }
   const machines = await machinesOf(copy, trustPolicy.cluster)
-  const { report, state, groups } = await replayBackup(new ReplayStore(options.tables), copy, {
+  const { report, state, groups, policyChain } = await replayBackup(new ReplayStore(options.tables), copy, {
     trustPolicy,
     machines,
     only: lost.group,
@@ -103,15 +103,18 @@ export async function rebuildGroup(
     if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
   }
   const trails = copy.groupTrails.filter((trail) => logs.has(trail.group))
-  const later = await erasedAfter({
-    origin: originOfGroup(registry, lost),
-    treeSize: found.end.treeSize,
-    logTime: found.logTime,
-    trails: trails.map(({ path }) => path),
-    endOf: isBackup ? await endsOfGroups(copy, root) : undefined,
-  })
-  const { listed, partlyErased } = withinScope(later.erasures, registry, found.logTime)
-  const lists = inLists(withoutAbsentPartitions(listed, registry))
+  const end = { origin: originOfGroup(registry, lost), held: found.end.treeSize, logTime: found.logTime }
+  const { appliedIndex: logIndex } = (await Ledger.open(found.state, ledgerOptions(machines)))!
+  const { trail, groupTrails } = copy
+  const evidence = await findErasures({ trail, groupTrails, root: root.origin, end: { ...end, logIndex } })
+  const policy = openPolicyChain(policyChain!, trustPolicy)
+  const described = isBackup
+    ? await describeBackup(copy, root, policy, end)
+    : describeNode(root, policy, end, entries, logs)
+  const { repeats, doubts } = planRepeats(described, evidence)
+  const due = repeats.map(({ erasure }) => erasure).filter((each) => isApplicable(each, registry))
+  const { listed, partlyErased } = withinScope(due, registry, found.logTime)
+  const lists = inLists(listed)
   if (lists.length > listsMax) {
     const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
     throw new UsageError(message)
@@ -131,20 +134,47 @@ export async function rebuildGroup(
     trails,
     holes: (report.lostValues ?? []).filter((position) => logs.has(parsePosition(position).origin.split('/').at(-2)!)),
     partlyErased,
-    warnings: later.warnings,
+    warnings: [...evidence.warnings, ...doubtWarnings(doubts)],
     erased: lists.reduce((sum, list) => sum + countListed(list), 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,
   }
 }
 
-/** Where a backup ends each group. One that had ended by then has nothing newer. */
-async function endsOfGroups({ groupTrails }: Backup, { directory }: Ledger): Promise<EndOf> {
-  const ends = new Map<string, number>()
-  for (const { group, path } of groupTrails) {
+/** Where a copy ends the lost group. */
+interface LostEnd {
+  readonly origin: string
+  readonly held: number
+  readonly logTime: number
+}
+
+async function describeBackup({ groupTrails }: Backup, root: Ledger, policy: PolicyView, end: LostEnd): Promise<Copy> {
+  const ends = new Map<string, { held: number }>([[root.origin, { held: root.treeSize }]])
+  for (const { path } of groupTrails) {
     const { origin, size } = await checkpointOfTrail(path)
-    const hasEnded = directory?.entries.some((entry) => toHex(entry.group) === group && entry.successors !== undefined)
-    ends.set(origin, hasEnded === true ? Infinity : size)
+    ends.set(origin, { held: size })
   }
-  return (origin) => ends.get(origin) ?? 0
+  return describeCopy(root, policy, { ends: ends.set(end.origin, end), serving: [end.origin] })
+}
+
+/**
+ * The logs of a node end at different moments, so only the lost group and its predecessors have ends that mean something.
+ * @param lineage - their ids in hex.
+ */
+function describeNode(
+  root: Ledger,
+  policy: PolicyView,
+  end: LostEnd,
+  entries: readonly GroupEntry[],
+  lineage: ReadonlySet<string>,
+): Copy {
+  const ends = new Map<string, { held: number }>([[root.origin, { held: root.treeSize }]]).set(end.origin, end)
+  const groups = entries.slice(1)
+  const copy = describeCopy(root, policy, { ends, serving: [end.origin], groups })
+  const others = new Set(
+    groups.flatMap((entry) => (lineage.has(toHex(entry.group)) ? [] : originOfGroup(root.registry, entry))),
+  )
+  // The end that a restore has given a log holds for every copy.
+  const isOpen = ({ origin, held }: Copy['logs'][number]) => others.has(origin) && (held === 0 || held === Infinity)
+  return { ...copy, logs: copy.logs.map((log) => (isOpen(log) ? { ...log, held: undefined } : log)) }
 }

@@ -7,14 +7,13 @@ test.each<[Partial<Restored>, boolean]>([
   [{}, true],
   [{ mayHaveReturned: ['revocations'] }, true],
   [{ mayHaveReturned: ['erasures'] }, false],
-  [{ partlyErased: ['5a'] }, false],
 ])('a restore with %j promises that data stays erased: %s', (found, promises) => {
   const notes: string[] = []
   const output = { result: () => {}, note: (text: string) => notes.push(text) }
   const none = { repeated: [], notRepeated: [] }
   const restored = {
     erased: 2,
-    erasuresLeft: 0,
+    unlistedPartitions: 0,
     searchedUntil: 0,
     laterLeavesHere: 0,
     revocations: none,
@@ -25,7 +24,6 @@ test.each<[Partial<Restored>, boolean]>([
     filesLacking: [],
     staleIndexes: [],
     mayHaveReturned: [],
-    partlyErased: [],
     ...found,
   }
   showRestored({ output } as unknown as Context, restored as Restored, {

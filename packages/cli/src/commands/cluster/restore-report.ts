@@ -4,7 +4,6 @@ import { applicationMemory } from '@cipherlog/client/cluster-folder'
 import { counted } from '@cipherlog/core'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import type { PlanSummary } from '../../admin/rescue/plan-text.ts'
-import { partlyErasedWarning } from '../../admin/restore/erasure-scope.ts'
 import type { DryRun, Planned, Restored } from '../../admin/restore/restore-cluster.ts'
 import type { Context } from '../../context.ts'
 import { shown } from '../../terminal/shown-path.ts'
@@ -20,15 +19,9 @@ interface Circumstances {
 
 export function showDryRun({ output }: Context, found: DryRun, circumstances: Circumstances): void {
   const { plan } = circumstances
-  const { generation, logs, newestLeafAt, laterEvents, erasuresLeft } = found
+  const { generation, logs, newestLeafAt, laterEvents } = found
   const warnings = warningsOf(found, circumstances)
-  let erasures = hasErasures(found, plan) ? 'later erasures, which it repeats,' : 'no later erasure'
-  if (erasuresLeft > 0) {
-    erasures = 'more erasures than it can repeat,'
-    warnings.push(
-      `Some erased data would return, because the restore has no room for ${counted(erasuresLeft, 'erasure')}. It writes them to a file for \`cipherlog erase --list\`, which you must run before anyone writes.`,
-    )
-  }
+  const erasures = hasErasures(found, plan) ? 'later erasures, which it repeats,' : 'no later erasure'
   const rows = logs.map(({ origin, size, state }) => [origin, String(size), state.slice(0, 16)])
   const lines = [
     table(['log', 'leaves', 'digest of its state'], rows),
@@ -36,7 +29,7 @@ export function showDryRun({ output }: Context, found: DryRun, circumstances: Ci
     `It has found ${erasures} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
   ]
   output.result({ dryRun: true, ...found, plan, warnings }, lines.join('\n'))
-  for (const warning of warnings) output.note(warning)
+  for (const note of [...warnings, ...costsOf(found)]) output.note(note)
 }
 
 export function showRestored(
@@ -61,19 +54,14 @@ export function showRestored(
     ...accessWarnings,
     ...(seed === undefined ? [] : afterFast(seed, areLocal)),
   ]
-  if (restored.erasures !== undefined) {
-    warnings.push(
-      `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${shown(restored.erasures)}\``,
-    )
-  }
   output.result(
     { ...restored, plan, accessWarnings: undefined, nodeWarnings: undefined, warnings },
     `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
   )
   for (const { message } of [...revocations.repeated, ...settings.repeated]) output.note(`Repeated: ${message}`)
-  for (const warning of warnings) output.note(warning)
-  if (restored.erasuresLeft === 0 && hasErasures(restored, plan)) {
-    const isWhole = !restored.mayHaveReturned.includes('erasures') && restored.partlyErased.length === 0
+  for (const note of [...warnings, ...costsOf(restored)]) output.note(note)
+  if (hasErasures(restored, plan)) {
+    const isWhole = !restored.mayHaveReturned.includes('erasures')
     output.note(
       isWhole
         ? 'The names, subjects and partitions that were erased after the backup stay erased.'
@@ -88,6 +76,14 @@ export function showRestored(
 const hasErasures = ({ erased }: Planned, plan: PlanSummary | undefined): boolean =>
   erased + (plan?.added.erasures ?? 0) > 0
 
+/** What the carriers of the repeated erasures cost. */
+function costsOf({ receiptGrowthBytes, addsTail }: Planned): string[] {
+  const growth = `The list of repeated erasures adds ${counted(receiptGrowthBytes, 'byte')} to every later receipt and disclosure.`
+  const tail =
+    'The repeated erasures give the old logs a tail. New receipts and disclosures of their values are signed by operators, and meet no trust policy that demands witnesses.'
+  return [...(receiptGrowthBytes > 0 ? [growth] : []), ...(addsTail ? [tail] : [])]
+}
+
 function afterFast(seed: string, areLocal: boolean): string[] {
   const mount = areLocal ? '' : ' Mount them on each host under their paths, or change storage.seed in its node.toml.'
   return [
@@ -96,10 +92,8 @@ function afterFast(seed: string, areLocal: boolean): string[] {
   ]
 }
 
-function warningsOf(
-  { mayHaveReturned, searchedUntil, filesLacking, partlyErased, laterLeavesHere, raisedRules, staleIndexes }: Planned,
-  { hasSurvivors, goesBack }: Circumstances,
-): string[] {
+function warningsOf(planned: Planned, { hasSurvivors, goesBack }: Circumstances): string[] {
+  const { mayHaveReturned, searchedUntil, filesLacking, laterLeavesHere, raisedRules, staleIndexes } = planned
   const what = mayHaveReturned
     .map((kind) => (kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys'))
     .join(', and ')
@@ -118,7 +112,11 @@ function warningsOf(
       (user) =>
         `The file of ${user} was not found, so its writers get ERR_CEREMONY_MISSING. Register it again with \`cipherlog ceremony register\` or \`cipherlog circuits register\`.`,
     ),
-    ...partlyErased.map(partlyErasedWarning),
+    ...(planned.unlistedPartitions === 0
+      ? []
+      : [
+          `The list of this restore has no room for ${counted(planned.unlistedPartitions, 'erased partition')}. Their data stays erased, but machines and bridges do not learn of that: give their machines other partitions, and their bridges a later --since.`,
+        ]),
     ...(raisedRules === undefined
       ? []
       : [

@@ -55,6 +55,10 @@ export function addRestore(program: CliCommand): void {
     .option('--dry-run', 'print the plan, and change nothing')
     .option('--fast', 'begin at the newest base that a quorum has signed, and copy the history while the nodes serve')
     .option('--force', 'restore although the plan names data that cannot be made whole')
+    .option(
+      '--settle',
+      'repeat many erasures in a tail of the old logs, although that needs rules 6, and no witness signs a tail',
+    )
     .option('--skip-revocations', 'name the revocations that came after the backup, but do not repeat them')
     .option(
       '--generation <n>',
@@ -93,7 +97,7 @@ async function restore(
   options: RestoreArguments,
 ): Promise<void> {
   const { output, directory } = context
-  const { until, erasures = [], force = false, identity, fast, generation, skipRevocations } = options
+  const { until, erasures = [], force = false, identity, fast, generation, skipRevocations, settle } = options
   const { nodes, host, hosts = host, basePort } = options
   // Fails early, before the long audit.
   for (const path of erasures) await access(path)
@@ -112,6 +116,9 @@ async function restore(
   const open = { identity, scratch: directory, onDamage }
   let plan: PlanSummary | undefined
   let isMended = false
+  // An ordinary restore that continues as a rescue reads its backup twice.
+  const said = new Set<string>()
+  const isNew = (text: string): boolean => said.size < said.add(text).size
   let hasPlan = false
   const action: (...args: Parameters<typeof dryRun>) => Promise<DryRun | Restored> =
     options.dryRun === true ? dryRun : restoreCluster
@@ -127,6 +134,7 @@ async function restore(
             basePort,
             generation,
             skipRevocations,
+            settle,
             until,
             fast,
             ...searched,
@@ -141,8 +149,8 @@ async function restore(
             passphrase,
             onDamage: acceptsGaps ? (text) => ((isMended = true), output.warn(text)) : undefined,
             onProgress: showSteps(output),
-            warn: (text) => output.warn(text),
-            note: (text) => output.note(text),
+            warn: (text) => isNew(text) && output.warn(text),
+            note: (text) => isNew(text) && output.note(text),
             onPlan(found, accepted) {
               hasPlan = true
               reviewPlan(output, found, acceptsGaps ? 'all' : accepted)
@@ -170,6 +178,7 @@ async function restore(
   const done = await run(named, force && older.length === 0).catch(runWithOlder)
   output.progress(undefined)
   if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
+  if (settle === true && !done.addsTail) output.warn('--settle has no effect, because the erasures need no new tail.')
   const { showDryRun, showRestored } = await import('./restore-report.ts')
   const circumstances = { plan, hasSurvivors: named.some(({ isNode }) => isNode), goesBack: until !== undefined }
   if ('logs' in done) showDryRun(context, done, circumstances)
@@ -205,6 +214,7 @@ interface RestoreArguments {
   readonly until?: number
   readonly force?: boolean
   readonly fast?: boolean
+  readonly settle?: boolean
   readonly dryRun?: boolean
   readonly identity?: string
   readonly nodes: number

@@ -237,7 +237,7 @@ async function rebuildOnNode(
       trustPolicy,
       peerId: data.peerId,
       isBackup: backup !== undefined,
-      erasedAfter: (found) =>
+      findErasures: (found) =>
         withSources(
           backup === undefined ? [] : [backup],
           erasures,

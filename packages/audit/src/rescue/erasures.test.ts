@@ -1,8 +1,8 @@
 import { suites, type NamespaceDefinition } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { withoutAbsentPartitions } from './erasure-scope.ts'
+import { isApplicable } from './erasures.ts'
 
-test('a restore lists a partition only if the backup has a namespace that can hold it', () => {
+test('a restore repeats the erasure of a partition only if the backup has a namespace that can hold it', () => {
   const known: Record<string, object> = {
     events: { machine: 'log' },
     sorted: { machine: 'kv', ordered: true },
@@ -16,5 +16,5 @@ test('a restore lists a partition only if the backup has a namespace that can ho
       partition: { namespace: name, partition: new Uint8Array(16) },
     })),
   ]
-  expect(withoutAbsentPartitions(erasures, { namespace })).toEqual(erasures.slice(0, 2))
+  expect(erasures.filter((each) => isApplicable(each, { namespace }))).toEqual(erasures.slice(0, 2))
 })

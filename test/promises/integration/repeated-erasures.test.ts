@@ -1,0 +1,172 @@
+/** A restore repeats each later erasure once, however many there are, and later receipts stay small. */
+import { randomBytes } from 'node:crypto'
+import { glob, readFile, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Cipherlog } from '@cipherlog/client'
+import { toHex } from '@cipherlog/core'
+import { expect, onTestFinished, test } from 'vitest'
+import { stopRunning } from '../../../packages/cli/src/admin/cluster/processes/pid-file.ts'
+import { eventually } from '../../../packages/testkit/src/eventually.ts'
+import { command, open } from '../../conformance/verifier/live-cluster.ts'
+import { startProcesses, type ProcessOptions } from '../../integration/processes.ts'
+
+async function start(options: ProcessOptions) {
+  const cluster = await startProcesses(options)
+  const cipherlog = (line: string) => command(cluster, line.replaceAll('@', `${join(cluster.directory, '..')}/`))
+  async function stop(): Promise<void> {
+    await cluster.stopNodes()
+    await cipherlog('down')
+  }
+  onTestFinished(() => stop().then(() => cluster.close()))
+  async function withLog<T>(work: (log: Cipherlog) => Promise<T>): Promise<T> {
+    await using log = await open(cluster)
+    return await work(log)
+  }
+  async function restore(line: string): Promise<Record<string, unknown>> {
+    await stop()
+    const result = JSON.parse(await cipherlog(`--json restore ${line} --nodes ${options.nodes}`))
+    await cipherlog('up --detach')
+    return result
+  }
+  async function listOthers(count: number): Promise<void> {
+    const lines = Array.from({ length: count }, () => `name people ${randomBytes(49).toString('hex')}\n`)
+    await writeFile(join(cluster.directory, '..', 'others'), lines.join(''))
+  }
+  await cipherlog('namespaces create people --machine kv')
+  return { cluster, cipherlog, stop, withLog, restore, listOthers }
+}
+
+const receiptBytes = async (log: Cipherlog): Promise<number> =>
+  (await (await log.kv('people').put('probe', 0)).receipt({ published: true })).bytes.length
+const valuesOf =
+  (...names: string[]) =>
+  (log: Cipherlog) =>
+    Promise.all(names.map(async (name) => (await log.kv('people').get(name))?.value))
+
+async function eraseSubject(log: Cipherlog, subject: string): Promise<void> {
+  for (const done of await log.eraseSubject(subject)) await done.receipt({ published: true })
+}
+
+test('a restore repeats 9,000 erasures, and a receipt then has at most twice its former size', async () => {
+  const { cluster, cipherlog, withLog, restore, listOthers } = await start({ nodes: 1 })
+  const hasText = async (log: Cipherlog): Promise<boolean> => {
+    const file = join(cluster.directory, '..', 'view.db')
+    await (await log.sql(['people'], { file })).close()
+    return (await readFile(file)).includes('qzsecret')
+  }
+  await withLog(async (log) => {
+    await log.kv('people').put('ada', 'qzsecret')
+    await log.kv('people').put('bob', 'qzsecret', { subject: 'bob' })
+    await log.kv('people').put('cy', 'kept')
+    expect(await hasText(log)).toBe(true)
+  })
+  await cipherlog('backup @first')
+  const before = await withLog(async (log) => {
+    await log.kv('people').erase('ada')
+    await eraseSubject(log, 'bob')
+    await log.kv('people').put('ada', 'again')
+    return receiptBytes(log)
+  })
+  await cipherlog('backup @second')
+  await listOthers(9000)
+  expect(await restore('@first --erasures @others')).toMatchObject({
+    erased: 9002,
+    erasuresLeft: 0,
+    receiptGrowthBytes: 0,
+    addsTail: true,
+    mayHaveReturned: [],
+  })
+  expect(await withLog(valuesOf('ada', 'bob', 'cy'))).toEqual([undefined, undefined, 'kept'])
+  expect(await withLog(receiptBytes)).toBeLessThanOrEqual(2 * before)
+  expect(await withLog(hasText)).toBe(false)
+
+  // The `settle` leaves lie at positions that the second backup has, and at later ones.
+  await cipherlog('erase --export @list')
+  expect(await restore('@second --erasures @list')).toMatchObject({ erased: 9000 })
+  expect(await withLog(valuesOf('ada', 'bob', 'cy'))).toEqual(['again', undefined, 'kept'])
+})
+
+test('the files of an erased tenant add only their partitions to later receipts', async () => {
+  const { cipherlog, withLog, restore } = await start({ nodes: 1 })
+  const before = await withLog(async (log) => {
+    const files = log.files('people', { partition: 'leaver' })
+    await Promise.all(Array.from({ length: 50 }, (_, i) => files.put(`file-${i}`, Uint8Array.of(i))))
+    return receiptBytes(log)
+  })
+  await cipherlog('backup @saved')
+  await withLog(async (log) => {
+    for (const done of await log.erasePartition('leaver', { namespaces: ['people'] }))
+      await done.receipt({ published: true })
+  })
+  // The parts of each file have a partition of their own.
+  expect((await restore('@saved'))['receiptGrowthBytes']).toBeLessThan(51 * 30)
+  const { entries } = await withLog((log) => log.read({ namespace: 'people', limit: 10_000 }))
+  expect(entries.filter(({ value }) => value instanceof Uint8Array)).toEqual([])
+  expect(await withLog(receiptBytes)).toBeLessThan(before + 2500)
+})
+
+test('under rules 5, a restore lists the erasures, and refuses more than fit until --settle accepts a tail', async () => {
+  const { cipherlog, stop, withLog, restore, listOthers } = await start({ nodes: 1, rulesVersion: 5 })
+  await withLog((log) => log.kv('people').put('ada', 'secret'))
+  await cipherlog('backup @saved')
+  await withLog(async (log) => (await log.kv('people').erase('ada')).receipt({ published: true }))
+  await stop()
+  await listOthers(100)
+  const planned = JSON.parse(await cipherlog('--json restore @saved --erasures @others --dry-run'))
+  expect([planned.receiptGrowthBytes > 5000, planned.addsTail]).toEqual([true, false])
+  await listOthers(9000)
+  await expect(restore('@saved --erasures @others')).rejects.toThrow(/no room for [\d,]+ erasures.*Add --settle/s)
+  expect(await restore('@saved --erasures @others --settle')).toMatchObject({ erased: 9001, plan: { rules: 6 } })
+  expect(await withLog(valuesOf('ada'))).toEqual([undefined])
+})
+
+test('a restore repeats an erasure that an earlier restore did not know, and only once', async () => {
+  const { cluster, cipherlog, stop, withLog, restore } = await start({ nodes: 1 })
+  await withLog((log) => Promise.all(['ada', 'bob'].map((name) => log.kv('people').put(name, 'secret'))))
+  await cipherlog('backup @first')
+  for (const name of ['ada', 'bob'])
+    await withLog(async (log) => (await log.kv('people').erase(name)).receipt({ published: true }))
+  await cipherlog('erase --export @list')
+  await stop()
+  await rm(join(cluster.directory, 'nodes'), { recursive: true })
+  await restore('@first')
+  await withLog(async (log) => {
+    await log.kv('people').erase('bob')
+    await log.kv('people').put('bob', 'again')
+  })
+  await cipherlog('backup @second')
+  expect(await restore('@second --erasures @list')).toMatchObject({ erased: 1 })
+  expect(await withLog(valuesOf('ada', 'bob'))).toEqual([undefined, 'again'])
+})
+
+test.each([
+  ['a list', 0],
+  ['settle leaves', 200],
+])(
+  'the restore of a group keeps a value from after an erasure that a restore has repeated in %s',
+  async (_, others) => {
+    const { cluster, cipherlog, withLog, restore, listOthers } = await start({ nodes: 3 })
+    const lastGroup = () =>
+      withLog(async (log) => toHex((await log.view.logs.servingGroups()).find(({ to }) => to === undefined)!.group))
+    await cipherlog('cluster groups on --members-min 1 --yes')
+    await cipherlog('cluster groups pause')
+    await cipherlog('put people ada 1 --subject ada')
+    await cipherlog('backup @first')
+    await cipherlog(`cluster groups split ${await lastGroup()} --at people`)
+    await withLog((log) => eraseSubject(log, 'ada'))
+    await cipherlog('erase --export @list')
+    await listOthers(others)
+    expect(await restore('@first --erasures @others')).toMatchObject({ addsTail: others > 0 })
+    expect(await withLog(valuesOf('ada'))).toEqual([undefined])
+
+    await cipherlog('put people ada 2 --subject ada')
+    const group = await lastGroup()
+    for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
+    await cipherlog('backup @second')
+    // The host of a node has no record of the first restore.
+    for await (const path of glob(join(cluster.directory, 'repeated-erasures.*'))) await rm(path)
+    await stopRunning(cluster.nodes[2]!)
+    await eventually(() => cipherlog(`cluster groups restore ${group} --backup @second --to 1 --erasures @list --yes`))
+    expect(await withLog(valuesOf('ada'))).toEqual([2])
+  },
+)
