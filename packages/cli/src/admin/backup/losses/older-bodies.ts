@@ -7,7 +7,7 @@ import { bodyStates, parsePosition, trailBodyBytes, verdicts } from '@cipherlog/
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { BackupFolder, type Manifest } from '@cipherlog/server/backup-folder'
 import { readSlot } from '@cipherlog/storage'
-import { unlessDamaged } from '../../rescue/damage.ts'
+import { unlessMissing } from '../../../files.ts'
 
 export interface ListedBackup {
   readonly path: string
@@ -48,9 +48,9 @@ export async function findBody(
   const { heads } = bundleIn((await readPart(join(lacking.path, trailOf(lacking), bundlePath(tile)), leaf)).bytes)
   const part = { start: trailBodyBytes(heads.slice(0, command)), length: trailBodyBytes([heads[command]!]) }
   for (const holder of holders) {
-    const read = () => readPart(join(holder.path, trailOf(holder), bodyPath(tile)), leaf, part)
-    // A backup that cannot be read there is no copy of the value.
-    const { bytes } = (await unlessDamaged(read, () => {})) ?? {}
+    // Any other error ends the run, because a backup that was searched in vain may then be removed.
+    const { bytes } =
+      (await unlessMissing(readPart(join(holder.path, trailOf(holder), bodyPath(tile)), leaf, part))) ?? {}
     if (bytes === undefined || bodyStates([heads[command]!], bytes, [verdicts.applied])[0] !== 'intact') continue
     const pack = `${trailOf(lacking)}/${bodyPath(tile)}`
     return { position, pack, offset: (await readPart(join(lacking.path, pack), leaf, part)).offset, bytes }
