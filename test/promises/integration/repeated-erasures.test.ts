@@ -3,12 +3,14 @@ import { randomBytes } from 'node:crypto'
 import { glob, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
+import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { toHex } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { stopRunning } from '../../../packages/cli/src/admin/cluster/processes/pid-file.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { command, open } from '../../conformance/verifier/live-cluster.ts'
 import { startProcesses, type ProcessOptions } from '../../integration/processes.ts'
+import { search } from '../../support/erased-tenant/tenants.ts'
 
 async function start(options: ProcessOptions) {
   const cluster = await startProcesses(options)
@@ -103,6 +105,36 @@ test('the files of an erased tenant add only their partitions to later receipts'
   const { entries } = await withLog((log) => log.read({ namespace: 'people', limit: 10_000 }))
   expect(entries.filter(({ value }) => value instanceof Uint8Array)).toEqual([])
   expect(await withLog(receiptBytes)).toBeLessThan(before + 2500)
+})
+
+test('after a fast restore, the nodes copy no ciphertext that a `settle` leaf has erased', async () => {
+  const { cluster, cipherlog, withLog, restore, listOthers } = await start({ nodes: 1 })
+  const [ada, bob, cy] = await withLog(async (log) => {
+    const ends: Buffer[] = []
+    for (const name of ['ada', 'bob', 'cy']) {
+      const done = await log.kv('people').put(name, 'secret', { subject: name })
+      await done.receipt({ published: true })
+      ends.push(Buffer.from(decodeDisclosure(await log.disclose(done.position)).ciphertext.subarray(-24)))
+    }
+    // These values must lie in a full pack before the base, which the erasure causes.
+    for (let i = 0; i < 300; i++) await log.kv('people').put('filler', i)
+    await log.untilErased(await log.eraseSubject('nobody'), { timeoutMs: 60_000 })
+    return ends
+  })
+  await cipherlog('backup @saved')
+  await withLog((log) =>
+    log
+      .kv('people')
+      .erase('ada')
+      .then(() => eraseSubject(log, 'bob')),
+  )
+  await listOthers(100)
+  expect(await restore('@saved --fast --erasures @others')).toMatchObject({ addsTail: true, seed: expect.any(String) })
+  const nodes = [join(cluster.directory, 'nodes')]
+  await expect.poll(async () => (await search(nodes, [cy!])).files.join(), { timeout: 60_000 }).toContain('trail-0')
+  await eventually(() => cipherlog('backup @later'))
+  await expect.poll(async () => (await search(nodes, [ada!, bob!])).files, { timeout: 30_000 }).toEqual([])
+  expect(await withLog(valuesOf('ada', 'bob', 'cy'))).toEqual([undefined, undefined, 'secret'])
 })
 
 test('under rules 5, a restore lists the erasures, and refuses more than fit until --settle accepts a tail', async () => {
