@@ -98,6 +98,9 @@ test.each([
       await use(async (log) => {
         const orders = log.kv('orders')
         expect([await orders.get('a'), await orders.get('b')]).toMatchObject([{ value: 'new' }, { value: 'later' }])
+        const versions = []
+        for await (const { problem, value } of orders.history('a')) versions.push(problem ?? value)
+        expect(versions).toEqual(['new', 'ERR_DECODE_BODY'])
         const { entries } = await log.log('events').read()
         expect(entries.map(({ problem, value }) => problem ?? value)).toEqual(['first', 'ERR_DECODE_BODY', 'third'])
       })

@@ -2,7 +2,7 @@
  * Reads the history of a name: all its values and deletions, or the value at a position. Replicas search their logs for
  * it. Each version is proven, but that none is missing is only the replica's claim.
  */
-import { equalBytes, VerificationError } from '@cipherlog/core'
+import { CipherlogError, DecodeError, equalBytes, isAllZero, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPosition, type HistoryQuery, type KeyHistory } from '@cipherlog/api'
 import { routingKeyOf } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
@@ -60,12 +60,13 @@ export async function* versionsOf(
 ): AsyncGenerator<Version> {
   checkLimit(limit, 'versions')
   let left = limit
-  for await (const found of commandsOf(context, scope, name, until, { max: limit })) {
+  for await (const found of commandsOf(context, scope, name, until, { max: limit, withLost: true })) {
     const { head, logTime } = found.put
     const op = head.op as Version['op']
     const facts = { ...factsOf(found.put), op, logTime }
     if (facts.position === skip) continue
     try {
+      if (found.isLost) throw new DecodeError('ERR_DECODE_BODY', 'The value is lost.')
       const content = await openVersion(scope, found)
       if (content === undefined) continue
       const { value, subjectId } = content
@@ -106,12 +107,14 @@ export async function valueAt(
   return undefined
 }
 
-type Wanted = Pick<HistoryQuery, 'max' | 'withErased'>
+type Wanted = Pick<KeySearch, 'max' | 'withErased' | 'withLost'>
 
 /** A search for the applied commands of one stored key. */
 export interface KeySearch extends HistoryQuery {
   /** A command with another operation is a wrong answer. */
   readonly ops: readonly string[]
+  /** Also returns the commands whose loss operators have accepted. Default: the search fails at the first. */
+  readonly withLost?: boolean | undefined
   /** Checks the page with which a replica ends the search. If it throws, another replica is asked for that page. */
   readonly checkLastPage?: ((found: readonly FoundCommand[]) => void) | undefined
 }
@@ -121,6 +124,8 @@ export interface FoundCommand {
   readonly reader: Reader
   readonly at: CommandPosition
   readonly put: ProvenPut
+  /** The replica has sent zeros, so only its head is proven. */
+  readonly isLost: boolean
 }
 
 interface NamedCommand extends FoundCommand {
@@ -148,14 +153,14 @@ async function* commandsOf(
   scope: NameScope,
   name: string,
   until: string | undefined,
-  { max, withErased }: Wanted,
+  { max, ...wanted }: Wanted,
 ): AsyncGenerator<NamedCommand> {
   const { reader } = context
   await findNamespace(context.view, scope.namespace, 'kv')
   const forms = reader.hasOlderForms(scope) ? readableForms(name) : [composed(name)]
   const { searches, heads } = await reader.underNameKey(scope.namespace, async () => {
     const searches = forms.map((form) =>
-      searchAll(context, scope, form, until, { max: Math.min(max, valuesMax), withErased }),
+      searchAll(context, scope, form, until, { ...wanted, max: Math.min(max, valuesMax) }),
     )
     return { searches, heads: await Promise.all(searches.map((each) => each.next())) }
   })
@@ -176,11 +181,11 @@ async function* searchAll(
   scope: NameScope,
   name: string,
   until: string | undefined,
-  { max, withErased }: Wanted,
+  wanted: Wanted,
 ): AsyncGenerator<NamedCommand, undefined> {
   let isLater = false
   for (const { key } of context.reader.names.keysOf(scope, name)) {
-    const query = { namespace: scope.namespace, key, max, withErased, linearizable: true, ops: ['put', 'delete'] }
+    const query = { namespace: scope.namespace, key, ...wanted, linearizable: true, ops: ['put', 'delete'] }
     for await (const found of searchUntil(context, query, isLater ? undefined : until)) {
       isLater = true
       yield { ...found, name }
@@ -258,7 +263,7 @@ export async function* search(
   do {
     const query = { ...asked, before }
     const page = await whole.at(query.namespace, query.key, (reader) => readPage(reader, query, until))
-    const heads = page.found.flatMap(({ put }) => (put.ciphertext.length > 0 ? put.head : []))
+    const heads = page.found.flatMap(({ put, isLost }) => (put.ciphertext.length > 0 && !isLost ? put.head : []))
     page.found[0]?.reader.prefetchEnvelopes(heads)
     yield* page.found
     before = page.next
@@ -274,7 +279,7 @@ interface Page {
 /** @param until - where a search begins that has no `before` yet. */
 async function readPage(
   reader: Reader,
-  { ops, checkLastPage, ...query }: KeySearch,
+  { ops, checkLastPage, withLost, ...query }: KeySearch,
   until: string | undefined,
 ): Promise<Page> {
   const { view, replicas } = reader.context
@@ -291,12 +296,20 @@ async function readPage(
     const found: FoundCommand[] = []
     for (const command of answer.values) {
       const isErased = query.withErased === true && command.ciphertext.length === 0
-      const put = await (isErased
+      const isLost = command.ciphertext.length > 0 && isAllZero(command.ciphertext)
+      if (isLost && withLost !== true) {
+        const position = `#${command.leaf.leaf}.${command.command} of generation ${command.leaf.generation}`
+        throw new CipherlogError(
+          'ERR_UNAVAILABLE',
+          `The value at ${position} is lost; \`cipherlog cluster losses\` lists such values.`,
+        )
+      }
+      const put = await (isErased || isLost
         ? reader.proveErased(connection, namespace, command)
         : reader.prove(connection, namespace, command, ops))
       if (!equalBytes(put.head.key!, key)) throw anotherCommand()
       const at = { generation: view.logAt(put.origin)!.generation, leaf: put.leaf, command: put.command }
-      found.push({ reader, at, put })
+      found.push({ reader, at, put, isLost })
     }
     checkOrder([...(before === undefined ? [] : [before]), ...found.map(({ at }) => at)])
     // The next search begins before this one, and at or before the last command.

@@ -25,6 +25,7 @@ import {
   isExcerpted,
   knownLeaf,
   ValueGoneError,
+  ValueLostError,
   type ExcerptRequest,
   type ProvingTree,
   type ValueLeaves,
@@ -147,10 +148,11 @@ export class HistoryReads {
     return leaves.prove(tree, leaf)
   }
 
-  /** Undefined if retention has dropped the value, or another group has erased it. */
+  /** Undefined if retention has dropped the value, or another group has erased it. An accepted loss is sent as zeros. */
   #valueOf(leaf: ValueLeaf, command: number): Promise<Uint8Array | undefined> {
     return this.#options.leaves.ciphertext(leaf, command).catch((error: unknown) => {
       if (error instanceof ValueGoneError) return undefined
+      if (error instanceof ValueLostError) return new Uint8Array(leaf.layout.lengthOf(command))
       throw error
     })
   }
