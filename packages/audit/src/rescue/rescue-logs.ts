@@ -245,7 +245,7 @@ function coveredBy(
   const advice =
     until < from
       ? 'use an older backup, such as before-restore-* in a followed folder'
-      : 'choose an earlier time, or restore all of it'
+      : 'name a stopped node or a newer backup as a further source, choose an earlier time, or restore all of it'
   const range = [from, to].map((time) => new Date(time).toISOString()).join(' to ')
   throw new CipherlogError('ERR_BACKUP_TIME', `The backup covers the time from ${range}; ${advice}.`, {
     details: { from, to },
