@@ -66,7 +66,6 @@ test('a cluster with groups is restored from a backup, with all its data', async
   await json('namespaces', 'create', 'orders', '--machine', 'kv')
   await json('put', 'orders', 'before groups', '1')
   await json('cluster', 'groups', 'on', '--yes')
-  await json('cluster', 'groups', 'pause')
   await json('put', 'orders', 'in one group', '2')
   const [, { group }] = (await json<{ group: string }[]>('cluster', 'groups')) as [unknown, { group: string }]
   await json('cluster', 'groups', 'split', group)
@@ -135,7 +134,6 @@ test('a program whose write was lost in a restore is told so, until it writes ag
   await json('up', '--detach', '--nodes', '1', '--base-port', '0')
   await json('namespaces', 'create', 'orders', '--machine', 'kv')
   await json('cluster', 'groups', 'on', '--yes')
-  await json('cluster', 'groups', 'pause')
   const { keyring, trustPolicy } = await withLog((log) => Promise.resolve(log))
   const saved = inMemory()
   const connect = async (memory = saved, generation = 0) => {

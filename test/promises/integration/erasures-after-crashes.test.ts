@@ -75,7 +75,6 @@ test('a running machine stops when the restore of its group erases its partition
   const { cluster, cipherlog, beside } = await start({ nodes: 3 })
   await cipherlog('namespaces create seats --machine log')
   await cipherlog('cluster groups on --members-min 1 --yes')
-  await cipherlog('cluster groups pause')
   await using log = await open(cluster)
   const group = toHex((await log.view.logs.servingGroups())[0]!.group)
   for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
@@ -106,7 +105,6 @@ test('the restore of a group names an unpublished erasure, and values whose key 
   const names = ['gone', 'resting', 'safe']
   for (const name of names) await cipherlog(`namespaces create ${name} --machine kv`)
   await cipherlog('cluster groups on --members-min 1 --yes')
-  await cipherlog('cluster groups pause')
   await using log = await open(cluster)
   const group = toHex((await log.view.logs.servingGroups())[0]!.group)
   for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))

@@ -51,7 +51,6 @@ beforeAll(async () => {
   cluster = await startProcesses()
   for (const name of namespaces) await createKv(cluster, name)
   await cluster.operator.enableGroups()
-  await cluster.operator.setPlacement({ paused: true })
   for (const name of namespaces.slice(1))
     await ok('cluster', 'groups', 'split', (await serving(cluster.log)).at(-1)!.group, '--at', name)
 })
