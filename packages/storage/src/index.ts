@@ -33,7 +33,7 @@ export { fsck } from './fsck/fsck.ts'
 export type { FsckGroup, FsckOptions, FsckProblem, FsckReport, FsckStore } from './fsck/report.ts'
 export { createLevelStateStore, joinLevelStates, stateDatabase } from './state-store/level-state-store.ts'
 export { LevelTables } from './tables/level-tables.ts'
-export { withScratchTables } from './tables/scratch-tables.ts'
+export { createScratch, ownScratchIn, withScratchTables } from './tables/scratch-tables.ts'
 export { createMemoryStateStore } from './state-store/memory-state-store.ts'
 export {
   stateKeyBytesMax,

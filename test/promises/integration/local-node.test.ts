@@ -2,12 +2,13 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { appendFile, mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { appendFile, mkdir, mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { listNodes, nodeFiles, readProfile, stopRunning } from '@cipherlog/cli/cluster'
+import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { commandLine } from '@cipherlog/core/processes'
 import { passphraseCostOf } from '@cipherlog/crypto/seal'
 import { expect, test, type TestContext } from 'vitest'
@@ -179,3 +180,34 @@ test.concurrent('a cluster whose ports are taken moves, grows to three nodes und
   expect(await store('d', { CIPHERLOG_PASSPHRASE: 'my own' })).toEqual(has('a,b,c,d'))
   expect(await pid()).toBe(first)
 }, 400_000)
+
+test('a signal removes the scratch folders of a restore, and no leftover of a killed one stops the application', async (context) => {
+  const { parent, folder, start, store, cipherlog } = await project(context)
+  const [backup, key, identity] = [join(parent, 'saved'), join(parent, 'key.txt'), await generateIdentity()]
+  await writeFile(key, identity)
+  expect(await store('a')).toEqual(succeeds)
+  expect(await cipherlog(`backup ${backup} --encrypt-to ${await identityToRecipient(identity)}`)).toEqual(succeeds)
+  expect(await cipherlog('down')).toEqual(succeeds)
+  const scratch = async () =>
+    (await readdir(folder)).flatMap((name) => /^(?:decrypted|replaying|restoring)-/.exec(name) ?? []).sort()
+  async function interrupt(signal: NodeJS.Signals, awaited: string, ...words: string[]): Promise<void> {
+    const { child, ended } = start([command, '--dir', folder, ...words, backup, '--identity', key])
+    while (child.exitCode === null && !(await scratch()).includes(awaited)) await sleep(2)
+    child.kill(signal)
+    expect(await ended).toContain(`ended with ${signal}`)
+  }
+
+  await interrupt('SIGINT', 'replaying-', 'restore', '--dry-run')
+  await interrupt('SIGTERM', 'replaying-', 'restore')
+  await interrupt('SIGHUP', 'decrypted-', 'restore', '--dry-run')
+  expect(await scratch()).toEqual([])
+
+  await interrupt('SIGKILL', 'replaying-', 'restore', '--dry-run')
+  // A restore leaves this folder if it is killed before it has moved a node, and so did a dry run of 0.5.0.
+  await mkdir(join(folder, 'restoring-killed'))
+  expect(await scratch()).toEqual(['decrypted-', 'replaying-', 'restoring-'])
+  expect(await store('b')).toEqual(has('a,b'))
+  expect(await cipherlog('down')).toEqual(succeeds)
+  expect(await cipherlog(`restore ${backup} --identity ${key}`)).toEqual(succeeds)
+  expect(await scratch()).toEqual([])
+})

@@ -1,5 +1,6 @@
 /** Tables that last for one job, in a private folder that is removed afterwards. */
 import { hash } from 'node:crypto'
+import { existsSync, readdirSync } from 'node:fs'
 import { lstat, mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,7 +15,7 @@ import { LevelTables } from './level-tables.ts'
  */
 export async function withScratchTables<T>(use: (tables: LevelTables) => Promise<T>, parent = tmpdir()): Promise<T> {
   let folder: Promise<string> | undefined
-  const tables = new LevelTables(() => (folder = createScratch(parent)))
+  const tables = new LevelTables(() => (folder = createScratch(parent, 'cipherlog-tables')))
   try {
     return await use(tables)
   } catch (cause) {
@@ -33,10 +34,19 @@ export async function withScratchTables<T>(use: (tables: LevelTables) => Promise
   }
 }
 
-/** Also removes the folders that killed processes of this user, host and container have left. */
-async function createScratch(parent: string): Promise<string> {
+/** A process id means something only within its host and container. */
+const scope = (): string => hash('sha256', pidScope()).slice(0, 8)
+
+/** The folders that {@link createScratch} has made for this process, and that still exist. */
+export function ownScratchIn(parent: string): string[] {
+  const own = new RegExp(`-${scope()}-${process.pid}-\\w{6}$`)
+  return (existsSync(parent) ? readdirSync(parent) : []).flatMap((name) => (own.test(name) ? join(parent, name) : []))
+}
+
+/** Makes a private folder. Also removes the folders of its kind that killed processes of this user, host and container have left. */
+export async function createScratch(parent: string, kind: string): Promise<string> {
   const uid = process.getuid?.() ?? 0
-  const prefix = `cipherlog-tables-${hash('sha256', pidScope()).slice(0, 8)}-`
+  const prefix = `${kind}-${scope()}-`
   for (const name of await readdir(parent)) {
     if (!name.startsWith(prefix) || !hasEnded(parseInt(name.slice(prefix.length)))) continue
     // Anybody can make a folder with such a name, and another command may be removing it too.

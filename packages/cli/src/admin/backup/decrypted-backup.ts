@@ -1,11 +1,11 @@
 /** Opens backups that are encrypted in the format of age. */
 import { createReadStream, existsSync } from 'node:fs'
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { BackupFolder, backupFiles, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'
-import { writeFileWithHoles } from '@cipherlog/storage'
+import { createScratch, writeFileWithHoles } from '@cipherlog/storage'
 import type { Decrypter } from 'age-encryption'
 import { UsageError } from '../../exit-codes.ts'
 import { filesBelow } from '../../files.ts'
@@ -41,7 +41,7 @@ export async function withDecrypted<T>(
   if (identity === undefined && mayBeDamaged) return use(backup)
   if (identity === undefined) throw await needsIdentity(backup)
   await mkdir(scratch, { recursive: true })
-  const copy = await mkdtemp(join(scratch, 'decrypted-'))
+  const copy = await createScratch(scratch, 'decrypted')
   try {
     try {
       await decryptTo(copy, backup, identity, { wanted, onDamage })

@@ -16,6 +16,7 @@
  *
  * The directory of a node or host holds no key of a person. Folders below `hosts` are never started here.
  */
+import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
@@ -63,8 +64,14 @@ export function nodeFiles(clusterDirectory: string, number: number): NodeFiles {
 export const hostDirectory = (clusterDirectory: string, number: number): string =>
   join(clusterDirectory, 'hosts', String(number))
 
-/** Whether an entry of a cluster directory is the scratch folder of a restore. */
+/** Whether an entry of a cluster directory is the folder in which a restore stages its nodes. */
 export const isRestoreScratch = (name: string): boolean => /^restoring-\w{6}$/.test(name)
+
+/** A restore puts its nodes in place last, and then removes its scratch folder. Beside whole nodes, that folder is only a leftover. */
+export async function isRestoreUnfinished(clusterDirectory: string, nodes: readonly NodeFiles[]): Promise<boolean> {
+  const areWhole = nodes.length > 0 && nodes.every(({ dataDirectory }) => existsSync(dataDirectory))
+  return !areWhole && (await readdir(clusterDirectory)).some(isRestoreScratch)
+}
 
 /** The nodes of a cluster directory by number; none if all were moved to other hosts. */
 export async function listNodes(clusterDirectory: string): Promise<NodeFiles[]> {

@@ -3,7 +3,7 @@
  * exported lists. It also says how far the search reaches.
  */
 import { existsSync } from 'node:fs'
-import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
+import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { erasuresInList, type Erasure } from '@cipherlog/audit/rescue'
@@ -20,7 +20,13 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { trailsIn } from '@cipherlog/server/backup-folder'
-import { copyFolderWithHoles, createLevelStateStore, loggedChanges, unreadInAll } from '@cipherlog/storage'
+import {
+  copyFolderWithHoles,
+  createScratch,
+  createLevelStateStore,
+  loggedChanges,
+  unreadInAll,
+} from '@cipherlog/storage'
 import { readText, unlessMissing } from '../../files.ts'
 import { generationOf, joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
@@ -244,7 +250,7 @@ async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefin
 async function groupsOf(dataDirectory: string, log: Pick<Registry, 'cluster' | 'genesis'>): Promise<string[]> {
   if (!hasGroups(dataDirectory) || !existsSync(join(dataDirectory, 'state'))) return []
   // Opening a store repairs it, and a restore changes nothing in the old nodes.
-  const copy = await mkdtemp(join(tmpdir(), 'cipherlog-state-'))
+  const copy = await createScratch(tmpdir(), 'cipherlog-state')
   try {
     await copyFolderWithHoles(join(dataDirectory, 'state'), copy, { durable: false })
     const state = await createLevelStateStore(copy)

@@ -8,7 +8,7 @@ import { erasuresInList, targetOf, type RescuePlan } from '@cipherlog/audit/resc
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
 import { partitionErasuresSince } from '@cipherlog/registry'
-import { withScratchTables } from '@cipherlog/storage'
+import { createScratch, withScratchTables } from '@cipherlog/storage'
 import { isRestoreScratch, listNodes } from '../cluster/layout.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
 import type { SourceFolder } from '../rescue/sources.ts'
@@ -17,6 +17,9 @@ import { commitRestore, type Committed } from './commit-restore.ts'
 import type { LostChanges, SearchOptions } from './lost-changes.ts'
 import { logEnds, prepareRestore, type LogEnd, type PreparedRestore } from './prepare-restore.ts'
 import { lostEvents } from './revocations/lost-events.ts'
+
+/** The kind of the first phase's scratch folder. That phase changes nothing, so no other command heeds the folder. */
+const replayScratch = 'replaying'
 
 export interface RestoreOptions extends SearchOptions {
   /** Stopped nodes, and backups that are not encrypted. */
@@ -104,14 +107,19 @@ export interface DryRun extends Planned {
 export async function restoreCluster(profile: Profile, options: RestoreOptions): Promise<Restored> {
   // A restore that was killed may have left its nodes running.
   for (const name of await readdir(profile.directory)) {
-    if (!isRestoreScratch(name)) continue
+    if (!isRestoreScratch(name) && !name.startsWith(`${replayScratch}-`)) continue
     for (const node of await listNodes(join(profile.directory, name))) await stopRunning(node)
     await rm(join(profile.directory, name), { recursive: true })
   }
-  return whenPrepared(profile, options, async (prepared, scratch) => ({
-    ...plannedOf(prepared),
-    ...(await commitRestore(profile, options, prepared, scratch)),
-  }))
+  return whenPrepared(profile, options, async (prepared) => {
+    // A signal leaves this folder, because it marks a restore that may have moved some nodes already.
+    const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
+    try {
+      return { ...plannedOf(prepared), ...(await commitRestore(profile, options, prepared, scratch)) }
+    } finally {
+      await rm(scratch, { recursive: true, force: true })
+    }
+  })
 }
 
 /** Runs only the first phase. @throws as {@link restoreCluster} */
@@ -130,12 +138,12 @@ export function dryRun(profile: Profile, options: RestoreOptions): Promise<DryRu
 async function whenPrepared<T>(
   profile: Profile,
   options: RestoreOptions,
-  use: (prepared: PreparedRestore, scratch: string) => Promise<T>,
+  use: (prepared: PreparedRestore) => Promise<T>,
 ): Promise<T> {
-  const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
+  const scratch = await createScratch(profile.directory, replayScratch)
   try {
     return await withScratchTables(
-      async (tables) => use(await prepareRestore(profile, options, scratch, tables), scratch),
+      async (tables) => use(await prepareRestore(profile, options, scratch, tables)),
       scratch,
     )
   } finally {

@@ -3,12 +3,12 @@
  * of the log shows whether their writers had the right.
  */
 import { existsSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleIn, heldEntries, proposalOf, unlessInvalid } from '@cipherlog/audit/rescue'
 import { errorCode, toHex } from '@cipherlog/core'
 import { entryKinds, group0 } from '@cipherlog/format'
-import { lockDataDirectory, readIdentity } from '@cipherlog/storage'
+import { createScratch, lockDataDirectory, readIdentity } from '@cipherlog/storage'
 import { openCopiedWal } from '../rescue/copied-wal.ts'
 import { damageIn } from '../rescue/damage.ts'
 import { dataIn, originOfTrail } from './changes-since.ts'
@@ -30,7 +30,7 @@ export async function findUnpublishedErasure(
 ): Promise<string | undefined> {
   for (const node of new Set(sources.map(dataIn))) {
     if (!existsSync(join(node, 'wal'))) continue
-    const work = await mkdtemp(join(scratch, 'cipherlog-wal-'))
+    const work = await createScratch(scratch, 'cipherlog-wal')
     try {
       const found = (await isRunning(node)) ? undefined : await searchBeyond(node, ends, work)
       if (found === 'erasure') return node

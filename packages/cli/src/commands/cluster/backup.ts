@@ -3,7 +3,7 @@
  * trial.
  */
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { CipherlogError, counted, errorCode, pollUntil, systemClock } from '@cipherlog/core'
@@ -513,9 +513,11 @@ async function test(
   const { readBesideWriter } = await import('../../admin/backup/moving-backup.ts')
   const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
   const { testBackup } = await import('../../admin/restore/test-restore.ts')
+  const { removingScratch } = await import('../../scratch-folders.ts')
+  const { createScratch } = await import('@cipherlog/storage')
   await mkdir(resolve(scratch), { recursive: true })
   // A new private folder, which no other user can have prepared or can read.
-  const workFolder = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
+  const workFolder = await createScratch(resolve(scratch), 'cipherlog-test')
   const attempt = (backup: string) =>
     withDecrypted(backup, { identity, scratch: workFolder }, async (plain) => {
       if (identity !== undefined && plain === backup)
@@ -534,8 +536,8 @@ async function test(
       return { backup, ...found }
     })
   const onRepeat = () => output.note('The backup has moved or has new logs, so the test begins again.')
-  const { backup, ...tested } = await readBesideWriter(folder, attempt, onRepeat).finally(() =>
-    rm(workFolder, { recursive: true, force: true }),
+  const { backup, ...tested } = await removingScratch([resolve(scratch)], () =>
+    readBesideWriter(folder, attempt, onRepeat).finally(() => rm(workFolder, { recursive: true, force: true })),
   )
   output.progress(undefined)
   const lines = tested.namespaces.map(

@@ -1,5 +1,6 @@
 /** `cipherlog restore`: starts the next generation of a cluster from backups and stopped nodes. */
 import { access } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
@@ -175,7 +176,10 @@ async function restore(
       return run(named, true)
     })
   }
-  const done = await run(named, force && older.length === 0).catch(runWithOlder)
+  const { removingScratch } = await import('../../scratch-folders.ts')
+  const done = await removingScratch([directory, tmpdir()], () =>
+    run(named, force && older.length === 0).catch(runWithOlder),
+  )
   output.progress(undefined)
   if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
   if (settle === true && !done.addsTail) output.warn('--settle has no effect, because the erasures need no new tail.')

@@ -1,12 +1,11 @@
 /** `cipherlog up | down`: starts and stops the local nodes of a cluster, each in its own process. */
-import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { aborted, problemOf, registerIfNew } from '../../admin/cluster/await-quorum.ts'
 import {
   clusterFiles,
-  isRestoreScratch,
+  isRestoreUnfinished,
   listNodes,
   nodeFiles,
   nodeNumbered,
@@ -101,9 +100,7 @@ function init(context: Context, { nodes, basePort }: UpOptions): Promise<Profile
 
 async function nodesOf({ directory }: Context, { nodes: wanted }: UpOptions): Promise<NodeFiles[]> {
   const nodes = await listNodes(directory)
-  // A restore puts its nodes in place last, and then removes its scratch folder.
-  const hasData = await Promise.all(nodes.map(({ dataDirectory }) => exists(dataDirectory)))
-  if (!(hasData.length > 0 && hasData.every(Boolean)) && (await readdir(directory)).some(isRestoreScratch)) {
+  if (await isRestoreUnfinished(directory, nodes)) {
     throw new CipherlogError(
       'ERR_DIRECTORY',
       `A restore into ${shown(directory)} has not finished; run \`cipherlog restore\` again.`,

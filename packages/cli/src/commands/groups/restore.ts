@@ -3,6 +3,7 @@
  * of a surviving node or from a backup.
  */
 import { access } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
@@ -10,6 +11,7 @@ import { CipherlogError, errorCode, pollUntil, systemClock, toHex } from '@ciphe
 import { readProfile } from '@cipherlog/client/profile'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
+import type { LevelTables } from '@cipherlog/storage'
 import type { NodeFiles } from '../../admin/cluster/layout.ts'
 import type { RestorableGroup } from '../../admin/restore/restore-group.ts'
 import { confirm } from '../../terminal/confirm.ts'
@@ -230,7 +232,8 @@ async function rebuildOnNode(
   const { withSources } = await import('../../admin/restore/opened-sources.ts')
   const { endedVersionWarnings } = await import('../../admin/restore/revocations/lost-rewraps.ts')
   output.progress('Rebuilding the group …')
-  return withScratchTables(async (tables) => {
+  const { removingScratch } = await import('../../scratch-folders.ts')
+  const rebuild = async (tables: LevelTables) => {
     const rebuilt = await rebuildGroup(lost, entries, {
       copy: backup === undefined ? await copyOnNode(data.dataDir, toHex(lost.group)) : await openBackup(backup),
       tables,
@@ -263,7 +266,8 @@ async function rebuildOnNode(
     }
     await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails, rebuilt.holes)
     return rebuilt
-  })
+  }
+  return removingScratch([tmpdir()], () => withScratchTables(rebuild))
 }
 
 /** Submits or drafts the events, and names the indexes that they make unready, and the rewraps that they may undo. */

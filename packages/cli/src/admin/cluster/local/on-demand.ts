@@ -1,11 +1,11 @@
 /** Decides whether the node of a cluster directory is started on demand, and keeps its users from starting it at the wrong time. */
 import { existsSync } from 'node:fs'
-import { readdir, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { commandLine } from '@cipherlog/core/processes'
-import { isRestoreScratch, listNodes, type NodeFiles } from '../layout.ts'
+import { isRestoreUnfinished, listNodes, type NodeFiles } from '../layout.ts'
 import { runningPid, stopRunning } from '../processes/pid-file.ts'
 
 /** The marker file of a cluster that `open` has created. */
@@ -14,12 +14,12 @@ export const onDemandMarker = (directory: string): string => join(directory, 'on
 export const isOnDemand = ({ directory, endpoints }: Profile): boolean =>
   endpoints.length === 1 && existsSync(onDemandMarker(directory))
 
-/** Undefined if operators start the nodes: in a cluster that a command has made, that has grown, or that is being restored. */
+/** Undefined if operators start the nodes: in a cluster that a command has made, that has grown, or that is half restored. */
 export async function onDemandNode(directory: string): Promise<NodeFiles | undefined> {
   if (!existsSync(onDemandMarker(directory))) return undefined
   const [node, ...others] = await listNodes(directory)
-  const isAlone = others.length === 0 && isOnDemand(await readProfile(directory))
-  return isAlone && !(await readdir(directory)).some(isRestoreScratch) ? node : undefined
+  const isAlone = node !== undefined && others.length === 0 && isOnDemand(await readProfile(directory))
+  return isAlone && !(await isRestoreUnfinished(directory, [node])) ? node : undefined
 }
 
 export async function runsOnDemand(pid: number): Promise<boolean> {
