@@ -72,7 +72,6 @@ test('a group is restored in the folder of a node, without a cluster directory, 
   await cipherlog('admin', 'up', '--detach', '--nodes', '3', '--base-port', '0')
   await cipherlog('admin', 'namespaces', 'create', 'orders', '--machine', 'kv')
   await groups('on', '--members-min', '2', '--yes')
-  await groups('pause')
   const { group } = (await groups()).at(-1)!
   await groups('move', group, '--from', '3')
   await cipherlog('admin', 'put', 'orders', 'kept', '1', '--receipt', file('receipt'))
