@@ -1,10 +1,13 @@
 /** A proven stream delivers the true entries or fails, whatever its replicas send. */
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { WatchedLeaf } from '@cipherlog/api'
 import type { Cipherlog, Identity, SqlView, WatchOptions } from '@cipherlog/client'
 import { emptyBytes, errorCode, systemClock, timed } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { timeOfEvent } from '../../packages/client/src/watch/proven/batch-records.ts'
 import { lyingStreams, streamLies, type StreamLie } from '../support/dishonest/streams.ts'
 import { dialThrough, refusal } from '../support/false-answers/lies.ts'
@@ -89,6 +92,29 @@ describe('acceptedLosses', () => {
     expect(watching(`other.${positions[0]}`)).toThrow(expect.objectContaining({ code: 'ERR_POLICY_ORIGIN' }))
   })
 
+  function withoutBodyOf(lost: number): Promise<Cipherlog> {
+    async function* lossy(leaves: AsyncIterable<WatchedLeaf>) {
+      for await (const leaf of leaves) yield leaf.leaf === lost ? { ...leaf, body: emptyBytes } : leaf
+    }
+    const dial = interceptedDial(({ method }, send) =>
+      method === 'watch' || method === 'readLeaves' ? lossy(send() as never) : send(),
+    )
+    return world.connect({ identity, dial })
+  }
+
+  test('removes the row that a lost put has replaced, when a view continues from its file', async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'cipherlog-lossy-view-'))
+    onTestFinished(() => rm(folder, { recursive: true }))
+    const file = join(folder, 'view')
+    await log.kv('orders').put('lossy', 1)
+    await (await log.sql(['orders'], { file })).close()
+    const { position, leaf } = await log.kv('orders').put('lossy', 2)
+    const options = { file, acceptedLosses: [position], onWarning: vi.fn<() => void>() }
+    await using view = await (await withoutBodyOf(leaf)).sql(['orders'], options)
+    expect(await view.query("select value from orders where name = 'lossy'")).toEqual([])
+    expect(options.onWarning).toHaveBeenCalledOnce()
+  })
+
   test('is the skip of a replicated machine', async () => {
     const counter = { version: 1, initial: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count }
     const records = (by: Cipherlog) => by.log('machines', { partition: 'lossy' })
@@ -100,13 +126,7 @@ describe('acceptedLosses', () => {
       keyset: keysets.values,
     })
     const { position, leaf: lost } = await records(log).append('lost')
-    async function* lossy(leaves: AsyncIterable<WatchedLeaf>) {
-      for await (const leaf of leaves) yield leaf.leaf === lost ? { ...leaf, body: emptyBytes } : leaf
-    }
-    const dial = interceptedDial(({ method }, send) =>
-      method === 'watch' || method === 'readLeaves' ? lossy(send() as never) : send(),
-    )
-    const reader = await world.connect({ identity, dial })
+    const reader = await withoutBodyOf(lost)
     await expect(records(reader).replicate(counter)).rejects.toMatchObject({ code: 'ERR_VERIFY_BODY' })
     const machine = await records(reader).replicate({ ...counter, skip: [position] })
     expect(await machine.read(({ count }) => count)).toBe(0)
