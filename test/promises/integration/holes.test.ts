@@ -1,10 +1,11 @@
 /** One lost value costs one value: backups, audits and restores continue past it. */
 import * as fs from 'node:fs'
 import { join } from 'node:path'
+import { loadMachine } from '@cipherlog/server'
 import { backupsIn } from '@cipherlog/server/backup-folder'
 import { readSlot } from '@cipherlog/storage'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { replicaOf } from '../../../packages/cli/src/admin/backup/replicas.ts'
 import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
 import { clusterOf } from '../../support/lossy-cluster.ts'
@@ -37,6 +38,13 @@ async function started() {
       return err
     },
   }
+}
+
+function zeroIn(backup: string, position: string): void {
+  const file = join(backup, 'trail/tile/body/000')
+  const pack = fs.readFileSync(file)
+  const { offset, length } = readSlot(pack, placeOf(position).leaf)
+  fs.writeFileSync(file, pack.fill(0, offset, offset + length))
 }
 
 const accepting = (positions: readonly string[]): string[] => positions.flatMap((each) => ['--accept-loss', each])
@@ -144,16 +152,59 @@ test('a restore of a series fills a gap from its older backups', async () => {
   await cipherlog('backup', series, '--keep', '2')
   await use((log) => log.log('events').append('late'))
   await cipherlog('backup', series, '--keep', '2')
-  const file = join(series, 'latest/trail/tile/body/000')
-  const pack = fs.readFileSync(file)
-  const { offset, length } = readSlot(pack, placeOf(position).leaf)
-  fs.writeFileSync(file, pack.fill(0, offset, offset + length))
+  zeroIn(join(series, 'latest'), position)
   await cipherlog('down')
   expect((await attempt('restore', series, '--dry-run', '--force')).err).not.toContain('stays lost')
   await cipherlog('restore', series, '--nodes', '1')
   await cipherlog('up', '--detach')
   const { entries } = await use((log) => log.log('events').read())
   expect(entries.map(({ value }) => value)).toEqual(['early', 'late'])
+})
+
+test('an older backup neither replaces a ruined one in silence, nor is it hidden by one that cannot be opened', async () => {
+  const { series, attempt, cipherlog, use } = await started()
+  const { position } = await use((log) => log.log('events').append('early'))
+  await cipherlog('backup', series, '--keep', '3', '--encrypt-to', await identityToRecipient(await generateIdentity()))
+  await cipherlog('backup', series, '--keep', '3')
+  await use((log) => log.log('events').append('late'))
+  await cipherlog('backup', series, '--keep', '3')
+  await cipherlog('down')
+  const latest = fs.realpathSync(join(series, 'latest'))
+  zeroIn(latest, position)
+  await cipherlog('restore', series, '--dry-run')
+  for (const name of ['backup.json', 'trail/tile']) fs.rmSync(join(latest, name), { recursive: true })
+  fs.writeFileSync(join(latest, 'trail/checkpoint'), '')
+  expect((await attempt('restore', series, '--dry-run')).code).not.toBe(0)
+})
+
+test('the gaps that were accepted for a backup of a stopped node excuse no hole', async () => {
+  const { folder, attempt, cipherlog, use, bodyAt } = await started()
+  const [live, first, second] = await use(async (log) => [
+    await log.kv('orders').put('a', 1),
+    await log.log('events').append('first'),
+    await log.log('events').append('second'),
+  ])
+  await cipherlog('backup', join(folder, 'published'))
+  await cipherlog('down')
+  const [ofName, ofAppend] = [join(folder, 'of-name'), join(folder, 'of-append')]
+  const { bytes, overwrite } = bodyAt(1, live.position)
+  overwrite()
+  await cipherlog('backup', ofName, '--node', '1', '--force')
+  await cipherlog('restore', ofName, '--dry-run')
+  zeroIn(ofName, second.position)
+  expect(await attempt('restore', ofName, '--dry-run')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('stays lost'),
+  })
+  overwrite(bytes)
+  bodyAt(1, first.position).overwrite()
+  await cipherlog('backup', ofAppend, '--node', '1', '--force')
+  const forced = await attempt('restore', ofAppend, '--dry-run', '--force')
+  expect([forced.code, forced.err.includes('stays lost'), forced.err.includes('no index answers')]).toEqual([
+    0,
+    true,
+    false,
+  ])
 })
 
 test('accept-loss, doctor and backup say that a lost amount costs every later write', async () => {
@@ -176,4 +227,29 @@ test('accept-loss, doctor and backup say that a lost amount costs every later wr
   await expect.poll(() => finding('backups-cut')).toMatchObject({ says: expect.stringContaining(position) })
   const { code, err } = await attempt('backup', series, '--keep', '1')
   expect([code, err]).toEqual([1, expect.stringMatching(cost)])
+})
+
+test('no backup counts as whole without a command of an own machine, although its loss is accepted', async () => {
+  const { folder, env, attempt, cipherlog, use, loseAndAccept } = await started()
+  const machines = join(folder, 'machines')
+  const file = join(machines, 'queue.mjs')
+  fs.mkdirSync(machines)
+  const add = '{ seals: true, apply: () => ({ state: 1 }) }'
+  fs.writeFileSync(file, `export default { name: 'queue', version: 1, refusals: [], operations: { add: ${add} } }`)
+  Object.assign(env, { CIPHERLOG_MACHINES_DIR: machines })
+  vi.stubEnv('CIPHERLOG_MACHINES_DIR', machines)
+  onTestFinished(() => void vi.unstubAllEnvs())
+  await cipherlog('down')
+  await cipherlog('up', '--detach')
+  await cipherlog('namespaces', 'create', 'jobs', '--machine', file)
+  const { position } = await use(async (log) => {
+    const called = await log.machine('jobs', await loadMachine(file)).call('add', 'mail', { value: 'hello' })
+    await (await log.log('events').append('later')).receipt({ published: true })
+    return called.done!
+  })
+  expect(await loseAndAccept(position)).toContain('every later write')
+  for (const options of [[], ['--follow', '--once']]) {
+    const made = await attempt('backup', join(folder, `backup-${options.length}`), ...options)
+    expect(made).toMatchObject({ code: 1, err: expect.stringContaining('every later write') })
+  }
 })

@@ -287,23 +287,21 @@ async function readPage(
   const end = until === undefined ? undefined : await locate(view.lineage, until)
   const before = query.before ?? (end && positionAfter(end))
   const seenSize = Math.max(view.trusted.size, end?.generation === view.generation ? end.leaf + 1 : 0)
+  let answersWithZeros = 0
   return replicas.read(async (connection) => {
     if (connection.history === undefined) throw notKnown('search for older values')
     const answer: KeyHistory = await reader.verifier.ask(namespace, (knownLeaves, _earlier, excerpts) =>
       connection.history!({ ...query, before, knownLeaves, ...excerpts }),
     )
     if (answer.appliedLeafCount < seenSize) throw olderState(namespace)
+    const lost = answer.values.filter(({ ciphertext }) => ciphertext.length > 0 && isAllZero(ciphertext))
+    // Another replica may have a copy.
+    if (lost.length > 0 && (withLost !== true || ++answersWithZeros < replicas.addresses.length))
+      throw valueLost(lost[0]!)
     const found: FoundCommand[] = []
     for (const command of answer.values) {
       const isErased = query.withErased === true && command.ciphertext.length === 0
-      const isLost = command.ciphertext.length > 0 && isAllZero(command.ciphertext)
-      if (isLost && withLost !== true) {
-        const position = `#${command.leaf.leaf}.${command.command} of generation ${command.leaf.generation}`
-        throw new CipherlogError(
-          'ERR_UNAVAILABLE',
-          `The value at ${position} is lost; \`cipherlog cluster losses\` lists such values.`,
-        )
-      }
+      const isLost = lost.includes(command)
       const put = await (isErased || isLost
         ? reader.proveErased(connection, namespace, command)
         : reader.prove(connection, namespace, command, ops))
@@ -345,6 +343,11 @@ function isBefore(a: CommandPosition, b: CommandPosition): boolean {
 /** @throws VerificationError unless the positions are in descending order. Otherwise a search might never end. */
 function checkOrder(positions: readonly CommandPosition[]): void {
   if (positions.some((at, i) => i > 0 && !isBefore(at, positions[i - 1]!))) throw outOfOrder()
+}
+
+function valueLost({ leaf: { generation, leaf }, command }: KeyHistory['values'][number]): CipherlogError {
+  const message = `The value at #${leaf}.${command} of generation ${generation} is lost; \`cipherlog cluster losses\` lists such values.`
+  return new CipherlogError('ERR_UNAVAILABLE', message)
 }
 
 function outOfOrder(): VerificationError {

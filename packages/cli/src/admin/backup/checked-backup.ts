@@ -14,7 +14,7 @@ import { CipherlogError, errorCode, plainBytes } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { costOfCut, lostBodyRemedy } from '@cipherlog/format'
 import { Ledger } from '@cipherlog/machine'
-import { openPolicyChain, originOfGroup, type PolicyView } from '@cipherlog/registry'
+import { openPolicyChain, originOfGroup } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'
 import { withReplayStore, type StoreOptions } from '../../replay/kept-store.ts'
@@ -209,17 +209,13 @@ async function fetchChecked(options: Omit<CheckedOptions, 'target' | 'recipients
 }
 
 /** Undefined if the policy chain is not valid, which the check then reports. */
-async function policyIn(folder: string, cluster: Uint8Array): Promise<PolicyView | undefined> {
-  const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
-  return unlessRejected(() => openPolicyChain(chain, policyOf(cluster)))
-}
-
 async function basesOf(
   folder: string,
   cluster: Uint8Array,
   options: SingleBasesOptions,
 ): Promise<SingleBases | undefined> {
-  const policy = await policyIn(folder, cluster)
+  const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
+  const policy = unlessRejected(() => openPolicyChain(chain, policyOf(cluster)))
   return policy && SingleBases.open(folder, (await readManifest(folder))!, policy, options)
 }
 
@@ -285,9 +281,8 @@ export async function checkBackup(
   } catch (error) {
     if (!(error instanceof UnusableBackupError && error.needsMachine)) throw error
     result = { checked: 'files' }
-    const policy = cluster && (await policyIn(folder, cluster))
-    const logs = policy === undefined ? [] : [{ origin: policy.origin, members: policy.cosignerSets.at(-1)!.set }]
-    found = { lostValues: error.lostValues, logs }
+    // Without a replay, nothing shows that the state is independent of these values, so no quorum can accept their loss.
+    found = { lostValues: error.lostValues, logs: [] }
   }
   return found.lostValues.length === 0 ? result : { ...result, ...(await review!(found)) }
 }

@@ -132,7 +132,7 @@ export class Pruner {
     }
     return commands.map((command) => {
       const head = bundle.heads[command]!
-      const seen = { head, verdict: decided[command]!, time, log, leaf, command, isOwn: this.#isOwn(head.namespace) }
+      const seen = { head, verdict: decided[command]!, time, log, leaf, command, isOwn: this.isOwn(head.namespace) }
       return judgeBody(head, { ...index.factsOf(seen), ...shared })
     })
   }
@@ -152,7 +152,8 @@ export class Pruner {
     return retention
   }
 
-  readonly #isOwn = (namespace: string): boolean => this.#store.get<Namespace>(`namespace ${namespace}`)?.isOwn === true
+  /** Whether a namespace has an application's own machine. */
+  readonly isOwn = (namespace: string): boolean => this.#store.get<Namespace>(`namespace ${namespace}`)?.isOwn === true
 
   hasRemoved({ logs }: ClusterView, position: Position): boolean {
     return new ContentIndex(this.#store, logs).removalOf(position) !== undefined
@@ -238,7 +239,7 @@ export class Pruner {
     const { kind, signed, logTime: time, decided, bundle } = verified
     if (lacksBody(verified)) this.noteIncomplete(log, leaf)
     if (leaf === 0) await this.#seeStart(view, index, known)
-    const erased = erasuresOf(verified, this.#isOwn)
+    const erased = erasuresOf(verified, this.isOwn)
     if (kind === leafKinds.keyEvent && decided[0] !== verdicts.quarantined)
       this.#seeEvent(decodeKeyEvent(signed).event.operation, time, leaf, erased.listed)
     if (erased.listed !== undefined) return
@@ -253,7 +254,7 @@ export class Pruner {
       const { namespace } = head
       if (namespace !== last) {
         last = namespace
-        isOwn = this.#isOwn(namespace)
+        isOwn = this.isOwn(namespace)
         hasRetention = this.#progress.limited.some((each) => each === namespace || companionOf(each) === namespace)
       }
       if (names.has(command)) await index.eraseName(log, nameOf(namespace, head.key!))

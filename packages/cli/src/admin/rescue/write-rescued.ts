@@ -2,7 +2,14 @@
 import { mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
-import { rescueLogs, type LogName, type RescueOptions, type RescuePlan, type TrailEnd } from '@cipherlog/audit/rescue'
+import {
+  gapsOfHoles,
+  rescueLogs,
+  type LogName,
+  type RescueOptions,
+  type RescuePlan,
+  type TrailEnd,
+} from '@cipherlog/audit/rescue'
 import type { Tables } from '@cipherlog/audit/store'
 import { toBase64, toHex } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
@@ -94,6 +101,8 @@ function folderOf({ group, generation, isOlder }: LogName): string {
 }
 
 function manifestOf({ logs, gaps, laterEvents, rescue, holes }: RescuePlan): Manifest {
+  // A restore finds the holes again, unless a further source fills them.
+  const ofHoles = gapsOfHoles(holes)
   return {
     version: 1,
     time: Date.now(),
@@ -103,6 +112,8 @@ function manifestOf({ logs, gaps, laterEvents, rescue, holes }: RescuePlan): Man
       return { folder: folderOf(log), origin, size, ...(rescue && { rescued: { held, checkpoint } }) }
     }),
     ...(holes.length > 0 && { lostValues: holes.map(({ position }) => position) }),
-    ...(rescue && { rescued: { gaps, laterEvents: laterEvents.map(toBase64) } }),
+    ...(rescue && {
+      rescued: { gaps: gaps.filter((gap) => !ofHoles.includes(gap)), laterEvents: laterEvents.map(toBase64) },
+    }),
   }
 }

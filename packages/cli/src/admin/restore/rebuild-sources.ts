@@ -233,8 +233,14 @@ async function rescueSources(
     only!.logs.some((log) => log.origin === origin && log.rescued?.held === held)
   const named = new Set(options.acceptedLosses)
   const areNamed = [...holes, ...plan.lostValues].every(({ position }) => named.has(position))
-  const ofValues = areNamed ? [...ofHoles, ...gapsOfValues(plan.lostValues)] : []
-  onPlan(plan, only?.rescued?.gaps.length && plan.logs.every(isHeld) ? plan.gaps : ofValues)
+  const ofValues = [...ofHoles, ...gapsOfValues(plan.lostValues)]
+  const recorded = only?.rescued?.gaps.length && plan.logs.every(isHeld) ? only.rescued.gaps : []
+  // A value that was lost since then shortens no log, so the record must name its position.
+  const isRecorded = (gap: string): boolean => recorded.some((each) => each.split(', so ')[0] === gap.split(', so ')[0])
+  onPlan(
+    plan,
+    plan.gaps.filter((gap) => (ofValues.includes(gap) ? areNamed || isRecorded(gap) : recorded.length > 0)),
+  )
   if (rebuilt === undefined) return audit(work, folder, progress, plan)
   const { state, policyChain, groups, rootHash } = rebuilt
   const states = {

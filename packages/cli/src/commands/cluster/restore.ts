@@ -105,8 +105,7 @@ async function restore(
   const { dryRun, restoreCluster } = await import('../../admin/restore/restore-cluster.ts')
   const { sourcesAt } = await import('../../admin/rescue/source-paths.ts')
   const { allDecrypted, isAnyEncrypted, withSources } = await import('../../admin/restore/opened-sources.ts')
-  const { olderSources } = await import('../../admin/restore/older-sources.ts')
-  const { isDamage } = await import('../../admin/restore/rebuild-sources.ts')
+  const { withOlderSources } = await import('../../admin/restore/older-sources.ts')
   const passphrase = await context.passphrase()
   const named = await sourcesAt(directory, paths, until)
   const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
@@ -120,10 +119,9 @@ async function restore(
   // An ordinary restore that continues as a rescue reads its backup twice.
   const said = new Set<string>()
   const isNew = (text: string): boolean => said.size < said.add(text).size
-  let hasPlan = false
   const action: (...args: Parameters<typeof dryRun>) => Promise<DryRun | Restored> =
     options.dryRun === true ? dryRun : restoreCluster
-  const run = (sources: readonly SourceFolder[], acceptsGaps: boolean) =>
+  const run = (sources: readonly SourceFolder[], acceptsGaps: boolean, onPlanned: () => void) =>
     allDecrypted(
       sources.map(({ folder }) => folder),
       open,
@@ -153,7 +151,7 @@ async function restore(
             warn: (text) => isNew(text) && output.warn(text),
             note: (text) => isNew(text) && output.note(text),
             onPlan(found, accepted) {
-              hasPlan = true
+              onPlanned()
               reviewPlan(output, found, acceptsGaps ? 'all' : accepted)
               plan = planSummary(found)
             },
@@ -162,23 +160,9 @@ async function restore(
           }),
         ),
     )
-  const older = await olderSources(named)
-  const runWithOlder = async (error: unknown) => {
-    if (older.length === 0 || !isDamage(error)) throw error
-    output.progress(undefined)
-    output.note(`The sources are not whole, so the restore also reads ${older.map(({ name }) => name).join(', ')}.`)
-    hasPlan = false
-    return run([...named, ...older], force).catch((cause: unknown) => {
-      // Nothing has changed before the plan, and a backup that the user did not name must not prevent the restore.
-      if (hasPlan || !(cause instanceof CipherlogError)) throw cause
-      output.warn(`The older backups do not help: ${cause.message}`)
-      if (!force) throw error
-      return run(named, true)
-    })
-  }
   const { removingScratch } = await import('../../scratch-folders.ts')
   const done = await removingScratch([directory, tmpdir()], () =>
-    run(named, force && older.length === 0).catch(runWithOlder),
+    withOlderSources(named, { force, readsEncrypted: identity !== undefined && fast !== true, output }, run),
   )
   output.progress(undefined)
   if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')

@@ -3,7 +3,7 @@
  *
  * Invariant: a leaf stays listed in the index until the log explains each of its missing bodies, or the folder has them again.
  */
-import { isBodyGone, lostBodyRemedy } from '@cipherlog/format'
+import { costOfCut, isBodyGone, lostBodyRemedy } from '@cipherlog/format'
 import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { acceptedByQuorum } from '../../backup/losses/accepted-losses.ts'
 import type { ClusterView } from '../cluster-view.ts'
@@ -18,7 +18,7 @@ const pauseMs = { min: 10_000, max: 600_000 }
 interface MissingOptions {
   readonly folder: FollowedFolder
   readonly nodes: Nodes
-  readonly pruner: Pick<Pruner, 'judge' | 'hasRemoved' | 'incompleteLeaves' | 'forgetIncomplete' | 'save'>
+  readonly pruner: Pick<Pruner, 'judge' | 'isOwn' | 'hasRemoved' | 'incompleteLeaves' | 'forgetIncomplete' | 'save'>
   readonly warn: (sentence: string) => void
 }
 
@@ -30,6 +30,8 @@ interface Unexplained {
   readonly round: number
   /** The positions of its required bodies, once the nodes have been searched in vain. */
   lost: readonly string[]
+  /** The positions of its bodies on which the state depends. No acceptance makes the backup whole without them. */
+  cutting?: readonly string[]
   judgeAt: number
   searchAt: number
   searches: number
@@ -59,12 +61,19 @@ export class MissingBodies {
     return [...this.#unexplained.values()].flatMap((each) => each.lost)
   }
 
+  get #cutting(): ReadonlySet<string> {
+    return new Set([...this.#unexplained.values()].flatMap(({ cutting = [] }) => cutting))
+  }
+
   /** Names those of them whose loss operators have not accepted. */
   get loss(): string | undefined {
     const lost = this.lost.filter((position) => !this.#accepted.has(position))
     if (lost.length === 0) return undefined
     const others = lost.length > 1 ? ` and ${lost.length - 1} more` : ''
-    return `The backup is not whole: it lacks the value at ${lost[0]}${others}, no node has supplied it, and no erasure or retention explains that. Keep older backups and replaced disks. ${lostBodyRemedy}`
+    const cutting = this.#cutting
+    const cut = lost.find((position) => cutting.has(position))
+    const remedy = cut === undefined ? lostBodyRemedy : `The value at ${cut} ${costOfCut}.`
+    return `The backup is not whole: it lacks the value at ${lost[0]}${others}, no node has supplied it, and no erasure or retention explains that. Keep older backups and replaced disks. ${remedy}`
   }
 
   /** Call it only while the index has all committed leaves. */
@@ -108,7 +117,8 @@ export class MissingBodies {
 
   /** An acceptance lasts for this run, so that a node that is down does not withdraw it. */
   async #askNodes({ root, logs }: ClusterView): Promise<void> {
-    const open = this.lost.filter((position) => !this.#accepted.has(position))
+    const cutting = this.#cutting
+    const open = this.lost.filter((position) => !this.#accepted.has(position) && !cutting.has(position))
     if (open.length === 0) return
     const serving = [root, ...logs.filter((log) => log !== root && log.end === undefined)]
     const accepted = await acceptedByQuorum(this.#options.nodes, serving, open)
@@ -126,9 +136,11 @@ export class MissingBodies {
       this.#unexplained.delete(keyOf(each))
       pruner.forgetIncomplete(each.log, each.leaf)
     } else this.#unexplained.set(keyOf(each), each)
-    return commands.flatMap((command, at) =>
-      verdicts[at] === 'required' ? `${log.origin}#${each.leaf}.${command}` : [],
-    )
+    const positionOf = (command: number): string => `${log.origin}#${each.leaf}.${command}`
+    each.cutting = commands
+      .filter((command) => bodies[command] === 'damaged' || pruner.isOwn(bundle!.heads[command]!.namespace))
+      .map(positionOf)
+    return commands.filter((_, at) => verdicts[at] === 'required').map(positionOf)
   }
 }
 
