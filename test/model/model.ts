@@ -43,6 +43,8 @@ export interface Command extends Write {
   isNameErased?: true
   /** The namespace's retention has passed, so replicas may drop the content at any time. */
   mayBeDropped: boolean
+  /** No node has the content, and the operator has accepted that. */
+  isLost?: boolean
 }
 
 /** One upload of a file. */
@@ -337,6 +339,18 @@ export class Model {
     return values && { values, count: all.length }
   }
 
+  /** The positions of the lost values that no erasure or retention explains. */
+  holes(): string[] {
+    return this.stored.commands
+      .filter(({ isLost, isErased, mayBeDropped }) => isLost && !isErased && !mayBeDropped)
+      .map(({ position }) => position)
+  }
+
+  /** The positions that the operator has accepted as lost, which users give to their proven readers and audits. */
+  acceptedLosses(): string[] {
+    return this.stored.commands.filter(({ isLost }) => isLost).map(({ position }) => position)
+  }
+
   // The merging set
 
   addItem(device: string, item: string): void {
@@ -396,6 +410,20 @@ export class Model {
     for (const what of this.erasures.slice(erasureCount)) this.#erase(what)
     for (const revocation of this.revocations) this.#revoke(revocation)
     this.#applyRetention()
+  }
+
+  /** As {@link Model.restore}, for the commands of some namespaces only. @returns these commands. */
+  restoreNamespaces(backup: Backup, namespaces: readonly string[]): Command[] {
+    const present = this.stored
+    this.restore(backup)
+    const restored = this.stored.commands.filter(({ namespace }) => namespaces.includes(namespace))
+    const commands = present.commands.flatMap((command) =>
+      namespaces.includes(command.namespace)
+        ? restored.filter(({ position }) => position === command.position)
+        : command,
+    )
+    this.stored = { ...present, commands }
+    return restored
   }
 }
 

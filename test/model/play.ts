@@ -7,12 +7,15 @@ import { finalChecks } from './final-checks.ts'
 import { takeSnapshots, untilHistoryIsWhole } from './operations/bases.ts'
 import { operations } from './operations/index.ts'
 import { codeOf, skipped } from './operations/operation.ts'
+import type { Shelf } from './recovery/shelf.ts'
+import { recordMoment, recoverySteps } from './recovery/steps.ts'
 import type { Scenario, Step } from './scenario.ts'
 import { Scene } from './scene.ts'
 import { Cluster, copyTemplate } from './world/cluster.ts'
 import type { Host } from './world/hosts.ts'
 import { sleep } from './world/sleep.ts'
 import { useSmallCaches } from './world/small-caches.ts'
+import { useSmallLists } from './world/stand-in-lists.ts'
 
 export interface Failure {
   /** The operation or final check. */
@@ -30,6 +33,11 @@ export interface Played {
   /** The operations of the steps that were not skipped, in their order. */
   readonly taken: readonly string[]
   readonly fastRestores: Scene['fastRestores']
+  readonly reached: Shelf['reached']
+  /** Whether the cluster had groups at any time. */
+  readonly hadGroups: boolean
+  /** The processor time of this process, without the making of the first cluster. */
+  readonly cpuMs: number
 }
 
 export interface PlayOptions {
@@ -63,10 +71,13 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   // The next step reports a failure that comes between two steps.
   failed.catch(() => undefined)
   await copyTemplate(host, scratch, scenario, join(folder, 'cluster'))
+  const cpuBefore = process.cpuUsage()
   useSmallCaches(scenario.smallCaches === true)
+  useSmallLists(scenario.smallLists === true)
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
   const scene = new Scene(cluster, folder, fail, scenario.byLibrary === true)
-  let [at, steps] = ['start', 0]
+  scene.isHistory = scenario.isHistory === true
+  let [at, steps, hadGroups] = ['start', 0, false]
   const failures: Failure[] = []
   const record = (error: unknown): void => void failures.push({ at, steps, ...describe(error, at) })
   const guarded = async (name: string, work: () => Promise<unknown>): Promise<void> => {
@@ -85,7 +96,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     })
     let change: Promise<void> | undefined
     for (const step of scenario.steps) {
-      const { kind } = operations[step.op]!
+      const { kind } = operationOf(scene, step)
       if (kind !== 'read' && kind !== 'write') await guarded(at, async () => change)
       // Only log time relates the commands of two groups, so steps must not share a millisecond.
       await sleep(2)
@@ -103,11 +114,13 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
         change = undefined
         await scene.close(['fresh'])
         if (step.snapshot === true) await takeSnapshots(scene)
+        if (scenario.isHistory === true) await recordMoment(scene)
+        hadGroups ||= scene.history.hasGroups
       })
     }
     await guarded(at, async () => change)
     for (const [name, check] of Object.entries(finalChecks)) {
-      if (!options.without.includes(name))
+      if (!options.without.includes(name) && (scenario.isHistory !== true || name === 'reads'))
         await guarded(`final ${name}`, () => check(scene, { ...scenario, ...options }).catch(record))
     }
   } catch (error) {
@@ -117,15 +130,20 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     await cluster.close()
     await cluster.stop('crash')
     useSmallCaches(false)
+    useSmallLists(false)
     process.off('unhandledRejection', fail).off('uncaughtException', fail)
     if (options.verbose) console.log(`The files of the run are in ${folder}.`)
     else rmSync(folder, { recursive: true, force: true })
   }
-  return { failures, taken: scene.taken, fastRestores: scene.fastRestores }
+  const { user, system } = process.cpuUsage(cpuBefore)
+  const { taken, fastRestores, shelf } = scene
+  return { failures, taken, fastRestores, reached: shelf.reached, hadGroups, cpuMs: (user + system) / 1000 }
 }
 
+const operationOf = (scene: Scene, { op }: Step) => (scene.isHistory ? recoverySteps[op] : undefined) ?? operations[op]!
+
 async function take(scene: Scene, step: Step, mayStall = false): Promise<void> {
-  const { run } = operations[step.op]!
+  const { run } = operationOf(scene, step)
   const { wire } = scene.cluster
   const { stalls } = wire
   wire.mayStall = mayStall

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { operations } from './operations/index.ts'
 import { Pairs } from './pairs.ts'
+import { Tally } from './recovery/tally.ts'
 import { report, runJob } from './runner.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -18,12 +19,13 @@ const { values } = parseArgs({
     only: { type: 'string' },
     except: { type: 'string' },
     without: { type: 'string', default: '' },
+    recovery: { type: 'boolean', default: false },
     real: { type: 'boolean', default: false },
     shrink: { type: 'string' },
     verbose: { type: 'boolean', default: false },
   },
 })
-const { real, shrink, verbose } = values
+const { real, recovery, shrink, verbose } = values
 const runs =
   values.scenario !== undefined
     ? [JSON.parse(values.scenario) as Scenario]
@@ -33,6 +35,7 @@ const batchSize = Math.min(100, Math.ceil(runs.length / Number(values.jobs)))
 const waiting: (number | Scenario)[] = [...runs]
 const [only, except] = [values.only?.split(','), values.except?.split(',')]
 const pairs = new Pairs((only ?? Object.keys(operations)).filter((name) => except?.includes(name) !== true))
+const tally = new Tally()
 let [passed, failed] = [0, 0]
 const fast = { all: 0, withBase: 0, altered: 0 }
 
@@ -42,6 +45,7 @@ async function work(_: unknown, lane: number): Promise<void> {
       runs: waiting.splice(0, batchSize),
       lane: [lane, Number(values.jobs)] as const,
       real,
+      recovery,
       shrink,
       verbose,
       without: values.without.split(','),
@@ -49,7 +53,8 @@ async function work(_: unknown, lane: number): Promise<void> {
       except,
     }
     for await (const result of runJob(job)) {
-      pairs.add(result.taken)
+      if (recovery) tally.add(result)
+      else pairs.add(result.taken)
       for (const kind of ['all', 'withBase', 'altered'] as const) fast[kind] += result.fastRestores[kind]
       if (result.failures.length === 0) passed++
       else {
@@ -62,7 +67,10 @@ async function work(_: unknown, lane: number): Promise<void> {
 }
 
 await Promise.all(Array.from({ length: Number(values.jobs) }, work))
-if (values.scenario === undefined && values.seed === undefined) console.log(pairs.report())
-console.log(`Restores with --fast: ${fast.all}, with a base: ${fast.withBase}, with an altered one: ${fast.altered}`)
+if (recovery) console.log(tally.report())
+else {
+  if (values.scenario === undefined && values.seed === undefined) console.log(pairs.report())
+  console.log(`Restores with --fast: ${fast.all}, with a base: ${fast.withBase}, with an altered one: ${fast.altered}`)
+}
 console.log(`${real ? 'With real processes' : 'On virtual time'}: ${passed} passed, ${failed} failed`)
 process.exitCode = failed === 0 && passed > 0 ? 0 : 1

@@ -43,9 +43,10 @@ export function report({ seed, scenario, failures }: Result, real = false): stri
         .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
         .join(' ')}`,
   )
+  const rules = scenario.rules === undefined ? '' : ` under rules ${scenario.rules}`
   return [
     ...distinct.map(({ at, steps, message }) => `${who} failed at "${at}" (step ${steps}): ${message}`),
-    `Steps on ${scenario.nodes} node(s)${scenario.rules === undefined ? '' : ` under rules ${scenario.rules}`}:`,
+    `Steps on ${scenario.nodes} node(s)${rules}${scenario.smallLists === true ? ' with small lists' : ''}:`,
     ...steps,
     `npm run test:model -- ${real ? '--real ' : ''}--scenario '${JSON.stringify(scenario)}'`,
   ].join('\n')

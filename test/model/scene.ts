@@ -6,6 +6,7 @@ import { Operator } from '@cipherlog/client/operator'
 import { commandEntrance, libraryEntrance, type Entrance } from './entrances.ts'
 import { Model, type Backup, type Command } from './model.ts'
 import type { RunningInstance } from './operations/replicated.ts'
+import { Shelf } from './recovery/shelf.ts'
 import { Safe } from './safe.ts'
 import { retention, type Cluster } from './world/cluster.ts'
 
@@ -42,6 +43,9 @@ export class Scene {
   readonly model = new Model(retention)
   readonly cluster: Cluster
   readonly safe: Safe
+  /** Only histories use it. */
+  readonly shelf = new Shelf()
+  isHistory = false
   /** Makes the changes of access. */
   readonly entrance: Entrance
   /** The operations that were not skipped, in their order. */

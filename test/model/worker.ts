@@ -17,6 +17,8 @@ export interface Job extends PlayOptions {
   readonly except?: readonly string[] | undefined
   /** Shrinks each run towards its first failure that contains this text. */
   readonly shrink?: string | undefined
+  /** Seeds draw histories of recoveries. */
+  readonly recovery?: boolean | undefined
   /** Seeds, or scenarios written out. */
   readonly runs: readonly (number | Scenario)[]
 }
@@ -41,6 +43,7 @@ const { realHost, virtualHost } = await import('./world/hosts.ts')
 const { commandLines } = await import('./world/cluster.ts')
 const { play } = await import('./play.ts')
 const { scenarioOf, shrink } = await import('./scenario.ts')
+const { historyOf } = await import('./recovery/history.ts')
 
 const called = (await import('./public-methods.ts')).recordCalls()
 const excerpts = (await import('./world/count-excerpts.ts')).countExcerpts()
@@ -50,7 +53,7 @@ const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm
 process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
 for (const run of job.runs) {
-  let scenario = typeof run === 'number' ? scenarioOf(run, job) : run
+  let scenario = typeof run !== 'number' ? run : job.recovery === true ? historyOf(run) : scenarioOf(run, job)
   const first = await play(host, scratch, scenario, job)
   let { failures, taken } = first
   const aim = failures.find(
@@ -66,11 +69,11 @@ for (const run of job.runs) {
   }
   const seed = typeof run === 'number' ? run : undefined
   const result: Result = {
+    ...first,
     seed,
     scenario,
     failures,
     taken,
-    fastRestores: first.fastRestores,
     called: [...called],
     commands: [...commandLines],
     excerpts: excerpts(),

@@ -160,7 +160,7 @@ export async function eraseAgain(scene: Scene, erasures: Scene['model']['erasure
   }
 }
 
-function loseAllNodes({ cluster: { directory } }: Scene): void {
+export function loseAllNodes({ cluster: { directory } }: Scene): void {
   for (const name of readdirSync(directory)) {
     if (/^nodes(\.\d+)?$/.test(name)) rmSync(join(directory, name), { recursive: true })
   }

@@ -58,7 +58,8 @@ export const following = {
   watch: operation('write', 2, { namespace, proven }, async (scene, { namespace, proven }) => {
     const [log, stop, entries] = [await scene.handle('veteran'), new AbortController(), new Array<WatchEntry>()]
     const running = (async () => {
-      for await (const entry of log.watch({ namespace, proven, signal: stop.signal })) entries.push(entry)
+      for await (const entry of log.watch({ namespace, ...proofs(scene, proven), signal: stop.signal }))
+        entries.push(entry)
       assert.ok(stop.signal.aborted, 'a watch has ended by itself')
     })().catch(scene.fail)
     scene.kept.watches.push({ namespace, entries, stop: () => (stop.abort(), running) })
@@ -75,7 +76,12 @@ export const following = {
       consumed.set(step.namespace, done)
       const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
       const stop = new AbortController()
-      const options = { namespace: step.namespace, offsets: 'offsets', proven: step.proven, signal: stop.signal }
+      const options = {
+        namespace: step.namespace,
+        offsets: 'offsets',
+        ...proofs(scene, step.proven),
+        signal: stop.signal,
+      }
       const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
       const given: WatchEntry[] = []
       const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
@@ -98,8 +104,14 @@ export const following = {
   stopInHandler: operation('alone', 2, { by, finishOnAbort: oneOf(undefined, true), proven }, async (scene, step) => {
     for (let i = 0; i < 3; i++) await writes.append.run(scene, { by: 'veteran', namespace: 'events' } as never)
     const [name, log, stop] = [`stopped-${scene.next()}`, await scene.handle(step.by), new AbortController()]
-    const { finishOnAbort, proven } = step
-    const options = { namespace: 'events', offsets: 'offsets', finishOnAbort, proven, timeoutMs: 120_000 }
+    const { finishOnAbort } = step
+    const options = {
+      namespace: 'events',
+      offsets: 'offsets',
+      finishOnAbort,
+      ...proofs(scene, step.proven),
+      timeoutMs: 120_000,
+    }
     const finished: WatchEntry[] = []
     for await (const entry of log.consume(name, { ...options, signal: stop.signal })) {
       if (finished.length === 1) stop.abort()
@@ -120,7 +132,10 @@ export const following = {
     { ends: oneOf('closes', 'dies'), standby: oneOf(undefined, true), proven },
     async (scene, { ends, standby, proven }) => {
       for (let i = 0; i < 2; i++) await writes.append.run(scene, { by: 'veteran', namespace: 'events' } as never)
-      const [name, options] = [`standby-${scene.next()}`, { namespace: 'events', offsets: 'offsets', proven }]
+      const [name, options] = [
+        `standby-${scene.next()}`,
+        { namespace: 'events', offsets: 'offsets', ...proofs(scene, proven) },
+      ]
       const [first, second] = [await open(scene), await open(scene)]
       const active = first.consume(name, { ...options, standby })
       const given = [(await active.next()).value as WatchEntry]
@@ -145,7 +160,7 @@ export const following = {
 
 export async function checkCatchUp(scene: Scene, log: Cipherlog, { namespace, proven }: WatchOptions): Promise<void> {
   const entries: WatchEntry[] = []
-  for await (const entry of log.watch({ namespace, proven, caughtUp: true })) {
+  for await (const entry of log.watch({ namespace, ...proofs(scene, proven), caughtUp: true })) {
     if (entry.caughtUp === true) break
     entries.push(entry)
   }
@@ -193,6 +208,11 @@ export async function endWatches(scene: Scene): Promise<void> {
     }
     checkEntries(scene, entries, commands, { wasEarlier: true })
   }
+}
+
+/** A proven reader continues past a hole only if its own user names the position. */
+function proofs({ model }: Scene, proven: boolean | undefined): Pick<WatchOptions, 'proven' | 'acceptedLosses'> {
+  return { proven, acceptedLosses: proven === true ? model.acceptedLosses() : undefined }
 }
 
 async function readAll(log: Cipherlog, options: ReadOptions): Promise<WatchEntry[]> {

@@ -171,18 +171,23 @@ async function place({ cluster }: Scene, command: 'pause' | 'resume', membersMin
 }
 
 /** No erasure reaches the files of a replica that was removed or replaced, so the manual says to delete them. */
-function wipeOldDisks({ cluster }: Scene): void {
+export function wipeOldDisks({ cluster }: Scene): void {
   const cwd = join(cluster.directory, 'nodes')
   for (const path of globSync(['?'.repeat(32), '*/data.*'], { cwd })) rmSync(join(cwd, path), { recursive: true })
 }
 
-async function loseDisk({ cluster }: Scene, node: NodeFiles): Promise<void> {
+export async function loseDisk({ cluster }: Scene, node: NodeFiles): Promise<void> {
   await cluster.stop('crash', [node])
   rmSync(node.dataDirectory, { recursive: true })
 }
 
 /** Moves a group off all but `count` of its members. @returns the nodes that remain. */
-async function keepOnly(scene: Scene, group: string, members: readonly string[], count: number): Promise<NodeFiles[]> {
+export async function keepOnly(
+  scene: Scene,
+  group: string,
+  members: readonly string[],
+  count: number,
+): Promise<NodeFiles[]> {
   const all = await scene.cluster.nodes()
   const peerIds = await Promise.all(all.map(peerIdOf))
   const present = all.filter((_, i) => members.includes(peerIds[i]!))

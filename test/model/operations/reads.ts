@@ -168,8 +168,8 @@ export async function checkHistory({ model }: Scene, log: Cipherlog, target: Tar
 }
 
 /** Whether a reader must be given a command. */
-export function isOwed({ isErased, mayBeDropped }: Command): boolean {
-  return !isErased && !mayBeDropped
+export function isOwed({ isErased, mayBeDropped, isLost }: Command): boolean {
+  return !isErased && !mayBeDropped && isLost !== true
 }
 
 async function checkList(

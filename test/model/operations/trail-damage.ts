@@ -3,10 +3,11 @@
  * every node has lost must be named. The model says which bodies are needed, and the files say whether they are there.
  */
 import assert from 'node:assert/strict'
-import { existsSync, globSync, readFileSync, writeFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
 import type { Scene } from '../scene.ts'
+import { bodyIn, hasBody, leafOf, leavesOf, packsIn, slots, zeroBodyAt } from '../world/packs.ts'
 import { runningNodes } from '../world/running-nodes.ts'
 import { sleep } from '../world/sleep.ts'
 import { erasing } from './erasing.ts'
@@ -16,7 +17,6 @@ import { writes } from './writes.ts'
 
 /** A scrubber begins a minute after its node. */
 const [firstPassMs, repairMsMax] = [75_000, 180_000]
-const slots = Array.from({ length: 256 }, (_, slot) => slot)
 
 export const trailDamage = {
   rotTrails: operation('alone', 3, { packs: oneOf('body', 'bundle'), at: pick }, async (scene, { packs, at }) => {
@@ -53,7 +53,10 @@ export const trailDamage = {
     const earlier = await lostSince(scene)
     // Followers and watches get the value meanwhile.
     await sleep(3000)
-    await damagePacks(scene, 'body', (paths) => paths.map((path) => zeroLeaf(path, leafOf(position))))
+    const nodes = runningNodes()
+    await cluster.stop()
+    for (const { dataDirectory } of nodes) zeroBodyAt(dataDirectory, position)
+    await cluster.start()
     const ask = () => cluster.command('cluster', 'losses').then(JSON.stringify, String)
     await waitForScrubbers(async () => (await ask()).includes('ERR_TRAIL_DAMAGED'))
     // The scrubbers of the other nodes have begun a little later.
@@ -70,11 +73,9 @@ export const trailDamage = {
 async function damagePacks<T>({ cluster }: Scene, packs: string, damage: (paths: string[]) => T[]): Promise<T[]> {
   const nodes = runningNodes()
   await cluster.stop()
-  // The trails of ended groups and of earlier generations are among them.
-  const pattern = `{trail,trail-*,groups/*/trail}/tile/${packs}/[0-9][0-9][0-9]`
   const copies = Map.groupBy(
     nodes.flatMap(({ dataDirectory }) =>
-      globSync(pattern, { cwd: dataDirectory }).map((name) => ({ name, path: join(dataDirectory, name) })),
+      packsIn(dataDirectory, packs).map((name) => ({ name, path: join(dataDirectory, name) })),
     ),
     ({ name }) => name,
   )
@@ -101,27 +102,6 @@ async function lostSince({ cluster }: Scene, earlier: readonly string[] = []): P
   const { losses } = await cluster.command<ClusterLosses>('cluster', 'losses')
   const named = losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`))
   return [...new Set(named)].filter((position) => !earlier.includes(position))
-}
-
-const leafOf = (position: string): string => position.replace(/\.\d+$/, '')
-
-/** The leaf in each slot of a pack, as {@link leafOf} names it. A log that has published nothing does not name its origin. */
-function leavesOf(path: string): string[] {
-  const checkpoint = join(path, '../../../checkpoint')
-  const origin = existsSync(checkpoint) ? readFileSync(checkpoint, 'utf8').split('\n')[0] : ''
-  return slots.map((slot) => `${origin}#${256 * Number(basename(path)) + slot}`)
-}
-
-const bodyIn = (pack: Buffer, slot: number): Buffer =>
-  pack.subarray(pack.readUInt32BE(8 * slot)).subarray(0, pack.readUInt32BE(8 * slot + 4))
-const hasBody = (pack: Buffer, slot: number): boolean => bodyIn(pack, slot).some((byte) => byte !== 0)
-
-function zeroLeaf(path: string, leaf: string): void {
-  const slot = leavesOf(path).indexOf(leaf)
-  if (slot === -1) return
-  const pack = readFileSync(path)
-  bodyIn(pack, slot).fill(0)
-  writeFileSync(path, pack)
 }
 
 /**

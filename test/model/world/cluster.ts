@@ -120,12 +120,17 @@ export class Cluster {
     return ran
   }
 
+  /** Runs a command that may be refused. */
+  async attempt(...words: string[]): Promise<{ readonly code: number; readonly text: string }> {
+    return this.#run(words, 'any')
+  }
+
   /** The findings of `doctor`, which ends with 1 if it has any advice. */
   async findings(): Promise<readonly { readonly code: string }[]> {
     return (await this.#run<{ findings: { code: string }[] }>(['doctor'], [0, 1])).result.findings
   }
 
-  async #run<T>(words: readonly string[], codes: readonly number[] = [0]): Promise<Ran<T>> {
+  async #run<T>(words: readonly string[], codes: readonly number[] | 'any' = [0]): Promise<Ran<T> & { code: number }> {
     const printed = { stdout: '', stderr: '' }
     const into = (name: keyof typeof printed) =>
       new Writable({ write: (chunk, _, done) => ((printed[name] += chunk), done()) })
@@ -138,9 +143,9 @@ export class Cluster {
     })
     const text = `${printed.stderr}${printed.stdout}`.trim()
     // A backup compares the digests that the replicas have signed with its replay, and only warns of a difference.
-    if (!codes.includes(code) || text.includes('has signed another state'))
+    if ((codes !== 'any' && !codes.includes(code)) || text.includes('has signed another state'))
       throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${text}`.slice(0, 1500))
-    return { result: JSON.parse(printed.stdout.trim().split('\n').at(-1) || 'null') as T, text }
+    return { result: JSON.parse(printed.stdout.trim().split('\n').at(-1) || 'null') as T, text, code }
   }
 }
 

@@ -1,11 +1,12 @@
 /**
  * The only modules of the product that the model test replaces. A verification key with a known trapdoor makes proofs cheap, and
  * nodes verify them as they verify any other. On virtual time, work of worker threads is done in the main thread, because the
- * clock cannot wait for a thread. Commands start their nodes on the model's host.
+ * clock cannot wait for a thread. Commands start their nodes on the model's host, and a run can lower the limit of lists of erasures.
  */
 import { registerHooks } from 'node:module'
 
 const ofEveryRun = {
+  'format/src/listed-erasures.ts': './stand-in-lists.ts',
   'cli/src/admin/cluster/circuits.ts': './stand-in-circuits.ts',
   'prover/src/index.ts': './stand-in-circuits.ts',
   'cli/src/admin/cluster/processes/pid-file.ts': './stand-in-processes.ts',

@@ -1,0 +1,70 @@
+/** Every node loses the same value, and the operator accepts that. The trail keeps the hole, and nothing else may be lost with it. */
+import assert from 'node:assert/strict'
+import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
+import { targetOf, type Command } from '../model.ts'
+import type { Scene } from '../scene.ts'
+import { zeroBodyAt } from '../world/packs.ts'
+import { runningNodes } from '../world/running-nodes.ts'
+import { sleep } from '../world/sleep.ts'
+import { kvNamespaces, logNamespaces, oneOf, operation, picked } from './operation.ts'
+import { isOwed } from './reads.ts'
+import { writes } from './writes.ts'
+
+interface Loss {
+  readonly namespace: string
+  /** Picks a value that an earlier step has written, which must be alone in its leaf. Default: a new value, which no backup has. */
+  readonly written?: number | undefined
+  /** The application does not write a lost name again, so each read of that name fails until a restore. */
+  readonly staysLive?: boolean | undefined
+}
+
+export const lostValues = {
+  loseValue: operation<Loss>(
+    'alone',
+    1,
+    { namespace: oneOf(...kvNamespaces, ...logNamespaces) },
+    async (scene, step) => {
+      const { cluster, model } = scene
+      const victim = await chooseVictim(scene, step)
+      // Followers and watches get the value meanwhile.
+      await sleep(3000)
+      const nodes = runningNodes()
+      await cluster.stop()
+      for (const { dataDirectory: cwd, configFile } of nodes) {
+        // A fast restore has named its sources as a seed, from which the node would repair the value.
+        writeFileSync(configFile, readFileSync(configFile, 'utf8').replace(/^seed = .*$/m, ''))
+        zeroBodyAt(cwd, victim.position)
+        // This is the manual's way to have the trails checked at once. A scrubber would begin after a minute.
+        for (const name of globSync('{,groups/*/}trail*/trail-open', { cwd })) rmSync(join(cwd, name))
+      }
+      await cluster.start()
+      victim.isLost = true
+      const { text } = await cluster.attempt('cluster', 'losses')
+      const [, names] = /accept-loss ([\w ]+)/.exec(text) ?? assert.fail(`a lost value is not named: ${text}`)
+      await cluster.command('cluster', 'accept-loss', ...names!.split(' '))
+      await checkLosses(scene)
+      if (model.get(victim) === victim && step.staysLive !== true)
+        await writes.put.run(scene, { ...targetOf(victim), by: 'admin' } as never)
+    },
+  ),
+}
+
+async function chooseVictim(scene: Scene, { namespace, written }: Loss): Promise<Command> {
+  const { commands } = scene.model.stored
+  const owed = commands.filter((each) => each.namespace === namespace && each.op !== 'delete' && isOwed(each))
+  if (written !== undefined && owed.length > 0) return picked(owed, written)!
+  const { run } = logNamespaces.some((each) => each === namespace) ? writes.append : writes.put
+  await run(scene, { by: 'admin', namespace, name: 'lost' } as never)
+  return commands.at(-1)!
+}
+
+/** The nodes name each hole of the model as accepted, and no other value. They may still name a hole that was erased or has expired. */
+export async function checkLosses({ cluster, model }: Scene): Promise<void> {
+  const { losses } = await cluster.command<ClusterLosses>('cluster', 'losses')
+  const named = new Set(losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`)))
+  for (const { position, isLost, isErased, mayBeDropped } of model.stored.commands)
+    if (isLost && (isErased || mayBeDropped)) named.delete(position)
+  assert.deepEqual([...named].sort(), model.holes().sort(), 'the accepted losses')
+}
