@@ -18,7 +18,20 @@ import { imageOf, sourceOf } from '../checkers/rescue-check.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { detailsOf, zeroIn } from './body-checker.ts'
-import { trailsOn, type BodyRecord, type Trails } from './body-record.ts'
+import {
+  trailsOn,
+  placeOf,
+  type BodyRecord,
+  type Place,
+  type RecordedBody,
+  type StoredBody,
+  type Trails,
+} from './body-record.ts'
+
+const idOf = ({ group, generation, leaf, command }: Place): string => `${group}/${generation}#${leaf}.${command}`
+
+const isSameName = (a: RecordedBody, b: RecordedBody): boolean =>
+  a.namespace === b.namespace && a.partition === b.partition && a.name === b.name
 
 export async function copyTrails(replica: SimulatedReplica): Promise<Trails> {
   return new Map(
@@ -28,7 +41,7 @@ export async function copyTrails(replica: SimulatedReplica): Promise<Trails> {
   )
 }
 
-/** A restore that names no gap has every required body, and none has an erased one. */
+/** A restore loses exactly the required bodies that no source has, and names each. It has no erased body. */
 export async function checkRestoredBodies(
   { fleet, prng, blueprint, counts }: OperatorWorld,
   record: BodyRecord,
@@ -36,15 +49,17 @@ export async function checkRestoredBodies(
   const required = record.stored.filter(({ body }) => record.isRequired(body))
   const victims = prng.shuffle(required).slice(0, 3)
   const sources = []
+  const inSources = new Set<StoredBody>()
   // Any three nodes of five have every group.
   for (const replica of prng.shuffle([...fleet.living]).slice(0, Math.max(2, fleet.living.length - 2))) {
     const [image, trails] = [imageOf(replica), await copyTrails(replica)]
     for (const victim of victims) if (prng.chance(0.4)) zeroIn(trails, victim)
+    for (const each of await record.intactIn(trails)) inSources.add(each)
     const folders = image.folders.map((folder) => ({ ...folder, trail: filesOf(trails.get(folder.group)!) }))
     sources.push(await sourceOf(blueprint.cluster, { ...image, folders }, () => true))
   }
   const restored = new Map<string, MemoryDisk>()
-  const { gaps, lostValues } = await rescueLogs({
+  const { gaps, holes, lostValues } = await rescueLogs({
     sources,
     trustPolicy: blueprint.trustPolicy,
     tables: memoryTables,
@@ -52,10 +67,19 @@ export async function checkRestoredBodies(
     createTrail: ({ group }) => openMemoryTrail(0, restored.set(group, createMemoryDisk()).get(group)),
     onWraps: () => Promise.resolve(),
   })
-  const [intact, isWhole] = [await record.intactIn(restored), gaps.length + lostValues.length === 0]
-  counts.add(isWhole ? 'restore whole' : 'restore named a loss')
-  for (const each of isWhole ? required : [])
-    invariant(intact.has(each), 'A restore lacks a required body without a word.', detailsOf(each.body))
+  const intact = await record.intactIn(restored)
+  const named = new Set([...holes, ...lostValues].map(({ position }) => idOf(placeOf(position))))
+  const missing = required.filter((each) => !inSources.has(each)).map(({ body }) => body)
+  // The manual says that a missing live value costs its name, with all versions. Any other missing body costs only itself.
+  const live = missing.filter(({ name, endedAt }) => name !== undefined && endedAt === Infinity)
+  counts.add(missing.length === 0 ? 'restore whole' : 'restore named a loss')
+  invariant(missing.length > 0 || gaps.length === 0, 'A restore reports a gap in whole sources.', { gaps })
+  for (const body of missing)
+    invariant(named.has(idOf(body)), 'A restore does not name a body that no source has.', detailsOf(body))
+  for (const each of required.filter((stored) => inSources.has(stored))) {
+    const isKept = intact.has(each) || live.some((last) => isSameName(last, each.body))
+    invariant(isKept, 'A restore lacks a required body that a source has.', detailsOf(each.body))
+  }
   for (const { body } of intact)
     invariant(body.erasure !== 'confirmed', 'A restore has an erased body.', detailsOf(body))
 }
