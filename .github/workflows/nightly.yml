@@ -33,6 +33,7 @@ jobs:
           - million-entries
           - model
           - model-processes
+          - recoveries
           - native
           - platforms
     steps:
