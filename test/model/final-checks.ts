@@ -8,12 +8,13 @@ import { listNodes } from '@cipherlog/cli/cluster'
 import { toHex } from '@cipherlog/core'
 import type { Target } from './model.ts'
 import { checkAccess } from './operations/access.ts'
-import { backUp, restore, stopAll } from './operations/backups.ts'
+import { backUp, forceFor, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { provenExport } from './operations/exporting.ts'
 import { checkCatchUp, checkRead, endWatches, resume } from './operations/following.ts'
 import { checkLookups } from './operations/indexes.ts'
+import { acceptLossOptions } from './operations/lost-values.ts'
 import { checkTickets } from './operations/machines.ts'
 import { cells, counters, kvNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
@@ -68,6 +69,9 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
       .filter((name) => /^trail-\d+$/.test(name))
       .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
     const audit = ['audit', 'verify', join(data, 'trail'), ...older.flatMap((name) => ['--older', join(data, name)])]
+    if (scene.model.holes().length > 0)
+      await assert.rejects(cluster.command(...audit), /ERR_AUDIT_BODY/, 'an audit accepts a hole by itself')
+    audit.push(...acceptLossOptions(scene))
     const whole = await cluster.command<AuditReport>(...audit)
     const continued = await cluster.command<AuditReport>(...audit, '--store', join(scene.folder, 'replay-store'))
     const outcomeOf = ({ complete, rootHash, erased, transactions, findings }: AuditReport) => [
@@ -106,7 +110,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
     await scene.cluster.start()
     await useKeptKeyring(scene)
     if (scene.taken.includes('olderKeyring'))
-      await scene.cluster.command('backup', 'test', scene.kept.backups.at(-1)!.path)
+      await scene.cluster.command('backup', 'test', scene.kept.backups.at(-1)!.path, ...acceptLossOptions(scene))
   },
 
   /** The namespace with the most values is exported, and imported into a new one. */
@@ -147,7 +151,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
     await stopAll(scene)
     const [directory, backup] = [join(scene.folder, 'recovered'), kept.backups.at(-1)!]
     await cluster.command('--dir', directory, 'kit', 'recover', safe.kit)
-    await cluster.command('--dir', directory, 'restore', backup.path, '--nodes', '1')
+    await cluster.command('--dir', directory, 'restore', backup.path, '--nodes', '1', ...forceFor(backup))
     await cluster.start(directory)
     model.restore(backup.model)
     const log = await cluster.open(directory)

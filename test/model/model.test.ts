@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { operations } from './operations/index.ts'
 import { Pairs } from './pairs.ts'
+import { historyOf } from './recovery/history.ts'
 import { scenarioOf, shrink, type Scenario } from './scenario.ts'
 import { operatorsTour, tour } from './tours.ts'
 
@@ -24,6 +25,21 @@ test('the report of pairs names each operation that never came after another', (
 test('a seed always gives the same steps, and seeds differ', () => {
   expect(scenarioOf(7)).toEqual(scenarioOf(7))
   expect(scenarioOf(7)).not.toEqual(scenarioOf(8))
+})
+
+const histories = Array.from({ length: 500 }, (_, i) => historyOf(1_000_000 + i))
+const restoresOf = ({ steps }: Scenario): string[] => steps.map(({ op }) => op).filter((op) => op.startsWith('recover'))
+
+test('a seed always gives the same history, with one to three restores', () => {
+  expect(historyOf(1_000_007)).toEqual(histories[7])
+  expect(new Set(histories.map((each) => restoresOf(each).length))).toEqual(new Set([1, 2, 3]))
+})
+
+test('more than a fifth of the histories have groups, and half of those restore a group after the cluster', () => {
+  const withGroups = histories.filter(({ steps }) => steps.some(({ op }) => op === 'split'))
+  const afterCluster = withGroups.filter((each) => restoresOf(each).join().includes('recoverCluster,recoverGroup'))
+  expect(withGroups.length).toBeGreaterThan(histories.length / 5)
+  expect(afterCluster.length).toBeGreaterThan(withGroups.length / 2)
 })
 
 test('shrinking keeps only the steps that a failure needs', async () => {

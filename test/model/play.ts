@@ -76,7 +76,6 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   useSmallLists(scenario.smallLists === true)
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
   const scene = new Scene(cluster, folder, fail, scenario.byLibrary === true)
-  scene.isHistory = scenario.isHistory === true
   let [at, steps, hadGroups] = ['start', 0, false]
   const failures: Failure[] = []
   const record = (error: unknown): void => void failures.push({ at, steps, ...describe(error, at) })
@@ -96,7 +95,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     })
     let change: Promise<void> | undefined
     for (const step of scenario.steps) {
-      const { kind } = operationOf(scene, step)
+      const { kind } = operationOf(step)
       if (kind !== 'read' && kind !== 'write') await guarded(at, async () => change)
       // Only log time relates the commands of two groups, so steps must not share a millisecond.
       await sleep(2)
@@ -140,10 +139,10 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   return { failures, taken, fastRestores, reached: shelf.reached, hadGroups, cpuMs: (user + system) / 1000 }
 }
 
-const operationOf = (scene: Scene, { op }: Step) => (scene.isHistory ? recoverySteps[op] : undefined) ?? operations[op]!
+const operationOf = ({ op }: Step) => recoverySteps[op] ?? operations[op]!
 
 async function take(scene: Scene, step: Step, mayStall = false): Promise<void> {
-  const { run } = operationOf(scene, step)
+  const { run } = operationOf(step)
   const { wire } = scene.cluster
   const { stalls } = wire
   wire.mayStall = mayStall

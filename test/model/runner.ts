@@ -11,7 +11,13 @@ export async function* runJob(job: Pick<Job, 'runs'> & Partial<Job>): AsyncGener
   const mutant = process.env['CIPHERLOG_MUTANT'] ? ['--import', import.meta.resolve('../simulation/mutate.ts')] : []
   const child = spawn(
     process.execPath,
-    ['--max-semi-space-size=64', ...mutant, join(import.meta.dirname, 'worker.ts'), JSON.stringify(whole)],
+    [
+      '--max-semi-space-size=64',
+      '--disable-warning=loss-accepted',
+      ...mutant,
+      join(import.meta.dirname, 'worker.ts'),
+      JSON.stringify(whole),
+    ],
     {
       stdio: ['ignore', 'pipe', 'inherit'],
       // The bundled commands of the integration tests would hide the modules that have stand-ins.

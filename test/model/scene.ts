@@ -45,7 +45,6 @@ export class Scene {
   readonly safe: Safe
   /** Only histories use it. */
   readonly shelf = new Shelf()
-  isHistory = false
   /** Makes the changes of access. */
   readonly entrance: Entrance
   /** The operations that were not skipped, in their order. */

@@ -96,6 +96,7 @@ export async function restore(
     String(cluster.shape.nodes),
     ...(survives === 'list' ? ['--erasures', list] : []),
     ...further,
+    ...forceFor(backup),
   ]
   const sources = [backup.path].flat()
   kept.isCopyingHistory = false
@@ -125,6 +126,11 @@ export async function restore(
   if (scene.safe.kit !== undefined && !history.hasKit) await cluster.command('kit', 'create', scene.safe.kit)
   history.hasKit = scene.safe.kit !== undefined
   await followRestore(scene, text)
+}
+
+/** The manifest of a backup is not signed, so each restore must accept its holes again. */
+export function forceFor({ model }: Pick<KeptBackup, 'model'>): string[] {
+  return model.stored.commands.some(({ isLost }) => isLost) ? ['--force'] : []
 }
 
 /** These belong to the handles and nodes of logs that have ended. */

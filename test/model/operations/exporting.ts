@@ -92,9 +92,11 @@ export async function provenExport(
   )
   const handle = log.log(namespace, { partition: hasPartitions && scope.partition })
   const allPartitions = handle.partition === undefined
+  const acceptedLosses = scene.model.acceptedLosses()
   const lines: string[] = []
-  for await (const line of handle.exportWithProof({ allPartitions })) lines.push(line)
-  const rows = lines.slice(1, -1).map((line) => JSON.parse(line) as Write & { position: string })
+  for await (const line of handle.exportWithProof({ allPartitions, acceptedLosses })) lines.push(line)
+  const listed = lines.slice(1, -1).map((line) => JSON.parse(line) as Write & { position: string })
+  const rows = listed.filter(({ position }) => !acceptedLosses.includes(position))
   const appends = scene.model.stored.commands.filter(
     (each) => each.namespace === namespace && (allPartitions || each.partition === handle.partition),
   )
@@ -112,6 +114,7 @@ export async function provenExport(
     const file = join(scene.folder, 'proven-export')
     // A cluster may have begun under rules whose values have no commitment.
     const words = ['audit', 'export', file, trail, ...id, '--namespace', namespace, '--trust-writer']
+    if (listed.length > rows.length) words.push('--accept-unreadable')
     writeFileSync(file, lines.join(''))
     const {
       records,
@@ -124,7 +127,7 @@ export async function provenExport(
     // An audit that read bodies would count the erased ones.
     assert.deepEqual([verdicts, report.erased], ['recomputed', 0], 'the replay of heads behind an export')
     if (scene.taken.includes('restore')) assert.ok(restores.length > 0, 'the restores that an audited export names')
-    assert.deepEqual([records, erased + expired], [rows.length, appends.length - rows.length], 'an audited export')
+    assert.deepEqual([records, erased + expired], [rows.length, appends.length - listed.length], 'an audited export')
     // An erasure explains the absence of all records, but not that of one among others.
     if (owed !== undefined && (!isErased || rows.length > 1)) {
       writeFileSync(file, lines.filter((line) => !line.includes(`"${owed}"`)).join(''))

@@ -6,6 +6,7 @@ import type { Interruption } from '../world/cluster.ts'
 import { restore, stopAll } from './backups.ts'
 import { flipped, speed, untilHistoryIsWhole } from './bases.ts'
 import { searchErased } from './erasing.ts'
+import { acceptLossOptions } from './lost-values.ts'
 import { killedAfter, oneOf, operation, pick, picked } from './operation.ts'
 
 const trails = '{trail,trail-*,groups/*/trail}/tile'
@@ -45,7 +46,7 @@ export const followedBackups = {
       if (step.rots !== undefined) {
         const tiles = globSync(parts.signed, { cwd: path }).length
         for (let read = tilesPerRun; read < tiles; read += tilesPerRun) await follow(scene, { history: step.history })
-        await cluster.command('backup', 'test', path)
+        await cluster.command('backup', 'test', path, ...acceptLossOptions(scene))
       }
       if (!step.restores) return
       await stopAll(scene)

@@ -14,6 +14,7 @@ import { followedBackups } from './followed-backups.ts'
 import { following } from './following.ts'
 import { indexes } from './indexes.ts'
 import { keys } from './keys.ts'
+import { lostValues } from './lost-values.ts'
 import { machines } from './machines.ts'
 import { nodes } from './nodes.ts'
 import type { Operation } from './operation.ts'
@@ -71,6 +72,7 @@ const ofOperators = [
   fullDisks,
   stateDamage,
   trailDamage,
+  lostValues,
   backups,
   followedBackups,
   restoredProgress,

@@ -68,3 +68,7 @@ export async function checkLosses({ cluster, model }: Scene): Promise<void> {
     if (isLost && (isErased || mayBeDropped)) named.delete(position)
   assert.deepEqual([...named].sort(), model.holes().sort(), 'the accepted losses')
 }
+
+/** The options with which an audit, or the test of a backup, continues past the holes. */
+export const acceptLossOptions = ({ model }: Scene): string[] =>
+  model.acceptedLosses().flatMap((position) => ['--accept-loss', position])

@@ -146,6 +146,8 @@ async function checkAt(
 ): Promise<void> {
   if (history.hasSplit && kept.concurrent.has(moment.position)) return
   const { command, isPresent } = model.at(target, moment)
+  // The read of a lost value fails only when its time limit is over.
+  if (command?.isLost === true) return
   let read: Read | undefined
   try {
     read = await kvOf(log, target).get(target.name, { at: moment.position })
@@ -158,6 +160,8 @@ async function checkAt(
 }
 
 export async function checkHistory({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
+  // The product cannot yet list the other versions of a name that has a hole. The README names this limit.
+  if (model.versions(target).some(({ isLost, isErased }) => isLost && !isErased)) return
   const versions = await collect(kvOf(log, target).history(target.name))
   const opened = versions.filter(({ problem }) => problem === undefined)
   const isThere = ({ position }: Command): boolean => opened.some((each) => each.position === position)

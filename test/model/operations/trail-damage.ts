@@ -1,19 +1,16 @@
 /**
- * The trails of all running nodes rot. If they do so in different leaves, no answer may change, and the nodes repair them. A value that
- * every node has lost must be named. The model says which bodies are needed, and the files say whether they are there.
+ * The trails of all running nodes rot. If they do so in different leaves, no answer may change, and the nodes repair them. The model
+ * says which bodies are needed, and the files say whether they are there.
  */
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
 import type { Scene } from '../scene.ts'
-import { bodyIn, hasBody, leafOf, leavesOf, packsIn, slots, zeroBodyAt } from '../world/packs.ts'
+import { bodyIn, hasBody, leafOf, leavesOf, packsIn, slots } from '../world/packs.ts'
 import { runningNodes } from '../world/running-nodes.ts'
 import { sleep } from '../world/sleep.ts'
-import { erasing } from './erasing.ts'
 import { kvNamespaces, oneOf, operation, pick, skipped } from './operation.ts'
 import { checkValues } from './reads.ts'
-import { writes } from './writes.ts'
 
 /** A scrubber begins a minute after its node. */
 const [firstPassMs, repairMsMax] = [75_000, 180_000]
@@ -43,30 +40,6 @@ export const trailDamage = {
     await sleep(firstPassMs)
     return needed.length === 0 ? skipped : undefined
   }),
-
-  /** The operator accepts the loss, and then erases the name, so that the trail is valid again. */
-  loseValue: operation('alone', 1, { namespace: oneOf(...kvNamespaces) }, async (scene, { namespace }) => {
-    const { cluster, model } = scene
-    const step = { by: 'admin', namespace, name: 'lost' } as const
-    await writes.put.run(scene, step as never)
-    const { position } = model.get(step)!
-    const earlier = await lostSince(scene)
-    // Followers and watches get the value meanwhile.
-    await sleep(3000)
-    const nodes = runningNodes()
-    await cluster.stop()
-    for (const { dataDirectory } of nodes) zeroBodyAt(dataDirectory, position)
-    await cluster.start()
-    const ask = () => cluster.command('cluster', 'losses').then(JSON.stringify, String)
-    await waitForScrubbers(async () => (await ask()).includes('ERR_TRAIL_DAMAGED'))
-    // The scrubbers of the other nodes have begun a little later.
-    await sleep(10_000)
-    const refusal = await ask()
-    const [, names] = /accept-loss ([\w ]+)/.exec(refusal) ?? assert.fail(`a lost value is not named: ${refusal}`)
-    await cluster.command('cluster', 'accept-loss', ...names!.split(' '))
-    assert.deepEqual(await lostSince(scene, earlier), [position], 'the accepted losses')
-    await erasing.erase.run(scene, step as never)
-  }),
 }
 
 /** Stops the nodes, calls `damage` with the copies of each pack, and starts them again. */
@@ -95,13 +68,6 @@ async function checkRepair(scene: Scene, left: () => readonly unknown[]): Promis
 
 async function waitForScrubbers(isDone: () => boolean | Promise<boolean>): Promise<void> {
   for (let ms = 0; ms < repairMsMax && !(await isDone()); ms += 5000) await sleep(5000)
-}
-
-/** The positions of accepted losses, which stay listed. @throws if a loss is not accepted. */
-async function lostSince({ cluster }: Scene, earlier: readonly string[] = []): Promise<string[]> {
-  const { losses } = await cluster.command<ClusterLosses>('cluster', 'losses')
-  const named = losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`))
-  return [...new Set(named)].filter((position) => !earlier.includes(position))
 }
 
 /**

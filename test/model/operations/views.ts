@@ -32,6 +32,7 @@ type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & {
   n: number | null
 }
 
+const optionsOf = ({ model }: Scene) => ({ ...declared, acceptedLosses: model.acceptedLosses() })
 const fileOf = ({ folder }: Scene): string => join(folder, 'view.db')
 /** By handle, because a view ends with its handle. */
 const running = new WeakMap<object, SqlView>()
@@ -39,7 +40,7 @@ const running = new WeakMap<object, SqlView>()
 export const views = {
   view: operation('write', 5, {}, async (scene) => {
     const log = await scene.handle('veteran')
-    if (!running.has(log)) running.set(log, await log.sql(namespaces, declared))
+    if (!running.has(log)) running.set(log, await log.sql(namespaces, optionsOf(scene)))
     await checkView(scene, running.get(log)!)
   }),
 
@@ -50,7 +51,7 @@ export const views = {
     await using view = await (
       await scene.handle(step.by)
     ).sql(namespaces, {
-      ...declared,
+      ...optionsOf(scene),
       columns: Object.fromEntries(namespaces.map((name) => [name, withMisfit])),
       onMisfit: ({ error }) => void reported.add(error.details['position']),
     })
@@ -63,7 +64,7 @@ export const views = {
   viewFile: operation('write', 5, { by, killedAfter: oneOf(undefined, undefined, 5, 30, 200) }, async (scene, step) => {
     const [log, file] = [await scene.handle(step.by), fileOf(scene)]
     if (step.killedAfter !== undefined) {
-      const opening = log.sql(namespaces, { ...declared, file })
+      const opening = log.sql(namespaces, { ...optionsOf(scene), file })
       for (let turn = 0; turn < step.killedAfter; turn++) await new Promise(setImmediate)
       const parts = [file, `${file}-wal`].filter(existsSync)
       for (const part of parts) copyFileSync(part, `${part}.left`)
@@ -88,7 +89,7 @@ export const views = {
       )
       const mayFail = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length < 3)
       try {
-        await checkView(scene, await log.sql(namespaces, { ...declared, file: fileOf(scene) }))
+        await checkView(scene, await log.sql(namespaces, { ...optionsOf(scene), file: fileOf(scene) }))
       } catch (error) {
         const code = codeOf(error) ?? ''
         if (!mayFail || !(code === 'ERR_TIMEOUT' || failureOf(step.lie).test(code))) throw error
@@ -110,7 +111,7 @@ export async function checkViews(scene: Scene): Promise<void> {
 
 async function checkFile(scene: Scene, log: Cipherlog): Promise<void> {
   const file = fileOf(scene)
-  const view = await log.sql(namespaces, { ...declared, file })
+  const view = await log.sql(namespaces, { ...optionsOf(scene), file })
   try {
     const bytes = Buffer.concat([file, `${file}-wal`].filter(existsSync).map((part) => readFileSync(part)))
     const { commands } = scene.model.stored

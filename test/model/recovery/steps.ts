@@ -1,5 +1,4 @@
 /** The operations that only histories have. history.ts draws their arguments, because each depends on the steps before it. */
-import { lostValues } from '../operations/lost-values.ts'
 import type { Operation } from '../operations/operation.ts'
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
@@ -12,7 +11,6 @@ const runs = {
   rotBackup,
   recoverCluster,
   recoverGroup,
-  loseValue: lostValues.loseValue.run,
 }
 
 export const recoverySteps: Readonly<Record<string, Pick<Operation, 'kind' | 'run'>>> = Object.fromEntries(
