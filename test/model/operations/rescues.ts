@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
-import { backUp, restore, stopAll } from './backups.ts'
+import { backUp, forceFor, restore, stopAll } from './backups.ts'
 import { speed, untilHistoryIsWhole } from './bases.ts'
 import { serving } from './cluster.ts'
 import { follow, rot } from './followed-backups.ts'
@@ -55,7 +55,8 @@ export const rescues = {
       let sources = survivors.map(({ number }) => String(number))
       if (step.from === undefined) {
         const path = join(scene.folder, `rescued-${scene.next()}`)
-        await cluster.command('backup', path, ...sources.flatMap((number) => ['--node', number]))
+        const options = [...sources.flatMap((number) => ['--node', number]), ...forceFor({ model: model.backup() })]
+        await cluster.command('backup', path, ...options)
         sources = [path]
       } else if (step.killedAfter !== undefined) {
         // A restore moves the numbered nodes away, so only disks that are mounted elsewhere have the same names in a second run.

@@ -67,16 +67,27 @@ class Draw {
     const fast = prng.chance(this.#hasGroups ? 0.4 : 0.15)
     const steps = [
       ...this.#work(),
-      ...this.#maybe(this.#hasGroups ? 0.7 : 0, () => this.#split()),
+      ...this.#maybe(this.#hasGroups ? 0.7 : 0, () => [
+        ...this.#maybe(0.6, () => this.#erasureOfSubject()),
+        this.#split(),
+      ]),
       ...this.#backups(fast),
-      ...this.#maybe(this.#hasGroups ? 0.6 : 0, () => this.#split()),
+      ...this.#maybe(this.#hasGroups ? 0.6 : 0, () => [
+        this.#split(),
+        ...this.#maybe(0.7, () => this.#erasureOfSubject()),
+      ]),
       ...this.#work(),
       ...this.#maybe(0.3, () => this.#erasureOfNames()),
     ]
     const damage = prng.pick(['nodes', 'nodes', 'nodes', 'backup', 'value', 'mistake', 'mistake'] as const)
     const restore: ClusterRestore = {
       from: prng.pick(['series', 'series', 0, 1]),
-      oldNodes: prng.pick(['named', 'left', 'left', 'lost', 'lost']),
+      // Only a restore from the nodes compares the erasures of groups, and bases hide some of them.
+      oldNodes: prng.pick(
+        fast && this.#hasGroups
+          ? ['named', 'named', 'named', 'left', 'lost']
+          : ['named', 'left', 'left', 'lost', 'lost'],
+      ),
       lists: this.#lists(),
       fast: fast || undefined,
       nodes,
@@ -110,8 +121,10 @@ class Draw {
 
   /** No group splits between the backup and the loss, because a backup can restore only a group that it has. */
   groupRound(): Step[] {
-    const before = [...this.#work(), this.#split(), ...this.#backups(false)]
-    const written = before.filter(({ op }) => op === 'put' || op === 'append')
+    // The lost group often has a new value of the person who left before the last restore.
+    const comeback = this.put(this.#erased.at(-1))
+    const before = [...this.#work(), comeback, this.#split(), ...this.#backups(false)]
+    const written = this.#prng.chance(0.6) ? [comeback] : before.filter(({ op }) => op === 'put' || op === 'append')
     const restore: GroupRestore = { namespace: this.#prng.pick(written)['namespace'] as string, lists: this.#lists() }
     return [...before, ...this.#work(), ...this.#maybe(0.5, () => this.#export()), { op: 'recoverGroup', ...restore }]
   }
