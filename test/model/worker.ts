@@ -53,7 +53,8 @@ const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm
 process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
 for (const run of job.runs) {
-  let scenario = typeof run !== 'number' ? run : job.recovery === true ? historyOf(run) : scenarioOf(run, job)
+  let scenario =
+    typeof run !== 'number' ? run : job.recovery === true ? historyOf(run, job.except) : scenarioOf(run, job)
   const first = await play(host, scratch, scenario, job)
   let { failures, taken } = first
   const aim = failures.find(

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Target } from '../model.ts'
+import type { Command } from '../model.ts'
 import { takeSnapshots } from '../operations/bases.ts'
 import { erasing } from '../operations/erasing.ts'
 import { picked, skipped, type Taken } from '../operations/operation.ts'
@@ -23,6 +23,8 @@ export interface Nightly {
 const keep = 2
 /** The erasures must outlast the attempts of a backup that merely starts again. */
 const leaversMax = 6
+/** A request of a backup that waits much longer fails. */
+const overwriteMsMax = 8000
 
 export const seriesOf = ({ folder }: Scene): string => join(folder, 'series')
 
@@ -81,30 +83,29 @@ export async function nodesAsSource(scene: Scene): Promise<Source> {
   return { state: scene.model.backup(), lacks: new Set(scene.model.acceptedLosses()), stillHas }
 }
 
-/** Writes a value for each of some new people. @returns for each one the subject or the name that erases the value. */
-async function signUp(scene: Scene): Promise<(string | Target)[]> {
-  const leavers: (string | Target)[] = []
+/** Writes a value for each of some new people. Those with a subject are erased by it, and the others by their names. */
+async function signUp(scene: Scene): Promise<Command[]> {
   for (let i = 0; i < leaversMax; i++) {
     const name = `leaver-${scene.next()}`
     if (i % 3 === 0) await writes.append.run(scene, { by: 'admin', namespace: 'events', subject: name } as never)
     else await writes.put.run(scene, { by: 'admin', namespace: 'people', name } as never)
-    leavers.push(i % 3 === 0 ? name : { namespace: 'people', name })
   }
-  return leavers
+  return scene.model.stored.commands.slice(-leaversMax)
 }
 
 async function besideErasures<T>(
   scene: Scene,
   erases: Nightly['erases'],
-  leavers: (string | Target)[],
+  leavers: Command[],
   backUp: () => Promise<T>,
 ): Promise<T> {
   let [requests, hasNewPlan, running] = [0, false, Promise.resolve()]
-  const erase = async (what: string | Target): Promise<void> => {
-    if (typeof what === 'string') await erasing.eraseSubject.run(scene, { by: 'admin', subject: what } as never)
-    else await erasing.erase.run(scene, { by: 'admin', ...what } as never)
-    // The nodes overwrite the value once they have published the erasure.
-    await sleep(1500)
+  const folders = (await scene.cluster.nodes()).map(({ dataDirectory }) => dataDirectory)
+  const erase = async ({ namespace, name, subject, position }: Command): Promise<void> => {
+    if (subject === undefined) await erasing.erase.run(scene, { by: 'admin', namespace, name } as never)
+    else await erasing.eraseSubject.run(scene, { by: 'admin', subject } as never)
+    // The backup meets the erasure only once the nodes have overwritten the value.
+    for (let ms = 0; ms < overwriteMsMax && !isZeroedIn(folders, position); ms += 250) await sleep(250)
   }
   const before = (url: string): Promise<void> => {
     const isFirstBody = hasNewPlan && url.includes('/tile/body/')

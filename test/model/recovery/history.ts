@@ -32,8 +32,11 @@ const subjects = ['ada', 'ada', 'bob']
 /** `prices` keeps only its newest values, and `sorted` and `recent` have a retention time. */
 const kvNamespaces = ['people', 'people', 'people', 'prices', 'sorted']
 const logNamespaces = ['events', 'events', 'events', 'recent']
+/** These are more names than a small list holds. */
+const manyNames = ['bob', 'cy', 'dan', 'eve', 'fay'].map((name) => ({ namespace: 'people', name }))
 
-export function historyOf(seed: number): Scenario {
+/** @param except - operations whose steps are removed, in order to look past a known fault. */
+export function historyOf(seed: number, except: readonly string[] = []): Scenario {
   const prng = new Prng(seed)
   // Any ten seeds in a row have three histories with groups.
   const hasGroups = [0, 3, 6].includes(seed % 10)
@@ -42,9 +45,15 @@ export function historyOf(seed: number): Scenario {
   const smallLists = prng.chance(0.4)
   // A group can be lost alone only among three nodes, which cost three times as much as one.
   const nodes = [...rounds, undefined].map((round) => (round === 'group' || prng.chance(0.06) ? 3 : 1))
-  const draw = new Draw(prng, { hasGroups, hasPartitions: rules === undefined })
+  const draw = new Draw(prng, { hasGroups, hasPartitions: rules === undefined, hasSmallLists: smallLists })
   const steps = rounds.flatMap((round, i) => (round === 'group' ? draw.groupRound() : draw.clusterRound(nodes[i + 1]!)))
-  const scenario: Scenario = { isHistory: true, nodes: nodes[0]!, rules, smallLists, steps: [...steps, draw.put()] }
+  const scenario: Scenario = {
+    isHistory: true,
+    nodes: nodes[0]!,
+    rules,
+    smallLists,
+    steps: [...steps, draw.put()].filter(({ op }) => !except.includes(op)),
+  }
   // As JSON, so that a history that was printed runs the same.
   return JSON.parse(JSON.stringify(scenario)) as Scenario
 }
@@ -53,20 +62,27 @@ class Draw {
   readonly #prng: Prng
   readonly #hasGroups: boolean
   readonly #hasPartitions: boolean
+  readonly #hasSmallLists: boolean
   /** The subjects that some step has erased. */
   readonly #erased: string[] = []
 
-  constructor(prng: Prng, { hasGroups, hasPartitions }: { hasGroups: boolean; hasPartitions: boolean }) {
+  constructor(
+    prng: Prng,
+    { hasGroups, hasPartitions, hasSmallLists }: Record<'hasGroups' | 'hasPartitions' | 'hasSmallLists', boolean>,
+  ) {
     this.#prng = prng
     this.#hasGroups = hasGroups
     this.#hasPartitions = hasPartitions
+    this.#hasSmallLists = hasSmallLists
   }
 
   clusterRound(nodes: number): Step[] {
     const prng = this.#prng
     const fast = prng.chance(this.#hasGroups ? 0.4 : 0.15)
+    const leavers = this.#prng.chance(this.#hasSmallLists ? 0.6 : 0.05) ? manyNames : []
     const steps = [
       ...this.#work(),
+      ...leavers.map((target) => ({ op: 'put', by: 'veteran', ...target })),
       ...this.#maybe(this.#hasGroups ? 0.7 : 0, () => [
         ...this.#maybe(0.6, () => this.#erasureOfSubject()),
         this.#split(),
@@ -77,7 +93,7 @@ class Draw {
         ...this.#maybe(0.7, () => this.#erasureOfSubject()),
       ]),
       ...this.#work(),
-      ...this.#maybe(0.3, () => this.#erasureOfNames()),
+      ...leavers.map((target) => ({ op: 'erase', by: 'admin', ...target })),
     ]
     const damage = prng.pick(['nodes', 'nodes', 'nodes', 'backup', 'value', 'mistake', 'mistake'] as const)
     const restore: ClusterRestore = {
@@ -168,17 +184,6 @@ class Draw {
     const subject = this.#prng.pick(subjects)
     this.#erased.push(subject)
     return [{ op: 'eraseSubject', by: 'admin', subject }, ...this.#maybe(0.5, () => this.put(subject))]
-  }
-
-  /** These are more names than a small list holds. */
-  #erasureOfNames(): Step[] {
-    const all = [...new Set(kvNamespaces)].flatMap((namespace) =>
-      [...new Set(names)].map((name) => ({ namespace, name })),
-    )
-    return this.#prng
-      .shuffle(all)
-      .slice(0, 6)
-      .map((target) => ({ op: 'erase', by: 'admin', ...target }))
   }
 
   #append(): Step {
