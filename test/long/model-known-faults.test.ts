@@ -1,6 +1,7 @@
 /** The model test on virtual time, with the scenario of each fault that it has found. */
 import { expect, test } from 'vitest'
 import { faultsOfTrust, knownFaults } from '../model/known-faults.ts'
+import { faultsOfRecovery } from '../model/recovery/known-faults.ts'
 import { report, runJob } from '../model/runner.ts'
 import type { Scenario } from '../model/scenario.ts'
 
@@ -19,3 +20,5 @@ test('a writer learns no field through an index', () => expectAllHold(faultsOfTr
 test('the wraps of one replica hide no record', () => expectAllHold(faultsOfTrust.wraps), runMsMax)
 
 test('a client opens nothing new after it has lost its grant', () => expectAllHold(faultsOfTrust.grants), runMsMax)
+
+for (const [claim, history] of Object.entries(faultsOfRecovery)) test(claim, () => expectAllHold(history), runMsMax)

@@ -20,7 +20,7 @@ export interface Scenario extends Shape {
   readonly endsFast?: boolean
   /** Changes of access are calls of the library, and not commands. */
   readonly byLibrary?: boolean
-  /** A list of erasures holds only three names. */
+  /** A list of erasures holds at most four names. */
   readonly smallLists?: boolean
   /** The steps are those of recovery/history.ts, and the reads are the only final check. */
   readonly isHistory?: boolean

@@ -302,10 +302,68 @@ const restoreMutants = [
   audit('root-log-precedes-no-group', [planner, 'this.#roots.has(log) || ', ''], planner, 'exactly the values'),
 ]
 
+const cli = mutantsOf('cli')
+
+/** The histories of the model test catch these. */
+const recoveryMutants: readonly UnitMutant[] = [
+  audit(
+    'lost-append-cuts-the-log',
+    [
+      'rescue/lost-values',
+      'missing.push(each)',
+      "if (each.key === undefined) throw log.cut(leaf, 'it is lost')\nmissing.push(each)",
+    ],
+    model,
+    'after a lost append',
+  ),
+  cli(
+    'backup-is-not-extended',
+    ['admin/backup/fetch-backup', 'leaf < (before?.sizes.get(origin) ?? 0)', 'true'],
+    model,
+    'beside steady erasures',
+  ),
+  audit(
+    'dropped-value-forbids-going-back',
+    [
+      'rescue/rescue-logs',
+      'gaps.push(...gapsOfValues(lostValues))',
+      `if (until !== undefined && lostValues.length > 0) throw new CipherlogError('ERR_BACKUP_TIME', 'Choose a later time.')
+      gaps.push(...gapsOfValues(lostValues))`,
+    ],
+    model,
+    'retention has dropped',
+  ),
+  cli(
+    'overflow-of-erasures-returns',
+    ['admin/restore/carriers', 'isListed ? listable : []', 'listable'],
+    model,
+    'than its list holds',
+  ),
+  {
+    name: 'restored-group-erases-again',
+    // Either the record of the earlier restore or the time of the erasure shows that the copy has it.
+    patches: [
+      {
+        file: 'packages/cli/src/admin/restore/group-erasures.ts',
+        find: 'await readRepeated(local.directory, copy.root)',
+        replace: 'undefined',
+      },
+      {
+        file: `packages/audit/src/${planner}.ts`,
+        find: 'time === undefined ? undefined : time + 1',
+        replace: 'undefined',
+      },
+    ],
+    test: { file: model, title: 'that the cluster has repeated' },
+  },
+  audit('fast-restore-erases-again', [planner, 'this.#roots.has(log) || ', ''], model, 'came before the groups'),
+]
+
 export const unitMutants: readonly UnitMutant[] = [
   ...sdkMutants,
   ...nodeMutants,
   ...trustMutants,
   ...interimMutants,
   ...restoreMutants,
+  ...recoveryMutants,
 ]

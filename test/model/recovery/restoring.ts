@@ -38,8 +38,8 @@ export interface GroupRestore {
   readonly lists?: Lists
 }
 
-/** A group start has room for this many names if the lists are small. */
-const smallListNamesMax = 3
+/** A group start has room for at most this many names if the lists are small. */
+const smallListNamesMax = 4
 /** Older rules have no `settle` leaves. */
 const settleRules = 6
 

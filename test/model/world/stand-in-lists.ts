@@ -7,7 +7,7 @@ export let listedErasuresBytesMax: number = realBytesMax
 
 export const areListsSmall = (): boolean => listedErasuresBytesMax < realBytesMax
 
-/** A small list has room for three names. */
+/** A small list has room for three names, or for four under older rules. */
 export function useSmallLists(wanted: boolean): void {
-  listedErasuresBytesMax = wanted ? 256 : realBytesMax
+  listedErasuresBytesMax = wanted ? 208 : realBytesMax
 }

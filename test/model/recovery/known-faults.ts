@@ -1,0 +1,66 @@
+/** Reduced histories of the faults of backups and restores. Each has a mutant, which undoes its mend. */
+import type { Scenario, Step } from '../scenario.ts'
+
+const put = (namespace: string, name: string, subject?: string): Step => ({
+  op: 'put',
+  by: 'veteran',
+  namespace,
+  name,
+  subject,
+})
+const split = (at: string): Step => ({ op: 'split', at, group: 0 })
+const recover = (more: object): Step => ({ op: 'recoverCluster', from: 'series', ...more })
+const history = (...steps: Step[]): Scenario => ({ isHistory: true, nodes: 1, steps })
+const backUp: Step = { op: 'backUpSeries' }
+const eraseAda: Step = { op: 'eraseSubject', by: 'admin', subject: 'ada' }
+const names = ['bob', 'cy', 'dan', 'eve', 'fay']
+
+export const faultsOfRecovery = {
+  'a restore keeps the writes after a lost append': history(
+    { op: 'loseValue', namespace: 'events' },
+    put('people', 'bob'),
+    backUp,
+    recover({ oldNodes: 'lost' }),
+  ),
+  'a backup succeeds beside steady erasures': history(
+    { ...backUp, erases: 'before bodies' },
+    recover({ oldNodes: 'lost' }),
+  ),
+  'a restore goes back to a time whose value retention has dropped': history(
+    backUp,
+    put('people', 'ada'),
+    put('prices', 'ada'),
+    put('prices', 'ada'),
+    { op: 'wait', hours: 100 },
+    recover({ oldNodes: 'named', until: 0 }),
+  ),
+  'a restore repeats more erasures than its list holds': {
+    ...history(
+      ...names.map((name) => put('people', name)),
+      backUp,
+      ...names.map((name) => ({ op: 'erase', by: 'admin', namespace: 'people', name })),
+      recover({ oldNodes: 'left' }),
+    ),
+    smallLists: true,
+  },
+  'the restore of a group spares a value from after an erasure that the cluster has repeated': history(
+    put('people', 'ada', 'ada'),
+    split('sorted'),
+    backUp,
+    split('people'),
+    eraseAda,
+    { op: 'exportErasures' },
+    recover({ oldNodes: 'left', nodes: 3 }),
+    put('sorted', 'ada', 'ada'),
+    backUp,
+    { op: 'recoverGroup', namespace: 'sorted', lists: 'all' },
+  ),
+  'a fast restore spares a value from after an erasure that came before the groups': history(
+    put('people', 'ada', 'ada'),
+    eraseAda,
+    put('people', 'bob', 'ada'),
+    split('sorted'),
+    { ...backUp, hasBases: true },
+    recover({ oldNodes: 'named', fast: true }),
+  ),
+} satisfies Record<string, Scenario>
