@@ -134,7 +134,10 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
     const words = ['cluster', 'groups', 'restore', each.group, '--backup', backup.path, '--to', to, '--yes']
     output += (await cluster.run({}, ...words, ...lists.options)).text
   }
-  await cluster.command('cluster', 'replace', String(lost!.number))
+  await cluster.command('cluster', 'replace', String(lost!.number)).catch(async (cause: unknown) => {
+    const [findings, { text }] = [await cluster.findings(), await cluster.attempt('cluster', 'losses')]
+    throw new Error(`The lost node cannot be replaced. ${text} ${JSON.stringify(findings)}`, { cause })
+  })
   wipeOldDisks(scene)
   // A write that a program still sends to the lost group may rightly end with an unknown outcome.
   for (const log of scene.handles) await log.view.logs.renew()
