@@ -10,7 +10,7 @@ import { lstat, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
-import { CipherlogError, errorCode, plainBytes } from '@cipherlog/core'
+import { CipherlogError, errorCode, plainBytes, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { costOfCut, lostBodyRemedy } from '@cipherlog/format'
 import { Ledger } from '@cipherlog/machine'
@@ -289,10 +289,22 @@ export async function checkBackup(
 
 async function membersOf({ state, machines }: RebuiltBackup): Promise<LogMembers[]> {
   const { origin, registry, directory } = (await Ledger.open(state, ledgerOptions(machines)))!
-  const groups = directory?.entries.slice(1).filter(({ successors }) => successors === undefined) ?? []
+  const entries = directory?.entries.slice(1) ?? []
+  const inherited = new Map(entries.map(({ group }) => [toHex(group), new Set<string>()]))
+  // The directory lists a group after its predecessors.
+  for (const entry of entries) {
+    const origins = [...inherited.get(toHex(entry.group))!, originOfGroup(registry, entry)]
+    for (const next of entry.successors ?? []) for (const each of origins) inherited.get(toHex(next))?.add(each)
+  }
   return [
     { origin, members: registry.cosignerSets.at(-1)!.set },
-    ...groups.map((entry) => ({ origin: originOfGroup(registry, entry), members: entry.members })),
+    ...entries
+      .filter(({ successors }) => successors === undefined)
+      .map((entry) => ({
+        origin: originOfGroup(registry, entry),
+        members: entry.members,
+        inherited: [...inherited.get(toHex(entry.group))!],
+      })),
   ]
 }
 

@@ -8,12 +8,15 @@ import type { Nodes } from '../../follow/nodes.ts'
 export interface LogMembers {
   readonly origin: string
   readonly members: CosignerSet
+  /** The origins of the ended groups whose trails it has inherited. */
+  readonly inherited?: readonly string[]
 }
 
 /**
  * @param logs - the root log comes first.
  * @returns those of the positions whose loss a quorum reports as accepted. The trail of an ended log is on the members of its
- *   successors, so the quorum may be that of any group with several members.
+ *   successors, so the quorum may be that of any group with several members. A lone member must not hide the values of other
+ *   groups, so it counts only together with a quorum of each other successor.
  */
 export async function acceptedByQuorum(
   nodes: Pick<Nodes, 'all' | 'request'>,
@@ -32,12 +35,12 @@ export async function acceptedByQuorum(
   )
   return positions.filter((position) => {
     const keys = claims.filter(({ accepted }) => accepted.has(position)).map(({ tlsKey }) => tlsKey)
-    const own = logs.find(({ origin }) => origin === parsePosition(position).origin)
-    const deciders = logs.filter((log, at) => log === own || at === 0 || log.members.quorum > 1)
-    return deciders.some(
-      ({ members: { members, quorum } }) =>
-        members.filter(({ tlsKey }) => keys.some((key) => equalBytes(key, tlsKey))).length >= quorum,
-    )
+    const { origin } = parsePosition(position)
+    const agrees = ({ members: { members, quorum } }: LogMembers): boolean =>
+      members.filter(({ tlsKey }) => keys.some((key) => equalBytes(key, tlsKey))).length >= quorum
+    const deciders = logs.filter((log, at) => log.origin === origin || at === 0 || log.members.quorum > 1)
+    const successors = logs.filter(({ inherited }) => inherited?.includes(origin))
+    return deciders.some(agrees) || (successors.length > 0 && successors.every(agrees))
   })
 }
 
