@@ -179,7 +179,6 @@ export const operatorsTour: readonly Step[] = [
   { op: 'breakState', node: 0, at: 20 },
   { op: 'rotTrails', packs: 'body', at: 3 },
   { op: 'zeroBlocks', isAligned: false, at: 2 },
-  { op: 'loseValue', namespace: 'people' },
   { op: 'cancelMove', group: 0, node: 1, isDown: true, killedAfter },
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
@@ -187,6 +186,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'stoppedImport' },
   { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada' },
   { op: 'stoppedImport' },
+  { op: 'loseValue', namespace: 'people' },
   disclose,
   provenExport,
 ]

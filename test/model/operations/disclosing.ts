@@ -42,6 +42,7 @@ async function checkDisclosure({ model, kept }: Scene, log: Cipherlog, command: 
     const code = namespace === ruledNamespace ? 'ERR_NOT_DISCLOSABLE' : 'ERR_ERASED'
     return assert.rejects(log.disclose(position), { code }, `the disclosure of ${position}`)
   }
+  if (command.isLost === true) return assert.rejects(log.disclose(position), `the disclosure of the lost ${position}`)
   let disclosure: Uint8Array
   try {
     disclosure = await log.disclose(position)

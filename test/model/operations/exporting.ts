@@ -72,7 +72,10 @@ async function exportAtTimes({ model }: Scene, log: Cipherlog, namespace: string
       const command = commands.find((each) => each.position === position)!
       // The export cannot tell that an erased value was replaced under a later name key, if its successor is erased too.
       const isExcused = !isOwed(command) && (command.isErased || present.includes(command))
-      assert.ok(isExcused && reason !== 'unreadable', `an export at a time calls ${position} missing (${reason})`)
+      assert.ok(
+        isExcused && (reason !== 'unreadable' || command.isLost === true),
+        `an export at a time calls ${position} missing (${reason})`,
+      )
     }
   }
 }

@@ -160,8 +160,6 @@ async function checkAt(
 }
 
 export async function checkHistory({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
-  // The product cannot yet list the other versions of a name that has a hole. The README names this limit.
-  if (model.versions(target).some(({ isLost, isErased }) => isLost && !isErased)) return
   const versions = await collect(kvOf(log, target).history(target.name))
   const opened = versions.filter(({ problem }) => problem === undefined)
   const isThere = ({ position }: Command): boolean => opened.some((each) => each.position === position)
