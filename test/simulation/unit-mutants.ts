@@ -318,7 +318,11 @@ const recoveryMutants: readonly UnitMutant[] = [
   ),
   cli(
     'backup-is-not-extended',
-    ['admin/backup/fetch-backup', 'leaf < (before?.sizes.get(origin) ?? 0)', 'true'],
+    [
+      'admin/backup/fetch-backup',
+      'if (options.isEnough === undefined)',
+      'if ((await options.isEnough?.(last.made, () => true)) !== false)',
+    ],
     model,
     'beside steady erasures',
   ),
