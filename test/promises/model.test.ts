@@ -14,9 +14,9 @@ import {
 
 const runMsMax = 900_000
 
-async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<Result[]> {
+async function expectAllHold(runs: readonly (number | Scenario)[], recovery = false): Promise<Result[]> {
   const results: Result[] = []
-  for await (const result of runJob({ runs })) results.push(result)
+  for await (const result of runJob({ runs, recovery })) results.push(result)
   const failed = results.filter(({ failures }) => failures.length > 0)
   expect(failed.map((result) => report(result)).join('\n\n')).toBe('')
   return results
@@ -133,6 +133,9 @@ test('erased tenants stay erased through new keys and a restore', () => expectEa
 // These explore, and stand for no particular fault.
 const seeds = byForm([1, 2, 3], [1, 2, 3, 4, 5, 6])
 test(`the first ${seeds.length} seeds pass`, () => expectAllHold(seeds), runMsMax)
+
+const histories = [1, 2, 5, 303]
+test(`${histories.length} histories of recoveries pass`, () => expectAllHold(histories, true), runMsMax)
 
 test(
   'a restored group finishes the erasures that its predecessors have begun',
