@@ -50,6 +50,9 @@ test('a restore and an export name an erasure that only a write-ahead log has, a
   expect(await restore('--dry-run')).toMatch(/"mayHaveReturned":\["erasures"\]/)
   await flipBit(erasure)
   expect(await restore('--dry-run')).toMatch(/an erasure that no trail has yet/)
+  await expect(restore(`--dry-run --erasures ${cluster.nodes[0]!.dataDirectory}`)).rejects.toThrow(
+    'ERR_BACKUP_ERASURES',
+  )
   expect(await restore(cluster.nodes[0]!.dataDirectory)).not.toMatch(/no trail has|may have returned/)
   await cipherlog('up --detach')
   await using log = await open(cluster)

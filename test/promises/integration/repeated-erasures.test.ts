@@ -181,7 +181,6 @@ test.each([
     const lastGroup = () =>
       withLog(async (log) => toHex((await log.view.logs.servingGroups()).find(({ to }) => to === undefined)!.group))
     await cipherlog('cluster groups on --members-min 1 --yes')
-    await cipherlog('cluster groups pause')
     await cipherlog('put people ada 1 --subject ada')
     await cipherlog('backup @first')
     await cipherlog(`cluster groups split ${await lastGroup()} --at people`)

@@ -53,7 +53,8 @@ export function planRepeats(copy: Copy, evidence: Evidence): PlannedRepeats {
     let doubt: Erasure | undefined
     for (const log of serving) {
       if (routingKey !== undefined && !rangeContains(log.range, routingKey)) continue
-      const verdicts = known.map((erasure) => judge(erasure, log, known, lineage))
+      const peersOf = peersIn(log, known, lineage)
+      const verdicts = known.map((erasure) => judge(erasure, log, peersOf(erasure), lineage))
       for (const [i, verdict] of verdicts.entries()) if (verdict !== 'has') lacking.get(known[i]!)!.push(log.origin)
       // A repetition may stand for the doubtful erasure, so only another command removes the doubt.
       const isCertain = verdicts.some((verdict, i) => verdict === 'lacks' && !mayBeRepetition(known[i]!, log))
@@ -124,21 +125,34 @@ const mayBeRepetition = (erasure: Erasure, log: CopiedLog): boolean =>
 const unordered = (own: readonly Erasure[], log: CopiedLog, lineage: Lineage): Verdict =>
   own.length > 0 || lineage.restoredAt(log) > 0 ? 'doubt' : 'lacks'
 
-/** @param known - all erasures of the same target. */
-function judge(erasure: Erasure, log: CopiedLog, known: readonly Erasure[], lineage: Lineage): Verdict {
-  const { position, subject, scope } = erasure
+/** The erasures of the same target in the same keyset, and those of them that a log has. */
+type Peers = Readonly<Record<'alike' | 'own', readonly Erasure[]>>
+
+/** One name may be erased very often, so the peers are computed once for each keyset. @param known - all erasures of one target. */
+function peersIn(log: CopiedLog, known: readonly Erasure[], lineage: Lineage): (erasure: Erasure) => Peers {
+  const byKeyset = new Map<string | undefined, Peers>()
+  return ({ scope }) => {
+    const keyset = scope && toHex(scope.keyset)
+    if (byKeyset.has(keyset)) return byKeyset.get(keyset)!
+    const alike = known.filter((each) => !each.scope || !scope || equalBytes(each.scope.keyset, scope.keyset))
+    // The root log lists what the restore of any group repeats, so such a leaf says nothing about this log.
+    const own = alike.filter(
+      (each) =>
+        lineage.holds(each) &&
+        (each.carrier === undefined || each.position!.leaf === 0) &&
+        lineage.precedes(lineage.logOf(each), log),
+    )
+    byKeyset.set(keyset, { alike, own })
+    return { alike, own }
+  }
+}
+
+function judge(erasure: Erasure, log: CopiedLog, { alike, own }: Peers, lineage: Lineage): Verdict {
+  const { position, subject } = erasure
   if (position === undefined) return 'lacks'
   const other = lineage.log(position.origin)
   const isHeld = lineage.holds(erasure)
   if (isHeld && (subject === undefined || isRepetition(erasure) || lineage.precedes(other!, log))) return 'has'
-  const alike = known.filter((each) => !each.scope || !scope || equalBytes(each.scope.keyset, scope.keyset))
-  // The root log lists what the restore of any group repeats, so such a leaf says nothing about this log.
-  const own = alike.filter(
-    (each) =>
-      lineage.holds(each) &&
-      (each.carrier === undefined || each.position!.leaf === 0) &&
-      lineage.precedes(lineage.logOf(each), log),
-  )
   const abandonedAt = isHeld ? undefined : lineage.abandonedAt(erasure)
   if (abandonedAt !== undefined && abandonedAt <= lineage.restoredAt(log)) {
     if (own.some((each) => lineage.restoredAt(lineage.logOf(each)) >= abandonedAt)) return 'has'
@@ -157,12 +171,7 @@ function judge(erasure: Erasure, log: CopiedLog, known: readonly Erasure[], line
  * Whether a log has its part of a call that has erased a subject in a group with another range. Only times link the parts.
  * Clocks differ, so the numbers of recent erasures must differ too.
  */
-function judgeCall(
-  erasure: Erasure,
-  log: CopiedLog,
-  { alike, own }: { readonly alike: readonly Erasure[]; readonly own: readonly Erasure[] },
-  lineage: Lineage,
-): Verdict {
+function judgeCall(erasure: Erasure, log: CopiedLog, { alike, own }: Peers, lineage: Lineage): Verdict {
   const { logTime: time, logTimeMax = Infinity } = erasure
   const [other, end, isHeld] = [lineage.logOf(erasure), log.logTime!, lineage.holds(erasure)]
   const restoredAt = lineage.restoredAt(log)

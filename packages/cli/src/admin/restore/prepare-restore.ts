@@ -42,6 +42,8 @@ export interface PreparedRestore extends Rebuilt {
   readonly keyring: Keyring
   readonly signers: readonly OperatorSigner[]
   readonly lost: LostChanges
+  /** A folder that the user has named, whose write-ahead log has an erasure that the restore cannot repeat. */
+  readonly unappliedIn: string | undefined
   readonly carriers: Carriers
   /** The rules version of the new generation. */
   readonly rules: number
@@ -78,11 +80,12 @@ export async function prepareRestore(
     )
   // A rescue has applied the entries of its nodes, unless it ends earlier.
   const replayed = rebuilt.rescued?.plan.logs.map(({ origin, time }) => ({ origin, logTime: time + 1 })) ?? []
-  const folders = [...others, ...options.sources.map(({ folder }) => folder)]
-  const unsearched: string[] = []
-  const crashed = await findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch, (why) =>
-    unsearched.push(why),
-  )
+  const given = [...(options.erasures ?? []), ...options.sources.map(({ folder }) => folder)]
+  const unsearched = new Set<string>()
+  const search = (folders: readonly string[]) =>
+    findUnpublishedErasure(folders, [...found.ends, ...replayed], scratch, (why) => unsearched.add(why))
+  const unappliedIn = await search(given)
+  const crashed = unappliedIn ?? (await search(others))
   for (const why of unsearched) options.warn(why)
   if (crashed !== undefined)
     options.warn(
@@ -93,7 +96,7 @@ export async function prepareRestore(
     rebuilt.rescued?.plan.logs.filter(({ serves, lost }) => serves && lost > 0).map(({ time }) => time) ?? []
   const searchedUntil = Math.min(found.searchedUntil, ...cutAt)
   const unknown = new Set(await unknownTo(options, rebuilt, old, found))
-  if (crashed !== undefined || unsearched.length > 0) unknown.add('erasures')
+  if (crashed !== undefined || unsearched.size > 0) unknown.add('erasures')
   const lost = { ...found, searchedUntil, mayHaveReturned: [...unknown] }
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })
   const own = options.sources.flatMap(({ folder, machinesDir }): FileSource[] => [
@@ -114,6 +117,7 @@ export async function prepareRestore(
     keyring,
     signers,
     lost,
+    unappliedIn,
     carriers,
     rules: rulesAfterStart(registry.rulesVersion, { rescue, erasures: carriers.listed }),
     modules,

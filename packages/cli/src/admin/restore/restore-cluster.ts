@@ -60,7 +60,10 @@ export interface RestoreOptions extends SearchOptions {
 }
 
 /** The result of the first phase. */
-export interface Planned extends Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'laterLeavesHere'> {
+export interface Planned
+  extends
+    Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'laterLeavesHere'>,
+    Pick<PreparedRestore, 'unappliedIn'> {
   readonly generation: number
   /** Number of leaves in the root log. */
   readonly treeSize: number
@@ -160,6 +163,7 @@ function plannedOf({
   filesLacking,
   seed,
   holes,
+  unappliedIn,
   rules,
   rescued,
 }: PreparedRestore): Planned {
@@ -184,6 +188,7 @@ function plannedOf({
     filesLacking,
     seed,
     holes,
+    unappliedIn,
     mayHaveReturned,
     partlyErased: [],
     searchedUntil,

@@ -171,6 +171,11 @@ async function restore(
   const circumstances = { plan, hasSurvivors: named.some(({ isNode }) => isNode), goesBack: until !== undefined }
   if ('logs' in done) showDryRun(context, done, circumstances)
   else showRestored(context, done, { ...circumstances, areLocal: hosts === undefined })
+  if (done.unappliedIn === undefined) return
+  const outcome =
+    'logs' in done ? 'A restore would succeed, but cannot' : 'The cluster is restored, but the restore could not'
+  const message = `${outcome} repeat an erasure that only the write-ahead log in ${shown(done.unappliedIn)} has. Repeat the last erasures before clients connect.`
+  throw new CipherlogError('ERR_BACKUP_ERASURES', message, { details: { directory: done.unappliedIn } })
 }
 
 /** After `--fast`, the nodes themselves read the backup. */

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, counted, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { readProfile } from '@cipherlog/client/profile'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
@@ -78,7 +78,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
   const found = await withReadOnlyLog(context, (log) => findLost(log, name))
   const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
   const target = { ...found, trustPolicy, data: await dataOf(node.configFile), backup: await backupOf(options) }
-  const { operations, group, treeSize, erased, logTime, holes } = await whileStopped(node, () =>
+  const { operations, group, treeSize, erased, logTime, holes, partlyErased } = await whileStopped(node, () =>
     rebuildOnNode(context, target, options),
   )
   await withOperator(context, (operator, log) => submitRestore(context, operator, log, operations))
@@ -107,6 +107,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
     `Group ${next} is restored on node ${node.number}. ${erased} names, subjects and partitions that were erased after the copy stay erased.`,
   )
   for (const warning of warnings) context.output.note(warning)
+  requireRepeated(partlyErased)
 }
 
 /** The step on a node's own host, which has no key of an operator. The group begins when the request is submitted. */
@@ -141,7 +142,7 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
     await writeNew(requestFile, await operator.draft((draft) => submitRestore(context, draft, log, rebuilt.operations)))
     return rebuilt
   }
-  const { group, treeSize, erased, logTime, holes } = await prepare().finally(() => log.close())
+  const { group, treeSize, erased, logTime, holes, partlyErased } = await prepare().finally(() => log.close())
   const next = toHex(group.started.ledger.group)
   output.warn(
     `The new group has only this node. Check with \`cipherlog cluster groups\` that it gets more, or add them with \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\`.`,
@@ -158,6 +159,14 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
     },
     `Group ${next} is prepared, and nothing was sent. Start this node, and have operators run \`cipherlog operators sign\` and \`cipherlog operators submit\` with ${requestFile}.`,
   )
+  requireRepeated(partlyErased)
+}
+
+/** The group is needed whatever else is wrong, so this comes last. @throws CipherlogError `ERR_BACKUP_ERASURES` */
+function requireRepeated(subjects: readonly string[]): void {
+  if (subjects.length === 0) return
+  const message = `This step is done, but the group has the data of ${counted(subjects.length, 'subject')} again that a client had erased in only some keysets. Erase each as the warning says.`
+  throw new CipherlogError('ERR_BACKUP_ERASURES', message, { details: { subjects } })
 }
 
 interface LostGroup {
