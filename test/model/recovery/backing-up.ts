@@ -59,8 +59,6 @@ export async function exportErasures(scene: Scene, { isNew }: { readonly isNew?:
     const path = join(scene.folder, `erasures-${scene.next()}`)
     lists.push({ path, erasureCount: 0, restores: scene.history.restores })
   }
-  // The export of a running node lacks an erasure that is acknowledged but not yet published. The README names this limit.
-  await sleep(2000)
   await scene.cluster.command('erase', '--export', lists.at(-1)!.path)
   lists.at(-1)!.erasureCount = scene.model.erasures.length
 }

@@ -129,6 +129,7 @@ const rows: Readonly<Record<string, Row>> = {
       '--until 2h',
       '--dry-run',
       '--fast',
+      '--settle',
       '--force',
       request,
     ],
@@ -147,6 +148,7 @@ const rows: Readonly<Record<string, Row>> = {
     parts: [
       '--identity ~id',
       '--scratch ~scratch',
+      '--accept-loss log#1.0',
       '--node 1',
       '--keep 2',
       '--store ~s',

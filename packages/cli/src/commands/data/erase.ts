@@ -242,9 +242,16 @@ async function exportErasures({ directory, output }: Context, file: string, from
   const { checkGroups, formatChanges, formatErasures, joinChanges, parseChanges } =
     await import('../../admin/restore/erasure-list.ts')
   const { mattersToRestore } = await import('../../admin/restore/revocations/lost-events.ts')
-  const folders = from === undefined ? (await listNodes(directory)).map((node) => node.dataDirectory) : [resolve(from)]
+  const { untilPublished } = await import('../../admin/restore/running-sources.ts')
+  const nodes = from === undefined ? await listNodes(directory) : []
+  const folders = from === undefined ? nodes.map((node) => node.dataDirectory) : [resolve(from)]
   if (folders.length === 0)
     throw new UsageError('This directory has no node. Give --from with a backup or the folder of a node.')
+  const behind = await untilPublished(
+    from === undefined
+      ? nodes.map((node) => node.configFile)
+      : [resolve(from, 'node.toml'), resolve(from, '../node.toml')],
+  )
   const found = await Promise.all(folders.map((folder) => changesInSource(folder, () => 0)))
   const known = found.filter((each) => each !== undefined)
   if (known.length === 0) throw new UsageError(`There is no trail that can be read in ${folders.join(', ')}.`)
@@ -263,6 +270,10 @@ async function exportErasures({ directory, output }: Context, file: string, from
   }
   if (missed.length > 0) {
     const message = `${file} has ${count} erasures, and may lack others, because the source has no trail of group ${missed.join(', ')}. Export to the same file again, with --from and a new or continuous backup, which has all groups.`
+    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
+  }
+  if (behind !== undefined) {
+    const message = `${file} has ${count} erasures, and may lack the newest, because the nodes do not publish the end of ${behind}. Check \`cipherlog cluster status\`, and export to the same file again.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   const { findUnpublishedErasure } = await import('../../admin/restore/unpublished-erasures.ts')

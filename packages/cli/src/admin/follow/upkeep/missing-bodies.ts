@@ -6,7 +6,7 @@
 import { costOfCut, isBodyGone, lostBodyRemedy } from '@cipherlog/format'
 import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { acceptedByQuorum } from '../../backup/losses/accepted-losses.ts'
-import type { ClusterView } from '../cluster-view.ts'
+import { descendantsOf, type ClusterView, type KnownLog } from '../cluster-view.ts'
 import type { FollowedFolder } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
 import type { Pruner } from '../pruner.ts'
@@ -120,7 +120,11 @@ export class MissingBodies {
     const cutting = this.#cutting
     const open = this.lost.filter((position) => !this.#accepted.has(position) && !cutting.has(position))
     if (open.length === 0) return
-    const serving = [root, ...logs.filter((log) => log !== root && log.end === undefined)]
+    const groups = logs.filter((log) => log !== root && log.end === undefined)
+    const ended = logs.filter(({ entry, end }) => entry !== undefined && end !== undefined)
+    const heirs = new Map(ended.map((log) => [log.origin, descendantsOf(log)]))
+    const inheritedBy = (log: KnownLog) => [...heirs].flatMap(([origin, all]) => (all.has(log) ? origin : []))
+    const serving = [root, ...groups.map((log) => ({ ...log, inherited: inheritedBy(log) }))]
     const accepted = await acceptedByQuorum(this.#options.nodes, serving, open)
     this.#accepted = new Set([...this.lost.filter((position) => this.#accepted.has(position)), ...accepted])
   }
