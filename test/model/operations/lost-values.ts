@@ -61,11 +61,14 @@ async function chooseVictim(scene: Scene, { namespace, written }: Loss): Promise
 }
 
 /** The nodes name each hole of the model as accepted, and no other value. They may still name a hole that was erased or has expired. */
-export async function checkLosses({ cluster, model }: Scene): Promise<void> {
+export async function checkLosses({ cluster, model, shelf }: Scene): Promise<void> {
   const { losses } = await cluster.command<ClusterLosses>('cluster', 'losses')
   const named = new Set(losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`)))
   for (const { position, isLost, isErased, mayBeDropped } of model.stored.commands)
     if (isLost && (isErased || mayBeDropped)) named.delete(position)
+  // A former member of a restored group may keep the leaves that the restore has left out.
+  for (const former of shelf.formerLosses)
+    if (!model.stored.commands.some(({ position }) => position === former)) named.delete(former)
   assert.deepEqual([...named].sort(), model.holes().sort(), 'the accepted losses')
 }
 

@@ -45,7 +45,7 @@ export function historyOf(seed: number, except: readonly string[] = []): Scenari
   const smallLists = prng.chance(0.4)
   // A group can be lost alone only among three nodes, which cost three times as much as one.
   const nodes = [...rounds, undefined].map((round) => (round === 'group' || prng.chance(0.06) ? 3 : 1))
-  const draw = new Draw(prng, { hasGroups, hasPartitions: rules === undefined, hasSmallLists: smallLists })
+  const draw = new Draw(prng, { hasGroups, rules, hasSmallLists: smallLists })
   const steps = rounds.flatMap((round, i) => (round === 'group' ? draw.groupRound() : draw.clusterRound(nodes[i + 1]!)))
   const scenario: Scenario = {
     isHistory: true,
@@ -63,16 +63,22 @@ class Draw {
   readonly #hasGroups: boolean
   readonly #hasPartitions: boolean
   readonly #hasSmallLists: boolean
+  /**
+   * No damage reaches this namespace. The manual says that before rules 5 a retention may have counted from the write, so nothing
+   * can tell the loss of a replaced value from its drop.
+   */
+  readonly #spared: string | undefined
   /** The subjects that some step has erased. */
   readonly #erased: string[] = []
 
   constructor(
     prng: Prng,
-    { hasGroups, hasPartitions, hasSmallLists }: Record<'hasGroups' | 'hasPartitions' | 'hasSmallLists', boolean>,
+    { hasGroups, rules, hasSmallLists }: Record<'hasGroups' | 'hasSmallLists', boolean> & { rules: number | undefined },
   ) {
     this.#prng = prng
     this.#hasGroups = hasGroups
-    this.#hasPartitions = hasPartitions
+    this.#hasPartitions = rules === undefined
+    this.#spared = rules !== undefined && rules < 5 ? 'sorted' : undefined
     this.#hasSmallLists = hasSmallLists
   }
 
@@ -113,7 +119,8 @@ class Draw {
       { op: 'recoverCluster', ...restore, ...more },
     ]
     if (damage === 'nodes') return [...steps, ...recover()]
-    if (damage === 'backup') return [...steps, { op: 'rotBackup', written: prng.between(0, 12) }, ...recover()]
+    if (damage === 'backup')
+      return [...steps, { op: 'rotBackup', written: prng.between(0, 12), spared: this.#spared }, ...recover()]
     if (damage === 'value') {
       const isBackedUp = prng.chance(0.5)
       const loss = { ...this.#loss(), staysLive: true }
@@ -191,7 +198,8 @@ class Draw {
   }
 
   #loss(): Step {
-    const namespace = this.#prng.pick(this.#prng.chance(0.5) ? logNamespaces : kvNamespaces)
+    const drawn = this.#prng.pick(this.#prng.chance(0.5) ? logNamespaces : kvNamespaces)
+    const namespace = drawn === this.#spared ? 'people' : drawn
     return { op: 'loseValue', namespace, written: this.#prng.chance(0.6) ? this.#prng.between(0, 8) : undefined }
   }
 

@@ -123,6 +123,7 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
     )
   await loseDisk(scene, lost!)
 
+  for (const position of model.acceptedLosses()) shelf.formerLosses.add(position)
   const { lost: missing } = loseMissing(model, [backup], model.restoreNamespaces(backup.state, namespaces))
   const to = String(all.find(({ number }) => number !== lost!.number)!.number)
   let output = ''
@@ -139,8 +140,8 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
     throw new Error(`The lost node cannot be replaced. ${text} ${JSON.stringify(findings)}`, { cause })
   })
   wipeOldDisks(scene)
-  // A write that a program still sends to the lost group may rightly end with an unknown outcome.
-  for (const log of scene.handles) await log.view.logs.renew()
+  // A program that has seen a lost write rightly refuses the older value, so the operator starts the programs anew.
+  await scene.close()
   shelf.count('restores of a group')
   shelf.count("restores of a group after a cluster's", shelf.reached['restores of the cluster'] !== undefined)
   await continueAfter(scene, output, missing, unknown)

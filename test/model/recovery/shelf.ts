@@ -36,6 +36,8 @@ export class Shelf {
   readonly lists: { readonly path: string; erasureCount: number; readonly restores: number }[] = []
   /** The ends of the steps since the last restore. */
   moments: Moment[] = []
+  /** The accepted losses at each restore of a group. */
+  readonly formerLosses = new Set<string>()
   readonly reached: Partial<Record<Reached, number>> = {}
 
   count(what: Reached, isReached = true): void {
