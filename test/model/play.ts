@@ -6,6 +6,7 @@ import { inspect } from 'node:util'
 import { finalChecks } from './final-checks.ts'
 import { takeSnapshots, untilHistoryIsWhole } from './operations/bases.ts'
 import { operations } from './operations/index.ts'
+import { takeReturnedValues } from './operations/lost-values.ts'
 import { codeOf, skipped } from './operations/operation.ts'
 import type { Shelf } from './recovery/shelf.ts'
 import { recordMoment, recoverySteps } from './recovery/steps.ts'
@@ -112,6 +113,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
         await change
         change = undefined
         await scene.close(['fresh'])
+        if (kind === 'alone') await takeReturnedValues(scene)
         if (step.snapshot === true) await takeSnapshots(scene)
         if (scenario.isHistory === true) await recordMoment(scene)
         hadGroups ||= scene.history.hasGroups

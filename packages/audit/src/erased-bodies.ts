@@ -63,6 +63,8 @@ export class ErasedBodies {
   isBeforeOlderTrails = false
   /** The log whose leaves are being read. */
   origin = ''
+  /** By origin: the first leaf that the restore of a group has left out. */
+  readonly leftOutFrom = new Map<string, number>()
   readonly #missing: TableList<MissingBody>
   /** The namespaces that have a missing body. */
   readonly namespaces = new Set<string>()
@@ -231,7 +233,13 @@ export class ErasedBodies {
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
       if (verdict === 'erased') erased++
       else if (verdict === 'expired') expired++
-      else if (!lacksTrails && this.losses.see(position)) {
+      else if (leaf >= (this.leftOutFrom.get(origin) ?? Infinity)) {
+        remarks.finding(
+          'erased',
+          where,
+          `The ciphertext of command ${command} is gone, in a leaf that a restore has left out.`,
+        )
+      } else if (!lacksTrails && this.losses.see(position)) {
         const message = `The value at ${position} in ${namespace} is lost, which was accepted. Only its head was checked.`
         remarks.finding('accepted loss', where, message)
       } else if (lacksTrails) {

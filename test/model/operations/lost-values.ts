@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
 import { targetOf, type Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
-import { zeroBodyAt } from '../world/packs.ts'
+import { hasBodyIn, zeroBodyAt } from '../world/packs.ts'
 import { runningNodes } from '../world/running-nodes.ts'
-import { sleep } from '../world/sleep.ts'
+import { eventually, sleep } from '../world/sleep.ts'
 import { kvNamespaces, logNamespaces, oneOf, operation, picked } from './operation.ts'
 import { isOwed } from './reads.ts'
 import { writes } from './writes.ts'
@@ -66,10 +66,25 @@ export async function checkLosses({ cluster, model, shelf }: Scene): Promise<voi
   const named = new Set(losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`)))
   for (const { position, isLost, isErased, mayBeDropped } of model.stored.commands)
     if (isLost && (isErased || mayBeDropped)) named.delete(position)
-  // A former member of a restored group may keep the leaves that the restore has left out.
+  // A former member of a restored group may keep the leaves that the restore has left out, until its scrubber passes them.
   for (const former of shelf.formerLosses)
     if (!model.stored.commands.some(({ position }) => position === former)) named.delete(former)
   assert.deepEqual([...named].sort(), model.holes().sort(), 'the accepted losses')
+}
+
+/**
+ * A new member may get a lost value from the write-ahead log of its leader. The manual says that the other nodes take such a copy
+ * when they start, so the value must then be back everywhere.
+ */
+export async function takeReturnedValues(scene: Scene): Promise<void> {
+  const { cluster, model } = scene
+  const folders = runningNodes().map(({ dataDirectory }) => dataDirectory)
+  const returned = model.stored.commands.filter(({ isLost, position }) => isLost && hasBodyIn(folders, position))
+  if (returned.length === 0) return
+  await cluster.stop()
+  await cluster.start()
+  for (const command of returned) command.isLost = false
+  await eventually(() => checkLosses(scene))
 }
 
 /** The options with which an audit, or the test of a backup, continues past the holes. */

@@ -6,7 +6,7 @@ import { eraseAgain, forgetGeneration, loseAllNodes, stopAll } from '../operatio
 import { untilHistoryIsWhole } from '../operations/bases.ts'
 import { rulesOf, serving } from '../operations/cluster.ts'
 import { checkRead } from '../operations/following.ts'
-import { checkLosses } from '../operations/lost-values.ts'
+import { checkLosses, takeReturnedValues } from '../operations/lost-values.ts'
 import { keepOnly, loseDisk, wipeOldDisks } from '../operations/nodes.ts'
 import { kvNamespaces, logNamespaces, picked, skipped, type Taken } from '../operations/operation.ts'
 import { checkValues } from '../operations/reads.ts'
@@ -182,6 +182,7 @@ async function continueAfter(scene: Scene, output: string, lost: readonly string
   await checkValues(scene, log)
   await checkRead(scene, log, {})
   await untilHistoryIsWhole(scene)
+  await takeReturnedValues(scene)
   await checkLosses(scene)
 }
 

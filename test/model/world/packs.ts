@@ -31,6 +31,9 @@ export function isZeroedIn(folders: readonly string[], position: string): boolea
   return bodies.length > 0 && bodies.every((body) => body.every((byte) => byte === 0))
 }
 
+export const hasBodyIn = (folders: readonly string[], position: string): boolean =>
+  folders.flatMap((folder) => slotsOf(folder, position)).some(({ path, slot }) => hasBody(readFileSync(path), slot))
+
 /** Zeroes the whole leaf of a position in a data directory or a backup. */
 export function zeroBodyAt(folder: string, position: string): void {
   for (const { path, slot } of slotsOf(folder, position)) {

@@ -129,9 +129,10 @@ export async function fromIntactReplica<Replica extends Pick<ClusterClient, 'sta
       const isLast = i === replicas.length - 1
       if ((isLast && best === undefined) || !(isDamage || lags || isDown)) throw error
       if (!isLast && !isDown) {
+        const check = count === Infinity ? 'node fsck' : 'cluster losses'
         const { peerId } = await replica.status()
         warn(
-          `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog node fsck\`. ${(error as Error).message}`,
+          `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog ${check}\`. ${(error as Error).message}`,
         )
       }
       await rm(to, { recursive: true, force: true })

@@ -104,7 +104,7 @@ export function addExport(program: CliCommand): void {
       const write = async (log: Cipherlog): Promise<Found> => {
         const read = await rowsOf(log, namespace, options, signal, warnOnce(context.output))
         const found = await nothingFound()
-        await writeTexts(context, out, textsOf(format, complete(read, options, signal), found))
+        await writeTexts(context, out, textsOf(format, complete(read, options, signal, context.output), found))
         return found
       }
       const { withBundleStore } = await import('../../export/bundle-store.ts')
@@ -253,12 +253,29 @@ async function rowsOf(
 }
 
 /** Makes a pass fail at its end unless it has yielded every record that is not erased. */
-function complete(read: ReadRows, { skipUnreadable }: ExportOptions, signal: AbortSignal): ReadRows {
+function complete(
+  read: ReadRows,
+  { skipUnreadable }: ExportOptions,
+  signal: AbortSignal,
+  output: Context['output'],
+): ReadRows {
   return async function* (found, until) {
+    let hasMoved = false
+    // A log is read like a watch, which waits for the end of any outage.
+    const timer = setInterval(() => {
+      if (!hasMoved)
+        output.note('The export has got no further for half a minute. If that lasts, run `cipherlog doctor`.')
+      hasMoved = false
+    }, 30_000)
     try {
-      yield* read(found, until)
+      for await (const row of read(found, until)) {
+        hasMoved = true
+        yield row
+      }
     } catch (error) {
       if (!signal.aborted) throw error
+    } finally {
+      clearInterval(timer)
     }
     // An iteration that was stopped can end as if there were no more.
     if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')

@@ -31,6 +31,7 @@ export interface NodeJudgeOptions {
   /** Any ledger. Its registry says which bodies can be erased. */
   readonly ledger: () => Ledger
   readonly isAccepted?: (generation: number, leaf: number, command: number) => boolean
+  readonly isLeftOut?: (generation: number, leaf: number) => boolean
   /** Default: an index without records, whose searches read every leaf. */
   readonly index?: TrailIndex | undefined
 }
@@ -65,8 +66,21 @@ export class NodeJudge {
     return () => judge
   }
 
-  /** All leaves must be of one trail. */
+  /**
+   * All leaves must be of one trail. A former member of a restored group may have leaves that the restore has left out. No successor
+   * knows their erasures, and no reader needs them, so a copy may lack their bodies.
+   */
   readonly judge: BodyJudge = async (asked) => {
+    const verdicts = await this.judgeForRetention(asked)
+    return asked.map(({ leaf, bundle }, at) =>
+      this.#options.isLeftOut?.(bundle.generation, leaf) === true
+        ? verdicts[at]!.map((verdict) => (verdict === 'required' ? 'expired' : verdict))
+        : verdicts[at]!,
+    )
+  }
+
+  /** Gives only the reasons that the log has, because older auditors accept no other for a body that a node has dropped. */
+  readonly judgeForRetention: BodyJudge = async (asked) => {
     if (asked.length === 0) return []
     const [{ generation }, ledger] = [asked[0]!.bundle, this.#options.ledger()]
     const successors = this.#options.successorsOf(generation)

@@ -38,6 +38,14 @@ export class TrailSuccessors {
       ledger: () => running()[0]!.ledger,
       isAccepted: (generation, leaf, command) =>
         storeOf(generation)?.marks.accepted.get(leaf)?.includes(command) === true,
+      isLeftOut: (generation, leaf) => {
+        const { successors, recorded } =
+          options
+            .entries()
+            .slice(1)
+            .find((entry) => entry.generation === generation) ?? {}
+        return successors !== undefined && leaf >= (recorded?.treeSize ?? Infinity)
+      },
       index,
     })
     const answer: BodyQuestionsOptions['answer'] = async ({ of, generation, bodies }) => {

@@ -116,7 +116,7 @@ export class NodeGroups {
       members: () => this.members,
       earlier: this.#running.earlier,
       endedTrails: () => this.#running.trails?.ended() ?? [],
-      judge: this.successors.judge.judge,
+      judge: this.successors.judge.judgeForRetention,
       progress: sweepProgress,
       reserve: options.reserve,
       clock,

@@ -76,8 +76,11 @@ export async function readSentBodies(
 }
 
 /** Starts a repair, which asks the judge again. @returns the error that sends the reader to another replica. */
-export const missingBody = (trail: TrailReader, leaf: number): CipherlogError =>
-  trail.damaged(leaf, new Error(`Leaf ${leaf} lacks a body, and no log explains that.`))
+export function missingBody(trail: TrailReader, leaf: number): CipherlogError {
+  const error = trail.damaged(leaf, new Error(`Leaf ${leaf} lacks a body, and no log explains that.`))
+  error.message += ` It lacks a value of leaf ${leaf}. If all replicas do, run \`cipherlog cluster losses\`.`
+  return error
+}
 
 /** The commands of a bundle whose bodies a filter asks for, and the others. Both lists are in ascending order. */
 export function commandsBy(filter: BodyFilter | undefined, { heads }: CommandBundle) {

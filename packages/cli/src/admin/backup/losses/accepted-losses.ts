@@ -44,8 +44,10 @@ export async function acceptedByQuorum(
   })
 }
 
+const shownMax = 10
+
 /** The warning of a backup that lacks only accepted losses. */
-export function acceptedWarning([first, ...others]: readonly string[]): string {
-  const more = others.length > 0 ? ` and ${others.length} more` : ''
-  return `The backup lacks the value at ${first}${more}, whose loss operators have accepted. It has everything else, and a restore needs --force.`
+export function acceptedWarning(positions: readonly string[]): string {
+  const more = positions.length > shownMax ? ' and the others in its backup.json' : ''
+  return `The backup lacks ${positions.length === 1 ? 'the value' : 'the values'} at ${positions.slice(0, shownMax).join(', ')}${more}, whose loss operators have accepted. It has everything else, and a restore needs --force.`
 }
