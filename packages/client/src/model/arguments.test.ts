@@ -71,6 +71,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     erase: ['a'],
     get: ['a'],
     history: ['a'],
+    listAt: [0],
     find: ['a', 1],
     findPage: ['a', 1],
     findOne: ['a', 1],
