@@ -1,4 +1,4 @@
-/** Reduced histories of the faults of backups and restores. Each has a mutant, which undoes its mend. */
+/** Reduced histories of the faults of backups and restores. Most have a mutant, which undoes the mend. */
 import type { Scenario, Step } from '../scenario.ts'
 
 const put = (namespace: string, name: string, subject?: string): Step => ({
@@ -13,6 +13,8 @@ const recover = (more: object): Step => ({ op: 'recoverCluster', from: 'series',
 const history = (...steps: Step[]): Scenario => ({ isHistory: true, nodes: 1, steps })
 const backUp: Step = { op: 'backUpSeries' }
 const eraseAda: Step = { op: 'eraseSubject', by: 'admin', subject: 'ada' }
+const lostWrites = [split('people'), backUp, put('people', 'ada'), put('people', 'ada', 'ada')]
+const recoverPeople: Step = { op: 'recoverGroup', namespace: 'people' }
 const names = ['bob', 'cy', 'dan', 'eve', 'fay']
 
 export const faultsOfRecovery = {
@@ -22,6 +24,17 @@ export const faultsOfRecovery = {
     backUp,
     recover({ oldNodes: 'lost' }),
   ),
+  'the history of a name lacks the writes that the restore of its group has lost': {
+    ...history(put('people', 'ada'), ...lostWrites, { op: 'exportErasures' }, recoverPeople, put('people', 'ada')),
+    nodes: 3,
+  },
+  'an erasure that the restore of a group has left out is no loss': {
+    ...history(put('people', 'ada'), ...lostWrites, eraseAda, { op: 'wait', hours: 1 }, recoverPeople, {
+      op: 'loseValue',
+      namespace: 'events',
+    }),
+    nodes: 3,
+  },
   'a backup succeeds beside steady erasures': history(
     { ...backUp, erases: 'before bodies' },
     recover({ oldNodes: 'lost' }),

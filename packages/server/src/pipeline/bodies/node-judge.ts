@@ -73,7 +73,7 @@ export class NodeJudge {
   readonly judge: BodyJudge = async (asked) => {
     const verdicts = await this.judgeForRetention(asked)
     return asked.map(({ leaf, bundle }, at) =>
-      this.#options.isLeftOut?.(bundle.generation, leaf) === true
+      this.isLeftOut(bundle.generation, leaf)
         ? verdicts[at]!.map((verdict) => (verdict === 'required' ? 'expired' : verdict))
         : verdicts[at]!,
     )
@@ -204,6 +204,11 @@ export class NodeJudge {
   /** If not, this node learns of an erasure in that trail only when it is told to overwrite the bodies. */
   hasSuccessorHere(generation: number): boolean {
     return this.#options.ledgersOf(generation).some(({ hasEnded }) => !hasEnded)
+  }
+
+  /** Whether a leaf lies beyond the point from which its group was restored. */
+  isLeftOut(generation: number, leaf: number): boolean {
+    return this.#options.isLeftOut?.(generation, leaf) === true
   }
 
   /** Whether an operator has accepted the loss of a body. It stays required. */

@@ -17,6 +17,7 @@ import {
 } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { HistoryRequest } from '../../node-api.ts'
+import type { NodeJudge } from '../bodies/node-judge.ts'
 import type { EndedLogs } from './ended-logs.ts'
 import type { ReadPermission } from './read-permission.ts'
 import type { ValueCache, ValueLeaf } from './value-cache.ts'
@@ -46,6 +47,7 @@ export interface HistoryReadsOptions {
   readonly leaves: ValueLeaves
   readonly cache: ValueCache
   readonly index: TrailIndex
+  readonly judge: () => Pick<NodeJudge, 'isLeftOut'>
 }
 
 export class HistoryReads {
@@ -114,7 +116,8 @@ export class HistoryReads {
         continue
       }
       const gap = await semaphore.take(() => search.gapAt(tree.trail, index, -1))
-      if (gap === 0) {
+      // A former member of a restored group may still have the writes that the restore has lost.
+      if (gap === 0 && !this.#options.judge().isLeftOut(generation, index)) {
         const end = index === next.leaf ? next.command : Infinity
         const leaf = await cache.readLeaf(tree.trail, index)
         let proven: ProvenLeaf | undefined
