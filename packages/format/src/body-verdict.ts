@@ -16,6 +16,6 @@ export const isBodyGone = (verdict: BodyVerdict | undefined): boolean => verdict
 export const lostBodyRemedy =
   'Repair it from another node or an older backup. If no copy has it, erase its name or subject, or give it up with `cipherlog cluster losses` and `accept-loss`.'
 
-/** What a lost body costs if the state depends on it. The clause follows the position of that body. */
+/** The cost of a lost body if the state depends on it. The clause follows the position of that body. */
 export const costOfCut =
   "is an amount, a proof or a command of an application's own machine, so no backup is whole without it, and a restore loses every later write of that log"

@@ -1,4 +1,4 @@
-/** What the operator of a history has put aside for a restore, and the model's record of each item. */
+/** The items that the operator of a history has put aside for a restore, and the model's record of each. */
 import type { Backup } from '../model.ts'
 import type { Source } from './prediction.ts'
 
@@ -15,7 +15,7 @@ export interface Moment {
   readonly history: { readonly restores: number }
 }
 
-/** What a history has reached. The report of a run adds these up, so that a generator that misses a case shows. */
+/** The cases that a history has reached. The report of a run adds these up, so that a generator that misses a case shows. */
 export type Reached =
   | 'restores of the cluster'
   | 'restores of a group'
