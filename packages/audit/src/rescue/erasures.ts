@@ -21,7 +21,7 @@ import type { Erasure } from './repeats/erasure.ts'
 import { planRepeats, type Repeat } from './repeats/plan-repeats.ts'
 import { bundleIn, unlessInvalid } from './trail-copy.ts'
 
-/** What a rescue knows about erasures before it repeats any. */
+/** The facts about erasures that a rescue has before it repeats any. */
 export interface FoundInRescue {
   readonly copy: Copy
   /** The erasures in the leaves that the rescue leaves out. */

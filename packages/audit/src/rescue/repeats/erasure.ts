@@ -22,7 +22,7 @@ export interface Erasure {
   readonly carrier?: 'list' | 'settle' | undefined
 }
 
-/** What an erasure removes, in the words of a list. */
+/** The target of an erasure, as a line of a list names it. */
 export function targetOf({ name, partition, subject }: Erasure): string {
   if (partition !== undefined) return `partition ${partition.namespace} ${toHex(partition.partition)}`
   return name === undefined ? `subject ${toHex(subject!)}` : `name ${name.namespace} ${toHex(name.key)}`

@@ -76,7 +76,7 @@ export function showRestored(
 const hasErasures = ({ erased }: Planned, plan: PlanSummary | undefined): boolean =>
   erased + (plan?.added.erasures ?? 0) > 0
 
-/** What the carriers of the repeated erasures cost. */
+/** The costs of the carriers of the repeated erasures. */
 function costsOf({ receiptGrowthBytes, addsTail }: Planned): string[] {
   const growth = `The list of repeated erasures adds ${counted(receiptGrowthBytes, 'byte')} to every later receipt and disclosure.`
   const tail =

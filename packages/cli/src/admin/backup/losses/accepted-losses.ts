@@ -1,4 +1,4 @@
-/** Finds out which losses operators have accepted. The log does not record that, so the word of one replica permits nothing. */
+/** Finds out which losses operators have accepted. The log does not record that, so one replica's claim is not enough. */
 import { equalBytes } from '@cipherlog/core'
 import { parsePosition, type CosignerSet } from '@cipherlog/format'
 import { lossReportIn } from '../../cluster/losses.ts'
