@@ -184,9 +184,9 @@ export const operatorsTour: readonly Step[] = [
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },
   { op: 'stoppedImport' },
+  { op: 'loseValue', namespace: 'people' },
   { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada' },
   { op: 'stoppedImport' },
-  { op: 'loseValue', namespace: 'people' },
   disclose,
   provenExport,
 ]

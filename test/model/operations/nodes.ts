@@ -110,6 +110,7 @@ export const nodes = {
       if (step.hasList) await cluster.command('erase', '--export', list)
       const hasWitness = step.hasList || survivor !== undefined || (await serving(scene)).length > affected.length
       await endWatches(scene)
+      await place(scene, 'resume', 1)
       await loseDisk(scene, lost!)
       let output = ''
       for (const each of affected) {
@@ -129,6 +130,7 @@ export const nodes = {
       scene.history.restores++
       forgetGeneration(scene)
       await replace(scene, lost!, {})
+      await place(scene, 'pause', 1)
       wipeOldDisks(scene)
       // A write that a program still sends to the lost group may rightly end with an unknown outcome.
       for (const log of scene.handles) await log.view.logs.renew()
@@ -164,7 +166,7 @@ function move({ cluster }: Scene, group: string, ...options: string[]): Promise<
 }
 
 /** Automatic placement keeps as many members as the minimum demands, and no more. */
-async function place({ cluster }: Scene, command: 'pause' | 'resume', membersMin: number): Promise<void> {
+export async function place({ cluster }: Scene, command: 'pause' | 'resume', membersMin: number): Promise<void> {
   const steps = [['on', '--members-min', String(membersMin), '--yes'], [command]]
   for (const words of command === 'resume' ? steps : steps.toReversed())
     await cluster.command('cluster', 'groups', ...words)

@@ -7,7 +7,7 @@ import { untilHistoryIsWhole } from '../operations/bases.ts'
 import { rulesOf, serving } from '../operations/cluster.ts'
 import { checkRead } from '../operations/following.ts'
 import { checkLosses, takeReturnedValues } from '../operations/lost-values.ts'
-import { keepOnly, loseDisk, wipeOldDisks } from '../operations/nodes.ts'
+import { keepOnly, loseDisk, place, wipeOldDisks } from '../operations/nodes.ts'
 import { kvNamespaces, logNamespaces, picked, skipped, type Taken } from '../operations/operation.ts'
 import { checkValues } from '../operations/reads.ts'
 import type { Scene } from '../scene.ts'
@@ -121,6 +121,8 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
         ? affected.length === before.length
         : namespaces.some((each) => ('name' in what ? what.namespace === each : what.namespaces.includes(each))),
     )
+  // The manual does not tell operators to pause placement for a restore.
+  await place(scene, 'resume', 1)
   await loseDisk(scene, lost!)
 
   for (const position of model.acceptedLosses()) shelf.formerLosses.add(position)
@@ -139,6 +141,7 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
     const [findings, { text }] = [await cluster.findings(), await cluster.attempt('cluster', 'losses')]
     throw new Error(`The lost node cannot be replaced. ${text} ${JSON.stringify(findings)}`, { cause })
   })
+  await place(scene, 'pause', 1)
   wipeOldDisks(scene)
   // A program that has seen a lost write rightly refuses the older value, so the operator starts the programs anew.
   await scene.close()

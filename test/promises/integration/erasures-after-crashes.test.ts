@@ -101,6 +101,29 @@ test('a running machine stops when the restore of its group erases its partition
   await expect(erased!.propose('second')).rejects.toThrow('its partition was erased')
 })
 
+test('the restore of a group does not end with 0 while a named node has an unpublished erasure', async () => {
+  let idleMarkMs = 100
+  const startWith = () => ['env', `CIPHERLOG_TUNING_IDLE_MARK_MS=${idleMarkMs}`]
+  const { cluster, cipherlog, beside } = await start({ nodes: 3, startWith })
+  await cipherlog('namespaces create people --machine kv')
+  await cipherlog('cluster groups on --members-min 1 --yes')
+  await using log = await open(cluster)
+  const group = toHex((await log.view.logs.servingGroups())[0]!.group)
+  for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
+  for (const name of ['ada', 'bob']) await log.kv('people').put(name, 'secret')
+  await cipherlog(`backup ${beside('saved')}`)
+  await cluster.stop(3)
+  idleMarkMs = 60_000
+  await cluster.start(3)
+  await log.kv('people').erase('ada')
+  await cluster.kill(3)
+  const sources = `--backup ${beside('saved')} --erasures ${cluster.nodes[2]!.dataDirectory}`
+  await eventually(() =>
+    expect(cipherlog(`cluster groups restore ${group} ${sources} --to 1 --yes`)).rejects.toThrow('ERR_BACKUP_ERASURES'),
+  )
+  expect(await cipherlog('get people bob')).toContain('secret')
+})
+
 test('the restore of a group names an unpublished erasure, and values whose key version has ended', async () => {
   let idleMarkMs = 100
   const startWith = () => ['env', `CIPHERLOG_TUNING_IDLE_MARK_MS=${idleMarkMs}`]

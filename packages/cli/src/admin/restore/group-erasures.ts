@@ -24,14 +24,16 @@ export interface GroupCopy extends Pick<Backup, 'trail' | 'groupTrails'> {
 export interface GroupErasures extends Evidence {
   /** They name the write-ahead logs that have a further erasure, which cannot be repeated, or that cannot be read. */
   readonly warnings: readonly string[]
+  /** The data directory of a source that the user has named, if its write-ahead log has such an erasure. */
+  readonly unappliedIn: string | undefined
 }
 
 /**
- * @param local - the cluster directory, which need not exist, and the data of the node that gets the group.
+ * @param local - the cluster directory, which need not exist, and the data of the node that gets the group, which may also be its source.
  * @throws UsageError if a source that the user has named cannot be read.
  */
 export async function erasuresOfGroup(
-  local: { readonly directory: string; readonly dataDir: string },
+  local: { readonly directory: string; readonly dataDir: string; readonly isSource: boolean },
   sources: Sources,
   copy: GroupCopy,
 ): Promise<GroupErasures> {
@@ -46,15 +48,17 @@ export async function erasuresOfGroup(
     ...newer.flatMap((each) => each ?? []),
   ])
   const ends = others.ends.filter(({ origin }) => origin === copy.end.origin)
-  const nodes = [local.dataDir, ...(await dataDirectoriesIn(join(local.directory, 'nodes'))), ...sources.erasures]
-  const warnings: string[] = []
-  const crashed = await findUnpublishedErasure(nodes, [copy.end, ...ends], tmpdir(), (message) =>
-    warnings.push(message),
-  )
+  const warnings = new Set<string>()
+  const search = (nodes: readonly string[]) =>
+    findUnpublishedErasure(nodes, [copy.end, ...ends], tmpdir(), (message) => warnings.add(message))
+  const unappliedIn = await search([...(local.isSource ? [local.dataDir] : []), ...sources.erasures])
+  const crashed =
+    unappliedIn ?? (await search([local.dataDir, ...(await dataDirectoriesIn(join(local.directory, 'nodes')))]))
   if (crashed !== undefined)
-    warnings.push(
+    warnings.add(
       `The write-ahead log in ${crashed} has an erasure that no trail has yet, so its data may return. Repeat the last erasures afterwards, or restore the whole cluster from its nodes with \`cipherlog restore\`.`,
     )
   const ofGroups = others.erasures.filter(({ position }) => position === undefined || !isRootLog(position.origin))
-  return { found: [...own, ...ofGroups], repeated: await readRepeated(local.directory, copy.root), warnings }
+  const repeated = await readRepeated(local.directory, copy.root)
+  return { found: [...own, ...ofGroups], repeated, warnings: [...warnings], unappliedIn }
 }

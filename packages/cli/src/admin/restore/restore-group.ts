@@ -22,7 +22,8 @@ import { replayBackup } from '../backup/rebuild-backup.ts'
 const listsMax = 7
 
 /** A rebuilt group, ready to start. */
-export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'>, Pick<GroupErasures, 'warnings'> {
+export interface RestorableGroup
+  extends Pick<ScopedErasures, 'partlyErased'>, Pick<GroupErasures, 'warnings' | 'unappliedIn'> {
   /** For the operators to sign, in this order. The last one begins the group. */
   readonly operations: readonly KeyOperation[]
   readonly group: RestoredGroup
@@ -134,6 +135,7 @@ export async function rebuildGroup(
     trails,
     holes: (report.lostValues ?? []).filter((position) => logs.has(parsePosition(position).origin.split('/').at(-2)!)),
     partlyErased,
+    unappliedIn: evidence.unappliedIn,
     warnings: [...evidence.warnings, ...doubtWarnings(doubts)],
     erased: lists.reduce((sum, list) => sum + countListed(list), 0),
     treeSize: found.end.treeSize,

@@ -20,6 +20,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { exists, readTrustPolicy, requireWritable, writeNew } from '../../files.ts'
 import { withAnonymousAdmin, showProgress } from '../../admin/cluster/members/admin-session.ts'
 import { anyRegistryAge, withOperator, withReadOnlyLog } from '../../session.ts'
+import { shown } from '../../terminal/shown-path.ts'
 import { dataOf, whileStopped } from '../cluster/backup.ts'
 import { groupNamed, listGroups, nodeHere } from '../../arguments/lookups.ts'
 
@@ -78,7 +79,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
   const found = await withReadOnlyLog(context, (log) => findLost(log, name))
   const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
   const target = { ...found, trustPolicy, data: await dataOf(node.configFile), backup: await backupOf(options) }
-  const { operations, group, treeSize, erased, logTime, holes, partlyErased } = await whileStopped(node, () =>
+  const { operations, group, treeSize, erased, logTime, holes, ...unrepeated } = await whileStopped(node, () =>
     rebuildOnNode(context, target, options),
   )
   await withOperator(context, (operator, log) => submitRestore(context, operator, log, operations))
@@ -107,7 +108,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
     `Group ${next} is restored on node ${node.number}. ${erased} names, subjects and partitions that were erased after the copy stay erased.`,
   )
   for (const warning of warnings) context.output.note(warning)
-  requireRepeated(partlyErased)
+  requireRepeated(unrepeated)
 }
 
 /** The step on a node's own host, which has no key of an operator. The group begins when the request is submitted. */
@@ -142,7 +143,7 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
     await writeNew(requestFile, await operator.draft((draft) => submitRestore(context, draft, log, rebuilt.operations)))
     return rebuilt
   }
-  const { group, treeSize, erased, logTime, holes, partlyErased } = await prepare().finally(() => log.close())
+  const { group, treeSize, erased, logTime, holes, ...unrepeated } = await prepare().finally(() => log.close())
   const next = toHex(group.started.ledger.group)
   output.warn(
     `The new group has only this node. Check with \`cipherlog cluster groups\` that it gets more, or add them with \`cipherlog cluster groups move ${next.slice(0, 8)} --to NODE\`.`,
@@ -159,11 +160,18 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
     },
     `Group ${next} is prepared, and nothing was sent. Start this node, and have operators run \`cipherlog operators sign\` and \`cipherlog operators submit\` with ${requestFile}.`,
   )
-  requireRepeated(partlyErased)
+  requireRepeated(unrepeated)
 }
 
 /** The group is needed whatever else is wrong, so this comes last. @throws CipherlogError `ERR_BACKUP_ERASURES` */
-function requireRepeated(subjects: readonly string[]): void {
+function requireRepeated({
+  partlyErased: subjects,
+  unappliedIn,
+}: Pick<RestorableGroup, 'partlyErased' | 'unappliedIn'>): void {
+  if (unappliedIn !== undefined) {
+    const message = `This step is done, but it could not repeat an erasure that only the write-ahead log in ${shown(unappliedIn)} has. Repeat the last erasures as soon as the group runs.`
+    throw new CipherlogError('ERR_BACKUP_ERASURES', message, { details: { directory: unappliedIn, subjects } })
+  }
   if (subjects.length === 0) return
   const message = `This step is done, but the group has the data of ${counted(subjects.length, 'subject')} again that a client had erased in only some keysets. Erase each as the warning says.`
   throw new CipherlogError('ERR_BACKUP_ERASURES', message, { details: { subjects } })
@@ -254,7 +262,8 @@ async function rebuildOnNode(
           backup === undefined ? [] : [backup],
           erasures,
           { identity: undefined, scratch: directory },
-          (sources) => erasuresOfGroup({ directory, dataDir: data.dataDir }, sources, found),
+          (sources) =>
+            erasuresOfGroup({ directory, dataDir: data.dataDir, isSource: backup === undefined }, sources, found),
         ),
     })
     const time = new Date(rebuilt.logTime).toISOString()
