@@ -4,6 +4,7 @@ import { existsSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from '../model.ts'
 import { takeSnapshots } from '../operations/bases.ts'
+import { rulesOf } from '../operations/cluster.ts'
 import { erasing } from '../operations/erasing.ts'
 import { picked, skipped, type Taken } from '../operations/operation.ts'
 import { writes } from '../operations/writes.ts'
@@ -46,7 +47,7 @@ export async function backUpSeries(scene: Scene, { erases, hasBases }: Nightly):
   const path = realpathSync(join(seriesOf(scene), 'latest'))
   const stillHas = (position: string) => !isZeroedIn([path], position)
   shelf.backups = shelf.backups.filter((each) => existsSync(each.path))
-  shelf.backups.push({ path, state, lacks, stillHas, history: { ...scene.history } })
+  shelf.backups.push({ path, state, lacks, stillHas, rules: await rulesOf(scene), history: { ...scene.history } })
   assert.ok(shelf.backups.length <= keep, 'a backup does not prune its series')
   shelf.count('backups with a hole', hasHole)
   shelf.count('backups beside erasures', model.erasures.length > state.erasureCount)

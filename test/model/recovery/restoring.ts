@@ -59,7 +59,7 @@ export async function recoverCluster(scene: Scene, step: ClusterRestore): Taken 
   )
   const moment = step.until === undefined ? undefined : picked(covered, step.until)
   const target = moment ?? end
-  const mayRefuseOverflow = areListsSmall() && (await rulesOf(scene)) < settleRules
+  const mayRefuseOverflow = areListsSmall() && (hasNodes ? await rulesOf(scene) : chosen.rules) < settleRules
   const lists = listsOf(scene, step.lists)
   const known = step.oldNodes === 'lost' ? Math.max(newest.state.erasureCount, lists.erasureCount) : Infinity
   await stopAll(scene)

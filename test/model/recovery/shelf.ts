@@ -5,6 +5,8 @@ import type { Source } from './prediction.ts'
 export interface ShelvedBackup extends Source {
   readonly path: string
   readonly lacks: Set<string>
+  /** The rules version of the cluster at that time. A restore may have raised it since. */
+  readonly rules: number
   readonly history: Moment['history']
 }
 
