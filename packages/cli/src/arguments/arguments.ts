@@ -92,3 +92,6 @@ export function beginsLikeJson(text: string): boolean {
 
 const jsonBegin =
   /^\s*(?:\{\s*(?:["'},]|\/[/*]|[\w$]+\s*:|$)|\[\s*(?:["'[\]{},]|\/[/*]|[-.]?\d|(?:true|false|null|NaN|-?Infinity)\b|$))/
+
+export const acceptLossHelp =
+  'continue without the lost value at this position, which `cluster losses` shows; repeatable'

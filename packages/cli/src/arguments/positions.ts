@@ -38,9 +38,6 @@ export async function longPosition<T extends string | undefined>(log: Cluster, p
   return expanded.join(',') as T
 }
 
-export const acceptLossHelp =
-  'continue without the lost value at this position, which `cluster losses` shows; repeatable'
-
 /** The positions of `--accept-loss`, for the option `acceptedLosses`. */
 export async function longLosses(
   log: Cluster,

@@ -1,6 +1,6 @@
 import { CipherlogError } from '@cipherlog/core'
 import { describe, expect, test } from 'vitest'
-import { createOutput, printError, toJson } from './output.ts'
+import { createOutput, printError } from './output.ts'
 import { testIo } from '../streams.fixture.ts'
 
 describe('createOutput()', () => {
@@ -62,15 +62,6 @@ test('control characters are escaped on a terminal, and passed unchanged to a pi
   createOutput(false, pipe).result({}, text)
   expect(terminal.out()).toBe('a\\u{1b}[2Jb\\u{202e}c\td\ne\n')
   expect(pipe.out()).toBe(`${text}\n`)
-})
-
-test('toJson() writes bytes as hex and bigints as decimal strings', () => {
-  const value = { id: new Uint8Array([0, 255]), sum: 2n ** 64n, buffer: Buffer.from([1]), by: new Map([['a', 1n]]) }
-  expect(toJson(value)).toBe('{"id":"00ff","sum":"18446744073709551616","buffer":"01","by":{"a":"1"}}')
-})
-
-test('toJson() keeps numbers that JSON.stringify would change', () => {
-  expect(toJson({ a: -0, b: [NaN, -Infinity], c: 1.5 })).toBe('{"a":-0,"b":["NaN","-Infinity"],"c":1.5}')
 })
 
 describe('printError()', () => {

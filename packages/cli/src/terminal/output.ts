@@ -3,7 +3,9 @@
  * standard output. Progress, hints and errors go to standard error, so a pipe carries results only.
  */
 import { styleText } from 'node:util'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
+import { toJson } from '../printable-json.ts'
+import type { Reporter } from '../reporter.ts'
 
 /** The streams of a command: those of the process, or of a test. */
 export interface Streams {
@@ -13,7 +15,7 @@ export interface Streams {
   readonly stderr: NodeJS.WritableStream & { readonly isTTY?: boolean; readonly columns?: number }
 }
 
-export interface Output {
+export interface Output extends Reporter {
   readonly json: boolean
   /** Prints a result: `text` for people, `value` for programs. Several results are printed as one object per line. */
   result(value: unknown, text: string): void
@@ -112,30 +114,6 @@ function jsonFor(stream: Streams['stdout'], value: unknown): string {
 /** Colours appear on a terminal only, and not with NO_COLOR. */
 export function style(stream: Streams['stderr'], format: Parameters<typeof styleText>[0], text: string): string {
   return stream.isTTY === true ? styleText(format, text, { stream }) : text
-}
-
-/**
- * JSON with bytes as lowercase hex and bigints as decimal strings. Numbers that JSON lacks are the texts `NaN`,
- * `Infinity` and `-Infinity`, as protobuf writes them.
- */
-export function toJson(value: unknown): string {
-  return JSON.stringify(printable(value))
-}
-
-/** JSON.stringify writes this text unchanged (ECMAScript 2026). TypeScript does not know it yet. */
-const rawJson = (text: string): unknown => (JSON as unknown as { rawJSON(text: string): unknown }).rawJSON(text)
-
-/** Applied before JSON.stringify, which would use a Buffer's own form. */
-function printable(value: unknown): unknown {
-  if (typeof value === 'bigint') return value.toString()
-  if (typeof value === 'number' && !Number.isFinite(value)) return String(value)
-  if (Object.is(value, -0)) return rawJson('-0')
-  if (value instanceof Uint8Array) return toHex(value)
-  if (value instanceof Date) return value.toISOString()
-  if (value instanceof Map) return printable(Object.fromEntries(value))
-  if (Array.isArray(value)) return value.map(printable)
-  if (typeof value !== 'object' || value === null) return value
-  return Object.fromEntries(Object.entries(value).map(([name, inner]) => [name, printable(inner)]))
 }
 
 /** Prints an error: its code and a sentence that says what to do. Unexpected errors are printed with their stack. */

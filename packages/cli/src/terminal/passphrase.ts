@@ -2,9 +2,10 @@
 import { createInterface } from 'node:readline'
 import { Writable, type Readable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
-import { CipherlogError, hasLostBytes } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { readBytes } from '../files.ts'
 import type { Output, Streams } from './output.ts'
+import { passphraseFrom, notText, passphraseError } from '../passphrase-text.ts'
 
 export interface PassphraseSource extends Pick<Streams, 'stdin' | 'stderr'> {
   /** The first line of this file is the passphrase. `-` is standard input. */
@@ -30,34 +31,9 @@ interface Question {
  *   text; `ERR_FILE`
  */
 export async function readPassphrase(source: PassphraseSource, options: Question): Promise<string> {
-  return passphraseFrom(await readSource(source, options), source, options.confirm)
-}
-
-/** As {@link readPassphrase}, for a text that has been read. */
-export async function passphraseFrom(
-  text: string,
-  source: Pick<PassphraseSource, 'file' | 'variable' | 'output'>,
-  isNew: boolean,
-): Promise<string> {
-  const { passphraseIn } = await import('@cipherlog/client/cluster-folder')
-  const lines = text.split(/[\r\n]/).filter((line) => passphraseIn(line) !== '')
-  notEmpty(lines.join(''))
-  if (!isNew) {
-    if (hasLostBytes(lines[0]!))
-      source.output.warn(
-        'The passphrase is not UTF-8, so other words of its length fit too. Change it, or make a new kit.',
-      )
-    return text
-  }
-  // The first line of a longer secret, such as a PEM block, may be public.
-  const keepsAllLines = source.file === undefined && lines.length > 1
-  const passphrase = keepsAllLines ? text : notEmpty(passphraseIn(text))
-  // UTF-16 without its mark is full of zeros.
-  if (hasLostBytes(passphrase) || passphrase.includes('\0')) throw notText()
-  if (keepsAllLines)
-    source.output.warn(`All lines of ${source.variable} are the passphrase, so no prompt or pipe can supply it.`)
-  else if (lines.length > 1) source.output.warn(`Only the first line of ${source.file} is the passphrase.`)
-  return passphrase
+  const { file, variable, output } = source
+  const warn = (text: string): void => output.warn(text)
+  return passphraseFrom(await readSource(source, options), { file, variable, warn }, options.confirm)
 }
 
 async function readSource(source: PassphraseSource, options: Question): Promise<string> {
@@ -66,13 +42,14 @@ async function readSource(source: PassphraseSource, options: Question): Promise<
   const fromEnvironment = env[source.variable]
   if (fromEnvironment !== undefined) return fromEnvironment
   if (stdin.isTTY !== true) {
-    throw refused(
+    throw passphraseError(
       `${source.what ?? 'The keyring'} needs a passphrase: set ${source.variable} or give ${source.option}.`,
     )
   }
   const questions = options.confirm ? [options.question, 'Enter the passphrase again: '] : [options.question]
   const [passphrase, again] = await ask(source, questions)
-  if (options.confirm && again !== passphrase) throw refused('The two passphrases differ. Run the command again.')
+  if (options.confirm && again !== passphrase)
+    throw passphraseError('The two passphrases differ. Run the command again.')
   return passphrase!
 }
 
@@ -128,22 +105,11 @@ async function ask({ stdin, stderr }: PassphraseSource, questions: readonly stri
       stderr.write(question)
       const line = await lines.next()
       stderr.write('\n')
-      if (line.done === true) throw refused('No passphrase was given.')
+      if (line.done === true) throw passphraseError('No passphrase was given.')
       answers.push(line.value)
     }
     return answers
   } finally {
     terminal.close()
   }
-}
-
-function notEmpty(passphrase: string): string {
-  if (passphrase === '') throw refused('The passphrase is empty; choose one.')
-  return passphrase
-}
-
-const notText = () => refused('The passphrase is not text in UTF-8; convert it, or choose another.')
-
-function refused(message: string): CipherlogError {
-  return new CipherlogError('ERR_PASSPHRASE', message)
 }

@@ -26,13 +26,7 @@ import {
 } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, policyChain } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import {
-  namedFileBytesMax,
-  type BackupAnswer,
-  type BackupPlan,
-  type ClusterClient,
-  type PlannedLog,
-} from '@cipherlog/server'
+import type { BackupAnswer, BackupPlan, ClusterClient, PlannedLog } from '@cipherlog/server'
 import {
   BackupFolder,
   backupFiles,
@@ -45,7 +39,6 @@ import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '
 import { keepingBodies, removeOutgrown } from './extended-trail.ts'
 import { readableManifest } from './kept-backups.ts'
 import { fileCountOf, filesOf, type LogFile } from './log-files.ts'
-import type { FileSource } from './named-files.ts'
 
 /** The number of files that are fetched concurrently. */
 const atOnce = 8
@@ -232,28 +225,6 @@ function* filesOfAll<Log extends SourcedLog>(
 ): Generator<{ readonly log: Log; readonly file: LogFile }> {
   for (const log of logs) for (const file of filesOf(log.size)) yield { log, file }
 }
-
-/** A file that the log names, from the first replica that has it. Older replicas offer none. */
-export const replicaSource =
-  (replicas: () => Promise<readonly Source[]>): FileSource =>
-  async (path) => {
-    for (const replica of await replicas()) {
-      const pieces: Uint8Array[] = []
-      let bytes = 0
-      try {
-        const { status, body } = await replica.backup(`/${path}`)
-        for await (const piece of body) {
-          if ((bytes += piece.length) > namedFileBytesMax) break
-          pieces.push(piece)
-        }
-        if (status === 200 && bytes <= namedFileBytesMax) return Buffer.concat(pieces)
-      } catch (error) {
-        // The backup reports a file that no replica has given.
-        if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-      }
-    }
-    return undefined
-  }
 
 type SourcedLog = PlannedLog & { readonly source: Source }
 

@@ -1,7 +1,7 @@
 /** Waits until every replica is ready and has its whole state and history, so that one of them can be stopped. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError } from '@cipherlog/core'
-import type { Output } from '../../terminal/output.ts'
+import type { Reporter } from '../../reporter.ts'
 import { probeWhole } from './probe.ts'
 
 const pollMs = 250
@@ -16,7 +16,7 @@ const lostMsMax = 35_000
  * @param apis - the base URLs of all replicas.
  * @throws CipherlogError `ERR_TIMEOUT` that names the obstacle.
  */
-export async function untilWhole(apis: readonly string[], output: Pick<Output, 'progress' | 'note'>): Promise<void> {
+export async function untilWhole(apis: readonly string[], output: Reporter): Promise<void> {
   let notedAt = performance.now()
   // Some reasons count seconds, which is no progress.
   const seen = new Set<string>()

@@ -28,7 +28,7 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog
 import { changesPolicy, decodeKeyEvent, membersAfter, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { openFileTrail, openMendedTrail, type TileHash, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { z } from 'zod'
-import { filesOf, type NamedFile } from '../backup/named-files.ts'
+import { filesOf, type NamedFile } from '../cluster/named-files.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
 import { unlessRejected } from './nodes.ts'
 

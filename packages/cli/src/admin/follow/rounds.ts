@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { chainAsLogged } from '@cipherlog/audit/rescue'
 import { equalBytes } from '@cipherlog/core'
 import { inParallel } from '../backup/fetch-backup.ts'
-import { filesOfCircuit, findFiles, pathsOf } from '../backup/named-files.ts'
+import { filesOfCircuit, findFiles, pathsOf } from '../cluster/named-files.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import {
   headOf,

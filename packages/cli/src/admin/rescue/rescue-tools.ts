@@ -10,14 +10,8 @@ import { clusterOfSigned } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { rootTrailName, trailsIn } from '@cipherlog/server/backup-folder'
 import type { BaseFile } from '../backup/bases/base-files.ts'
-import {
-  folderSource,
-  modulesNamedBy,
-  withModules,
-  writeFiles,
-  type FileSource,
-  type FoundFile,
-} from '../backup/named-files.ts'
+import { modulesNamedBy, withModules } from '../backup/named-files.ts'
+import { folderSource, writeFiles, type FileSource, type FoundFile } from '../cluster/named-files.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import { openSource, type SourceFolder } from './sources.ts'
 

@@ -22,7 +22,7 @@ import {
 } from '@cipherlog/server'
 import type { TomlTable } from 'smol-toml'
 import { renameDurably, unlessMissing } from '../../files.ts'
-import { giveModules, writeFiles } from '../backup/named-files.ts'
+import { giveModules, writeFiles } from '../cluster/named-files.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { clusterFiles, hostDirectory, listNodes, nodeFiles, type NodeFiles } from '../cluster/layout.ts'
 import { apiUrl, peersAddress, writeEndpoints, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'

@@ -25,7 +25,7 @@ export interface GroupErasures extends Evidence {
   /** They name the write-ahead logs that have a further erasure, which cannot be repeated, or that cannot be read. */
   readonly warnings: readonly string[]
   /** The data directory of a source that the user has named, if its write-ahead log has such an erasure. */
-  readonly unappliedIn: string | undefined
+  readonly unappliedIn?: string | undefined
 }
 
 /**

@@ -3,7 +3,7 @@ import { realpath } from 'node:fs/promises'
 import { CipherlogError } from '@cipherlog/core'
 import { rootTrailName } from '@cipherlog/server/backup-folder'
 import { unlessMissing } from '../../files.ts'
-import type { Output } from '../../terminal/output.ts'
+import type { Reporter } from '../../reporter.ts'
 import { shown } from '../../terminal/shown-path.ts'
 import { olderThan, readableManifest } from '../backup/kept-backups.ts'
 import { canBeSearched, mayHoldAny, type ListedBackup } from '../backup/losses/older-bodies.ts'
@@ -14,7 +14,7 @@ interface OlderOptions {
   readonly force: boolean
   /** There is an identity, and the new nodes need not read the sources themselves. */
   readonly readsEncrypted: boolean
-  readonly output: Pick<Output, 'note' | 'warn' | 'progress'>
+  readonly output: Reporter
 }
 
 /** @param restore - calls `onPlanned` once it has read all its sources. Until then it has changed nothing. */

@@ -18,7 +18,7 @@ import {
   folderSource,
   type FileSource,
   type FoundFile,
-} from '../backup/named-files.ts'
+} from '../cluster/named-files.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { chooseCarrier, type Carriers } from './carriers.ts'

@@ -15,8 +15,7 @@ import { addAuditExport } from './audit-export.ts'
 import { addAuditPage } from './audit-page.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
-import { collect } from '../../arguments/arguments.ts'
-import { acceptLossHelp } from '../../arguments/positions.ts'
+import { collect, acceptLossHelp } from '../../arguments/arguments.ts'
 import { parseDuration } from '../../arguments/units.ts'
 
 interface VerifyOptions {

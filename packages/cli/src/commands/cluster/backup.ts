@@ -10,8 +10,7 @@ import { CipherlogError, counted, errorCode, pollUntil, systemClock } from '@cip
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { Option } from 'commander'
-import { collect, integer } from '../../arguments/arguments.ts'
-import { acceptLossHelp } from '../../arguments/positions.ts'
+import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import type { Completed } from '../../admin/backup/checked-backup.ts'
 import type { FetchedBackup, FetchOptions } from '../../admin/backup/fetch-backup.ts'
@@ -175,7 +174,8 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     await (published === true ? copyStopped(context, folder, node!, store) : rescue(context, folder, nodes, options))
     return
   }
-  const { fetchBackup, replicaSource } = await import('../../admin/backup/fetch-backup.ts')
+  const { fetchBackup } = await import('../../admin/backup/fetch-backup.ts')
+  const { replicaSource } = await import('../../admin/cluster/named-files.ts')
   const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../admin/backup/kept-backups.ts')
   const { checkedBackup, fromIntactReplica, requireAllBodies, requireAllGroups } =
     await import('../../admin/backup/checked-backup.ts')

@@ -1,8 +1,8 @@
 /** `cipherlog watch` follows the log, and `cipherlog log` prints a part of it. Both open what the keyring can open. */
 import type { Cipherlog, WatchEntry } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import { collect, integer } from '../../arguments/arguments.ts'
-import { acceptLossHelp, isPosition, longLosses, longPosition, shortPosition } from '../../arguments/positions.ts'
+import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
+import { isPosition, longLosses, longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { parsePeriod } from '../../arguments/units.ts'

@@ -10,7 +10,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
-import { toJson } from '../../terminal/output.ts'
+import { toJson } from '../../printable-json.ts'
 import { changeAccess, lockFile, withAnonymousClient } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 

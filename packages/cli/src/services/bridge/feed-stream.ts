@@ -6,7 +6,7 @@
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
-import { toJson } from '../../terminal/output.ts'
+import { toJson } from '../../printable-json.ts'
 
 export interface Publisher {
   readonly subject: string

@@ -8,7 +8,6 @@ import { hash } from 'node:crypto'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import * as js from '@nats-io/jetstream'
 import * as nats from '@nats-io/transport-node'
-import type { Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, readText } from '../../files.ts'
 import type { Publisher } from './feed-stream.ts'
@@ -34,7 +33,10 @@ export interface Broker {
  * Reads the variables that the `nats` command reads. Secrets never come from the command line, which other users can see.
  * @param servers - URLs, separated by commas.
  */
-export async function connectionOptions(servers: string, env: Io['env']): Promise<nats.NodeConnectionOptions> {
+export async function connectionOptions(
+  servers: string,
+  env: Readonly<NodeJS.ProcessEnv>,
+): Promise<nats.NodeConnectionOptions> {
   const urls = servers.split(',').map((url) => url.trim())
   if (!urls.every((url) => /^(?:nats|tls):\/\/[^\s/@?#]+$/.test(url) && URL.canParse(url))) {
     throw new UsageError(

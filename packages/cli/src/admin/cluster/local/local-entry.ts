@@ -33,9 +33,9 @@ export function holdCluster(
   const chosen = async (): Promise<string | undefined> => {
     const text = await givenPassphrase(passphrase, passphraseFile)
     if (text === undefined) return undefined
-    const { passphraseFrom } = await import('../../../terminal/passphrase.ts')
+    const { passphraseFrom } = await import('../../../passphrase-text.ts')
     const file = passphrase === undefined ? passphraseFile : undefined
-    return passphraseFrom(text, { file, variable: 'the given text', output: { warn } }, true)
+    return passphraseFrom(text, { file, variable: 'the given text', warn }, true)
   }
   return hold(folder, chosen, warn)
 }

@@ -2,7 +2,6 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { ClusterAdmin } from './admin.ts'
 import type { Progress } from './change-members.ts'
-import { withAdmin } from './replica-rows.ts'
 import type { Context } from '../../../context.ts'
 import { progressBar } from '../../../terminal/progress-bar.ts'
 import { anyRegistryAge, bestEffort, withAnonymousClient, withLog, withReadOnlyLog } from '../../../session.ts'
@@ -56,4 +55,22 @@ export async function withAnonymousAdmin<T>(
   const withIt = (log: Cipherlog): Promise<T> => withAdmin(context, log, (admin) => use(admin, log))
   const isHere = (await listNodes(context.directory)).length > 0
   return isHere ? withAnonymousClient(context, withIt, bestEffort) : withReadOnlyLog(context, withIt, anyRegistryAge)
+}
+
+/**
+ * Opens the administration with the keys of a node in this directory. @throws CipherlogError `ERR_DIRECTORY` if there
+ * is none
+ */
+export async function withAdmin<T>(
+  context: Context,
+  log: Cipherlog,
+  use: (admin: ClusterAdmin) => Promise<T>,
+): Promise<T> {
+  const { openAdmin } = await import('./local-members.ts')
+  const admin = await openAdmin(context.directory, log)
+  try {
+    return await use(admin)
+  } finally {
+    admin.close()
+  }
 }

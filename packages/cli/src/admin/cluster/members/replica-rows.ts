@@ -1,25 +1,5 @@
 /** The replicas of a running cluster, each with the leader's view of it and its own status. */
-import type { Cipherlog } from '@cipherlog/client'
-import type { Context } from '../../../context.ts'
 import type { ClusterAdmin, ClusterStatus, PeerStatus } from './admin.ts'
-
-/**
- * Opens the administration with the keys of a node in this directory. @throws CipherlogError `ERR_DIRECTORY` if there
- * is none
- */
-export async function withAdmin<T>(
-  context: Context,
-  log: Cipherlog,
-  use: (admin: ClusterAdmin) => Promise<T>,
-): Promise<T> {
-  const { openAdmin } = await import('./local-members.ts')
-  const admin = await openAdmin(context.directory, log)
-  try {
-    return await use(admin)
-  } finally {
-    admin.close()
-  }
-}
 
 export interface ReplicaRow extends PeerStatus {
   /** The replica's own status; undefined if it does not answer. */

@@ -8,10 +8,9 @@ const firstBatchSize = 2
 /** A restore keeps the modules of state machines in the folders of its nodes, so a new node gets them from those. */
 export async function copyModules({ view }: Cipherlog, admin: ClusterAdmin, nodeFolder: string): Promise<void> {
   if (view.current.policy.generation === 0) return
-  const { filesOfNamespace, findFiles, giveModules } = await import('../../backup/named-files.ts')
+  const { filesOfNamespace, findFiles, giveModules, replicaSource } = await import('../named-files.ts')
   const modules = view.current.registry.namespaces().flatMap(filesOfNamespace)
   if (modules.length === 0) return
-  const { replicaSource } = await import('../../backup/fetch-backup.ts')
   const sources = (await admin.replicas()).map((each) => replicaSource(() => Promise.resolve([each])))
   const { found, lacking } = await findFiles(modules, sources)
   if (lacking.length > 0) {
