@@ -1,7 +1,7 @@
 /** Writes docs/reference/commands.md and agent.openapi.json from the sources of `cipherlog`: `npm run command-docs`. */
 import { writeFileSync } from 'node:fs'
 import type { Command } from 'commander'
-import { openApi } from '../packages/cli/src/services/agent/openapi.ts'
+import { openApi } from '../packages/services/src/agent/openapi.ts'
 import { examples } from '../packages/cli/src/help/examples.ts'
 import { groupsOf, pathOf, sentenceOf, visibleTree } from '../packages/cli/src/help/format-help.ts'
 import { createProgram } from '../packages/cli/src/program.ts'

@@ -2,6 +2,6 @@
 import { isMainThread } from 'node:worker_threads'
 
 if (isMainThread) {
-  const { Scrubber } = await import('../../packages/cli/src/admin/follow/upkeep/scrubber.ts')
+  const { Scrubber } = await import('../../packages/recovery/src/follow/upkeep/scrubber.ts')
   Scrubber.prototype.run = () => Promise.resolve(true)
 }

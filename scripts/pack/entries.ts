@@ -28,14 +28,14 @@ export interface Entry {
 /** The entries for applications, which docs/reference/api describes. */
 export const publicEntries: readonly Entry[] = [
   { name: '.', source: 'packages/client/src/index.ts', inBrowsers: true },
-  { name: './app', source: 'packages/cli/src/app/index.ts' },
+  { name: './app', source: 'packages/app/src/index.ts' },
   { name: './verify', source: 'packages/client/src/verify/index.ts', inBrowsers: true },
   { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },
   { name: './operator', source: 'packages/client/src/operator/index.ts', inBrowsers: true },
   { name: './audit', source: 'packages/cli/src/export/audit-entry.ts' },
   { name: './server', source: 'packages/server/src/index.ts' },
-  { name: './cluster', source: 'packages/cli/src/admin/cluster/index.ts' },
+  { name: './cluster', source: 'packages/cluster/src/index.ts' },
   { name: './testing', source: 'packages/testkit/src/cluster.ts' },
 ]
 
@@ -50,7 +50,7 @@ export const allEntries: readonly Entry[] = [
   ...publicEntries,
   ...proverEntries,
   // For a bundled copy of `cipherlog/app` only.
-  { name: './internal/local', source: 'packages/cli/src/admin/cluster/local/local-entry.ts' },
+  { name: './internal/local', source: 'packages/cluster/src/local/local-entry.ts' },
 ]
 
 /** Commands, and the first line of each. */

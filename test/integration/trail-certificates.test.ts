@@ -6,7 +6,7 @@ import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { getCACertificates, setDefaultCACertificates } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
-import { fetchWithKnownCertificate } from '../../packages/cli/src/replay/trail-fetch.ts'
+import { fetchWithKnownCertificate } from '../../packages/common/src/trail-fetch.ts'
 import { selfSignedCertificate } from '../../packages/server/src/host/net/certificate.ts'
 
 async function portOf(server: Server): Promise<number> {

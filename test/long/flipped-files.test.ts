@@ -14,7 +14,7 @@ import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
+import { replicaOf } from '../../packages/recovery/src/backup/replicas.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { Prng } from '../../packages/testkit/src/prng.ts'
 

@@ -10,7 +10,7 @@ import { RejectedError } from '@cipherlog/client'
 import { verdicts } from '@cipherlog/format'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
-import { exitCodeOf, exitCodes } from '../../packages/cli/src/exit-codes.ts'
+import { exitCodeOf, exitCodes } from '../../packages/common/src/exit-codes.ts'
 import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')

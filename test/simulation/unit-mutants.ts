@@ -302,7 +302,7 @@ const restoreMutants = [
   audit('root-log-precedes-no-group', [planner, 'this.#roots.has(log) || ', ''], planner, 'exactly the values'),
 ]
 
-const cli = mutantsOf('cli')
+const recovery = mutantsOf('recovery')
 
 /** The histories of the model test catch these. */
 const recoveryMutants: readonly UnitMutant[] = [
@@ -316,10 +316,10 @@ const recoveryMutants: readonly UnitMutant[] = [
     model,
     'after a lost append',
   ),
-  cli(
+  recovery(
     'backup-is-not-extended',
     [
-      'admin/backup/fetch-backup',
+      'backup/fetch-backup',
       'if (options.isEnough === undefined)',
       'if ((await options.isEnough?.(last.made, () => true)) !== false)',
     ],
@@ -337,9 +337,9 @@ const recoveryMutants: readonly UnitMutant[] = [
     model,
     'retention has dropped',
   ),
-  cli(
+  recovery(
     'overflow-of-erasures-returns',
-    ['admin/restore/carriers', 'isListed ? listable : []', 'listable'],
+    ['restore/carriers', 'isListed ? listable : []', 'listable'],
     model,
     'than its list holds',
   ),
@@ -348,7 +348,7 @@ const recoveryMutants: readonly UnitMutant[] = [
     // Either the record of the earlier restore or the time of the erasure shows that the copy has it.
     patches: [
       {
-        file: 'packages/cli/src/admin/restore/group-erasures.ts',
+        file: 'packages/recovery/src/restore/group-erasures.ts',
         find: 'await readRepeated(local.directory, copy.root)',
         replace: 'undefined',
       },

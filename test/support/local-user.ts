@@ -8,7 +8,7 @@ import childProcess from 'node:child_process'
 import fs from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { createInterface } from 'node:readline'
-import { defineSchema, open } from '../../packages/cli/src/app/index.ts'
+import { defineSchema, open } from '../../packages/app/src/index.ts'
 
 const { KILL_AFTER, NODE_OPTIONS } = process.env
 function passed<T>(stage: unknown, result: T): T {

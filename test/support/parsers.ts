@@ -13,7 +13,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { clientSecret } from '@cipherlog/format/client-secret'
 import { circuitFile, decodeCircuitFile, storedCircuitFile } from '@cipherlog/format/own-circuit'
 import { envelope, envelopeOf, type Fields } from '../../packages/api/src/envelopes.ts'
-import { parseExactJson } from '../../packages/cli/src/arguments/exact-json.ts'
+import { parseExactJson } from '../../packages/common/src/exact-json.ts'
 import { decodeSecret } from '../../packages/client/src/keys/client-secret.ts'
 import { plainPolicy as trustPolicy } from '../conformance/formats/operator-samples.ts'
 

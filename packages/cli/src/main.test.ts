@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { CliCommand } from './context.ts'
+import { CliCommand } from './session/context.ts'
 import { createProgram, run } from './program.ts'
 import { testIo } from './streams.fixture.ts'
 

@@ -39,13 +39,13 @@ import { addTrustees } from './commands/polls/trustees.ts'
 import { addValues } from './commands/data/values.ts'
 import { addWatch } from './commands/data/watch.ts'
 import { addWitness } from './commands/audit/witness.ts'
-import { addGlobalOptions, CliCommand, CommandEnded, type Io } from './context.ts'
-import { exitCodeOf, exitCodes, UsageError, type ExitCode } from './exit-codes.ts'
-import { withFileErrors } from './files.ts'
+import { addGlobalOptions, CliCommand, CommandEnded, type Io } from './session/context.ts'
+import { exitCodeOf, exitCodes, UsageError, type ExitCode } from '@cipherlog/common/exit-codes'
+import { withFileErrors } from '@cipherlog/common/files'
 import { addCompletion } from './help/completion.ts'
 import { addExamples, helpLayout } from './help/format-help.ts'
 import { printError } from './terminal/output.ts'
-import { version } from './version.ts'
+import { version } from '@cipherlog/common/version'
 
 const dataCommands = [
   addValues,

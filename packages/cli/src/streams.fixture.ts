@@ -1,6 +1,6 @@
 /** Streams that keep everything that was written to them. */
 import { Readable, Writable } from 'node:stream'
-import type { Io } from './context.ts'
+import type { Io } from './session/context.ts'
 
 export interface TestIo extends Io {
   /** The output so far. */

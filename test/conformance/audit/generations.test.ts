@@ -20,8 +20,8 @@ import {
   ledgerOptions,
   LedgerDriver,
 } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
-import { LogWatch, type WatchState } from '../../../packages/cli/src/services/monitor/log-watch.ts'
-import { remoteTrail } from '../../../packages/cli/src/services/monitor/remote-trail.ts'
+import { LogWatch, type WatchState } from '../../../packages/services/src/monitor/log-watch.ts'
+import { remoteTrail } from '../../../packages/services/src/monitor/remote-trail.ts'
 import { forgeTrail, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 const oldReplicas = ['r1', 'r2', 'r3']

@@ -10,9 +10,9 @@ import { CompactRange, inclusionProof } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { verifySplitView } from '@cipherlog/registry'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { tilesOf } from '../../../packages/cli/src/services/monitor/followed-log.ts'
-import { LogWatch, type WatchDepth, type WatchState } from '../../../packages/cli/src/services/monitor/log-watch.ts'
-import { remoteTrail } from '../../../packages/cli/src/services/monitor/remote-trail.ts'
+import { tilesOf } from '../../../packages/services/src/monitor/followed-log.ts'
+import { LogWatch, type WatchDepth, type WatchState } from '../../../packages/services/src/monitor/log-watch.ts'
+import { remoteTrail } from '../../../packages/services/src/monitor/remote-trail.ts'
 import {
   firstGroup,
   noteOf as noteOfLog,

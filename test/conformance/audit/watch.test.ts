@@ -10,8 +10,8 @@ import {
   type WatchDepth,
   type WatchReport,
   type WatchState,
-} from '../../../packages/cli/src/services/monitor/log-watch.ts'
-import { remoteTrail } from '../../../packages/cli/src/services/monitor/remote-trail.ts'
+} from '../../../packages/services/src/monitor/log-watch.ts'
+import { remoteTrail } from '../../../packages/services/src/monitor/remote-trail.ts'
 import { rich } from './edited-trail.ts'
 import { laterReplicas, noteOf, storeTrail, witnessName, type PlainLeaf } from './rich-trail.ts'
 

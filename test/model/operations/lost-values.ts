@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
+import type { ClusterLosses } from '../../../packages/cluster/src/losses.ts'
 import { targetOf, type Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { hasBodyIn, zeroBodyAt } from '../world/packs.ts'

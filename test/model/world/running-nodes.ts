@@ -1,5 +1,5 @@
 /** The nodes that run, whether the model or a command has started them. */
-import type { NodeFiles } from '../../../packages/cli/src/admin/cluster/layout.ts'
+import type { NodeFiles } from '../../../packages/cluster/src/layout.ts'
 import type { Ending, Host, Node } from './hosts.ts'
 import { outsideOfCommand } from './killing.ts'
 

@@ -6,7 +6,7 @@ import { sealedAmountStatement } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { proveRising } from '@cipherlog/testkit/rising-rule'
 
-export { isDevelopment } from '../../../packages/cli/src/admin/cluster/circuits.ts'
+export { isDevelopment } from '../../../packages/cluster/src/circuits.ts'
 
 const trapdoor = createTrapdoorKey(utf8('model'))
 

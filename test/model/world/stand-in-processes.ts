@@ -1,10 +1,10 @@
 /** Commands start and stop their nodes on the model's host, so that those run on its clock and the model can crash them. */
-import type { NodeFiles } from '../../../packages/cli/src/admin/cluster/layout.ts'
+import type { NodeFiles } from '../../../packages/cluster/src/layout.ts'
 import { beforeEffect } from './killing.ts'
 import { isRunning, startNode, stopNode } from './running-nodes.ts'
 
-export * from '../../../packages/cli/src/admin/cluster/processes/pid-file.ts'
-export * from '../../../packages/cli/src/admin/cluster/processes/run-nodes.ts'
+export * from '../../../packages/cluster/src/processes/pid-file.ts'
+export * from '../../../packages/cluster/src/processes/run-nodes.ts'
 
 export async function startNodes(nodes: readonly NodeFiles[]) {
   beforeEffect()

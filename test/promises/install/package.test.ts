@@ -228,7 +228,7 @@ test('the example keeps its sum in a bundle and after an upgrade of the package,
   const run = (file: string) => shell(`cd upgraded; node ${file} 2>&1`)
   const newer = join(folder, 'node_modules/cipherlog')
   await cp(join(app, 'node_modules/cipherlog'), newer, { recursive: true })
-  for (const name of ['packages/cli/package.json', 'node-bundle/main.js']) {
+  for (const name of ['packages/common/package.json', 'node-bundle/main.js']) {
     const file = join(newer, 'dist', name)
     await writeFile(file, (await readFile(file, 'utf8')).replaceAll(`"${version}"`, '"10.0.0"'))
   }

@@ -3,7 +3,7 @@ import * as fs from 'node:fs'
 import { join } from 'node:path'
 import type { Warning, WatchEntry, CaughtUp } from '@cipherlog/client'
 import { expect, test } from 'vitest'
-import { shortPosition } from '../../../packages/cli/src/arguments/positions.ts'
+import { shortPosition } from '../../../packages/common/src/positions.ts'
 import { startAgent } from '../../support/agent.ts'
 import { clusterOf } from '../../support/lossy-cluster.ts'
 

@@ -4,13 +4,7 @@ import { Operator } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import {
-  applySchema,
-  open,
-  planSchema,
-  type NamespaceSchema,
-  type Schema,
-} from '../../../packages/cli/src/app/index.ts'
+import { applySchema, open, planSchema, type NamespaceSchema, type Schema } from '../../../packages/app/src/index.ts'
 
 type Name = 'a' | 'b' | 'c' | 'd'
 const names: Name[] = ['a', 'b', 'c', 'd']

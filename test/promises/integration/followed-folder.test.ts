@@ -9,9 +9,9 @@ import { connectCluster, cosignerMemberOf, followLeaves, followWraps, readNodeKe
 import { bodiesOfLeaf, bundleOfLeaf, openFileTrail, zeroedInLeaf } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { readManifest } from '@cipherlog/server/backup-folder'
-import { followCluster, type FollowOptions } from '../../../packages/cli/src/admin/follow/follow-cluster.ts'
-import type { FollowedNode } from '../../../packages/cli/src/admin/follow/nodes.ts'
-import { openTrails } from '../../../packages/cli/src/replay/trails.ts'
+import { followCluster, type FollowOptions } from '../../../packages/recovery/src/follow/follow-cluster.ts'
+import type { FollowedNode } from '../../../packages/recovery/src/follow/nodes.ts'
+import { openTrails } from '../../../packages/recovery/src/replay/trails.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 /** Returns other bytes, or a status. */

@@ -5,9 +5,9 @@ import { Readable } from 'node:stream'
 import { connectCluster, cosignerMemberOf, readNodeKeys } from '@cipherlog/server'
 import { packTableBytes, readSlot } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { basesIn, isIntact } from '../../../packages/cli/src/admin/backup/bases/base-files.ts'
-import { followCluster } from '../../../packages/cli/src/admin/follow/follow-cluster.ts'
-import type { FollowedNode } from '../../../packages/cli/src/admin/follow/nodes.ts'
+import { basesIn, isIntact } from '../../../packages/recovery/src/backup/bases/base-files.ts'
+import { followCluster } from '../../../packages/recovery/src/follow/follow-cluster.ts'
+import type { FollowedNode } from '../../../packages/recovery/src/follow/nodes.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 let world: World

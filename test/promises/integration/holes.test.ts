@@ -6,7 +6,7 @@ import { backupsIn } from '@cipherlog/server/backup-folder'
 import { readSlot } from '@cipherlog/storage'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { replicaOf } from '../../../packages/cli/src/admin/backup/replicas.ts'
+import { replicaOf } from '../../../packages/recovery/src/backup/replicas.ts'
 import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
 import { clusterOf } from '../../support/lossy-cluster.ts'
 

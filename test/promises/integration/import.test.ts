@@ -13,7 +13,7 @@ import { connectAs, readProfile } from '@cipherlog/cli/cluster'
 import type { Value } from '@cipherlog/client'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
-import { toExactJson } from '../../../packages/cli/src/arguments/exact-json.ts'
+import { toExactJson } from '../../../packages/common/src/exact-json.ts'
 
 const bin = fileURLToPath(new URL('../../../packages/cli/bin/cipherlog.js', import.meta.url))
 const env = { CIPHERLOG_PASSPHRASE: 'of the tests' }

@@ -14,8 +14,8 @@ import {
   fetchBackup,
   type FetchedBackup,
   type FetchOptions,
-} from '../../../packages/cli/src/admin/backup/fetch-backup.ts'
-import { addBackupTo, backupAt, newerThan } from '../../../packages/cli/src/admin/backup/kept-backups.ts'
+} from '../../../packages/recovery/src/backup/fetch-backup.ts'
+import { addBackupTo, backupAt, newerThan } from '../../../packages/recovery/src/backup/kept-backups.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 let world: World

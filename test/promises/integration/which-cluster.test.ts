@@ -7,7 +7,7 @@ import { run } from '@cipherlog/cli'
 import { Cipherlog, type Warning } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { open, type AppOptions, type Schema } from '../../../packages/cli/src/app/index.ts'
+import { open, type AppOptions, type Schema } from '../../../packages/app/src/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 

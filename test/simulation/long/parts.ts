@@ -39,7 +39,8 @@ const code = '!(*.test|*.fixture).ts'
 const codeOf = (...packages: string[]): string[] => packages.map((name) => `packages/${name}/src/**/${code}`)
 const everything = [
   ...sourcesOf('core', 'crypto', 'format', 'merkle', 'registry', 'raft', 'proof', 'machine', 'storage', 'api'),
-  ...sourcesOf('audit', 'client', 'server', 'cli', 'testkit'),
+  ...sourcesOf('audit', 'client', 'server', 'testkit'),
+  ...sourcesOf('common', 'cluster', 'recovery', 'services', 'app', 'cli'),
 ]
 
 const formatRuns = 100

@@ -1,7 +1,7 @@
 /** Finds a keyset, or one of its readers, by what a person types. */
 import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
-import { UsageError } from '../exit-codes.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Cipherlog } from '@cipherlog/client'
 import { kitsOf, namespacesOf } from '@cipherlog/client/recovery-kit'
 import { publicKeyOf } from '@cipherlog/crypto/signature'

@@ -5,8 +5,8 @@
 import type { Value } from '@cipherlog/client'
 import { CipherlogError, decodeFileText, plainBytes, type FileText } from '@cipherlog/core'
 import { beginsLikeJson, jsonOf } from './arguments.ts'
-import { UsageError } from '../exit-codes.ts'
-import { readBytes } from '../files.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes } from '@cipherlog/common/files'
 import type { Streams } from '../terminal/output.ts'
 
 export interface ValueForm {

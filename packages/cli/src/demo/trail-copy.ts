@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openFileTrail } from '@cipherlog/storage'
-import { unlessMissing } from '../files.ts'
+import { unlessMissing } from '@cipherlog/common/files'
 
 /** A copy succeeds if it falls between two publications, and a node publishes a few times a second. */
 const attemptsMax = 10

@@ -4,8 +4,8 @@ import type { AuditOptions, AuditReport } from '@cipherlog/audit'
 import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
 import type { StateMachine } from '@cipherlog/machine'
-import { auditTrails, openTrails, type TrailPlaces } from '../replay/trails.ts'
-import { openStream } from '../files.ts'
+import { auditTrails, openTrails, type TrailPlaces } from '@cipherlog/recovery/replay/trails'
+import { openStream } from '@cipherlog/common/files'
 
 export interface ExportAuditOptions extends ExportDemands {
   /**

@@ -16,8 +16,8 @@ import {
   type ExportedFields,
 } from '@cipherlog/client/fields/output'
 import { nearest } from '@cipherlog/core'
-import { parseExactJson } from '../arguments/exact-json.ts'
-import { UsageError } from '../exit-codes.ts'
+import { parseExactJson } from '@cipherlog/common/exact-json'
+import { UsageError } from '@cipherlog/common/exit-codes'
 
 /** These count in every file, whether an export has written it or not. */
 const attributeFields = [partitionField, tagsField, expiryField, subjectField]

@@ -3,7 +3,7 @@
  * so completing starts no process and needs no cluster. Everything else is completed as a file name.
  */
 import { Argument, type Command } from 'commander'
-import type { CliCommand } from '../context.ts'
+import type { CliCommand } from '../session/context.ts'
 import { pathOf, visibleTree } from './format-help.ts'
 
 /** The words that may follow a command. Subcommands and options have the form `word:description`. */

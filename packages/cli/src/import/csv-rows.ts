@@ -7,7 +7,7 @@
 import { nameAmong } from '@cipherlog/client/fields'
 import { CsvError, parse } from 'csv-parse'
 import { withFormulas } from '@cipherlog/client/fields/output'
-import { UsageError } from '../exit-codes.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { headerRowsMax, separatorOf } from './csv-separator.ts'
 
 export interface CsvRow {

@@ -2,7 +2,7 @@
 import type { Value } from '@cipherlog/client'
 import { isFields, nameAmong } from '@cipherlog/client/fields'
 import { isAdded, valueField } from '@cipherlog/client/fields/output'
-import { UsageError } from '../exit-codes.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { readDate, type DateRules } from './date-text.ts'
 import { withChangedField } from './fields.ts'
 import { readNumber, type DecimalMark } from './number-text.ts'

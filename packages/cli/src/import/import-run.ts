@@ -10,14 +10,14 @@ import { resolve } from 'node:path'
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { Cipherlog, Done } from '@cipherlog/client'
 import { CipherlogError, counted, errorCode, PolicyError } from '@cipherlog/core'
-import type { Context } from '../context.ts'
-import { UsageError } from '../exit-codes.ts'
-import { openStream } from '../files.ts'
+import type { Context } from '../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { openStream } from '@cipherlog/common/files'
 import { importRecords, type ImportOutcome, type ImportRecord } from './import-records.ts'
 import { emptyChain, ImportStateFile, lastRestoreOf, type ImportState } from './import-state.ts'
 import { digestOf, WrittenLater } from './written-later.ts'
 import { progressBar } from '../terminal/progress-bar.ts'
-import { withLog } from '../session.ts'
+import { withLog } from '../session/session.ts'
 
 export interface SourceRecord extends ImportRecord {
   /** Its location in the source, such as `line 7`. */

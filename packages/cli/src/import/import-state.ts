@@ -7,7 +7,7 @@ import { mkdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { z } from 'zod'
-import { replaceContent, unlessMissing } from '../files.ts'
+import { replaceContent, unlessMissing } from '@cipherlog/common/files'
 
 const schema = z.strictObject({
   file: z.string(),

@@ -5,8 +5,8 @@
  * It only finds where a record begins and ends. Whether that text is JSON is checked when it is parsed.
  */
 import { CipherlogError } from '@cipherlog/core'
-import type { TextPosition } from '../arguments/exact-json.ts'
-import { UsageError } from '../exit-codes.ts'
+import type { TextPosition } from '@cipherlog/common/exact-json'
+import { UsageError } from '@cipherlog/common/exit-codes'
 
 export interface JsonText {
   readonly text: string

@@ -2,7 +2,7 @@
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import type { Attributes } from '@cipherlog/client/fields/output'
 import { utf8 } from '@cipherlog/core'
-import { UsageError } from '../exit-codes.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import {
   checkReservedFields,
   importedAttributes,

@@ -3,7 +3,7 @@ import type { Value } from '@cipherlog/client'
 import { isFields } from '@cipherlog/client/fields'
 import { utf8 } from '@cipherlog/core'
 import { idempotencyKeyBytesMax } from '@cipherlog/format'
-import { UsageError } from '../exit-codes.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { textOfField } from './fields.ts'
 
 /**

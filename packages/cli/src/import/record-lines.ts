@@ -4,7 +4,7 @@
  */
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import { beginsLikeJson, jsonOf } from '../arguments/arguments.ts'
-import { UsageError } from '../exit-codes.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'
 import { readLines } from './lines.ts'

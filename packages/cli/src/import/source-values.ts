@@ -1,7 +1,7 @@
 /** The records of a file or of standard input, in CSV, JSON Lines or JSON. */
 import type { Value } from '@cipherlog/client'
-import { parseExactJson, syntaxProblem, type TextPosition } from '../arguments/exact-json.ts'
-import { UsageError } from '../exit-codes.ts'
+import { parseExactJson, syntaxProblem, type TextPosition } from '@cipherlog/common/exact-json'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { csvRows } from './csv-rows.ts'
 import { jsonValues } from './json-values.ts'
 import { textPieces } from './text-pieces.ts'

@@ -4,8 +4,8 @@
  */
 import { styleText } from 'node:util'
 import { CipherlogError } from '@cipherlog/core'
-import { toJson } from '../printable-json.ts'
-import type { Reporter } from '../reporter.ts'
+import { toJson } from '@cipherlog/common/printable-json'
+import type { Reporter } from '@cipherlog/common/reporter'
 
 /** The streams of a command: those of the process, or of a test. */
 export interface Streams {

@@ -1,14 +1,14 @@
 /** `cipherlog audit export`: verifies that an export with proofs is complete. */
 import { join } from 'node:path'
-import { ownMachines } from '../../admin/backup/own-machines.ts'
-import { clusterFiles } from '../../admin/cluster/layout.ts'
+import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
+import { clusterFiles } from '@cipherlog/cluster/layout'
 import { collect } from '../../arguments/arguments.ts'
-import { shortPosition } from '../../arguments/positions.ts'
-import { parseMoment } from '../../arguments/units.ts'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readTrustPolicy } from '../../files.ts'
-import { readEarlier } from '../../replay/earlier-checkpoints.ts'
+import { shortPosition } from '@cipherlog/common/positions'
+import { parseMoment } from '@cipherlog/common/units'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readTrustPolicy } from '@cipherlog/common/files'
+import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
 import { showSteps } from '../../terminal/progress-bar.ts'
 
 interface ExportOptions {

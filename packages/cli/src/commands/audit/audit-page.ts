@@ -1,8 +1,8 @@
 /** `cipherlog audit page`: writes the page as one file. It comes from this installation, so no node can have altered it. */
 import { fileURLToPath } from 'node:url'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readBytes, writeNew } from '../../files.ts'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes, writeNew } from '@cipherlog/common/files'
 
 export function addAuditPage(audit: CliCommand): void {
   audit

@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { encode, errorCode, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { PolicyView } from '@cipherlog/registry'
-import { clusterFiles } from '../../admin/cluster/layout.ts'
+import { clusterFiles } from '@cipherlog/cluster/layout'
 import { readProfile } from '@cipherlog/client/profile'
-import type { CliCommand, Context } from '../../context.ts'
-import { readBytes, readTrustPolicy } from '../../files.ts'
-import { bestEffort, withAnonymousClient } from '../../session.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { readBytes, readTrustPolicy } from '@cipherlog/common/files'
+import { bestEffort, withAnonymousClient } from '../../session/session.ts'
 
 export function addAuditPolicy(audit: CliCommand): void {
   audit

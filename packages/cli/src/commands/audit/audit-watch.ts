@@ -5,13 +5,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { Option } from 'commander'
 import { oneOf } from '../../arguments/arguments.ts'
-import { clusterFiles } from '../../admin/cluster/layout.ts'
-import type { CliCommand } from '../../context.ts'
-import { parseDuration } from '../../arguments/units.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
-import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '../../services/monitor/log-watch.ts'
-import { liveProfile } from '../../session.ts'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import type { CliCommand } from '../../session/context.ts'
+import { parseDuration } from '@cipherlog/common/units'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText, replaceContent, readTrustPolicy } from '@cipherlog/common/files'
+import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '@cipherlog/services/monitor/log-watch'
+import { liveProfile } from '../../session/session.ts'
 
 interface WatchOptions {
   readonly policy?: string
@@ -52,8 +52,8 @@ export function addAuditWatch(audit: CliCommand): void {
       if (plain !== undefined)
         throw new UsageError(`--verify-certificate is for URLs that begin with https://, unlike ${plain}.`)
       const [{ LogWatch }, { remoteTrail }] = await Promise.all([
-        import('../../services/monitor/log-watch.ts'),
-        import('../../services/monitor/remote-trail.ts'),
+        import('@cipherlog/services/monitor/log-watch'),
+        import('@cipherlog/services/monitor/remote-trail'),
       ])
       const stop = stopSignal()
       const watch = new LogWatch({

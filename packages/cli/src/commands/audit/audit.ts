@@ -4,19 +4,19 @@ import { join, resolve } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
 import { checkpointAge, formatAge } from '@cipherlog/audit/checkpoint-age'
 import { CipherlogError, formatDuration } from '@cipherlog/core'
-import { ownMachines } from '../../admin/backup/own-machines.ts'
-import { clusterFiles, nodeFiles } from '../../admin/cluster/layout.ts'
-import type { CliCommand } from '../../context.ts'
-import { readTrustPolicy } from '../../files.ts'
-import { readEarlier } from '../../replay/earlier-checkpoints.ts'
+import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
+import { clusterFiles, nodeFiles } from '@cipherlog/cluster/layout'
+import type { CliCommand } from '../../session/context.ts'
+import { readTrustPolicy } from '@cipherlog/common/files'
+import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
 import { showSteps } from '../../terminal/progress-bar.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { shown } from '@cipherlog/common/shown-path'
 import { addAuditExport } from './audit-export.ts'
 import { addAuditPage } from './audit-page.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 import { collect, acceptLossHelp } from '../../arguments/arguments.ts'
-import { parseDuration } from '../../arguments/units.ts'
+import { parseDuration } from '@cipherlog/common/units'
 
 interface VerifyOptions {
   readonly policy?: string
@@ -89,8 +89,8 @@ export function addAudit(program: CliCommand): void {
     .onClosedPipe('finish')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
-        import('../../replay/trails.ts'),
-        import('../../replay/kept-store.ts'),
+        import('@cipherlog/recovery/replay/trails'),
+        import('@cipherlog/recovery/replay/kept-store'),
         import('@cipherlog/storage'),
       ])
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))

@@ -1,10 +1,10 @@
 /** `cipherlog disclose`: writes a file that proves one record to an outsider. */
 import { integer } from '../../arguments/arguments.ts'
-import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import type { CliCommand } from '../../context.ts'
-import { asUsageError } from '../../exit-codes.ts'
-import { requireWritable, writeNew } from '../../files.ts'
-import { withLog } from '../../session.ts'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
+import type { CliCommand } from '../../session/context.ts'
+import { asUsageError } from '@cipherlog/common/exit-codes'
+import { requireWritable, writeNew } from '@cipherlog/common/files'
+import { withLog } from '../../session/session.ts'
 
 interface DiscloseOptions {
   readonly out: string

@@ -10,10 +10,10 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
-import { clusterFiles } from '../../admin/cluster/layout.ts'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readBytes, readTrustPolicy, writeNew } from '../../files.ts'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes, readTrustPolicy, writeNew } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
 
 interface VerifyOptions {

@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { systemClock, systemRandom } from '@cipherlog/core'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 
 const listenDefault = '127.0.0.1:7300'
 
@@ -18,7 +18,7 @@ export function addWitness(program: CliCommand): void {
     .handle(async ({ output }, folder: string, { name, url }: { readonly name: string; readonly url: string }) => {
       if (!/^[^\s+]+$/.test(name) || !URL.canParse(url))
         throw new UsageError('Give a --name without spaces or plus signs, and a --url such as https://witness.example.')
-      const { createWitness, vkeyOf } = await import('../../services/witness/witness-folder.ts')
+      const { createWitness, vkeyOf } = await import('@cipherlog/services/witness/witness-folder')
       const vkey = vkeyOf(await createWitness(folder, name, systemRandom))
       output.result({ name, vkey, url }, `witness ${name} ${vkey} ${url}`)
       output.note(`Put the logs to sign for into ${folder}/logs: \`cipherlog audit policy\` prints the lines of a log.`)
@@ -32,7 +32,7 @@ export function addWitness(program: CliCommand): void {
     .handle(async ({ output, stopSignal }, folder: string, { listen }: { readonly listen: string }) => {
       const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
         import('@cipherlog/server'),
-        import('../../services/witness/run-witness.ts'),
+        import('@cipherlog/services/witness/run-witness'),
         import('@cipherlog/client/lock'),
       ])
       const address = parseAddress(listen)
@@ -62,9 +62,9 @@ export function addWitness(program: CliCommand): void {
     .argument('<file>', 'a tlog-policy with `witness` lines, and a quorum if it is not a majority')
     .handle(async ({ output, directory }, file: string) => {
       const [{ linesForHosts, useWitnesses }, { listNodes }, { runningPid }, { readProfile }] = await Promise.all([
-        import('../../admin/cluster/witnesses.ts'),
-        import('../../admin/cluster/layout.ts'),
-        import('../../admin/cluster/processes/pid-file.ts'),
+        import('@cipherlog/cluster/witnesses'),
+        import('@cipherlog/cluster/layout'),
+        import('@cipherlog/cluster/processes/pid-file'),
         import('@cipherlog/client/profile'),
       ])
       const { settings, changed } = await useWitnesses(directory, file)

@@ -2,7 +2,7 @@
 import type * as Prover from '@cipherlog/prover'
 import { CipherlogError } from '@cipherlog/core'
 import { circuitFileBytesMax, decodeCircuitFile, type CircuitFile } from '@cipherlog/format/own-circuit'
-import { readBytes } from '../../files.ts'
+import { readBytes } from '@cipherlog/common/files'
 
 export const circuitEnding = '.circuit'
 

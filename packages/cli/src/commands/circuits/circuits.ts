@@ -10,10 +10,10 @@ import {
   type CircuitFile,
   type ProvenField,
 } from '@cipherlog/format/own-circuit'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readText, replaceContent } from '../../files.ts'
-import { withAnonymousClient, withOperator } from '../../session.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText, replaceContent } from '@cipherlog/common/files'
+import { withAnonymousClient, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { readCeremony, withTrust, type TrustOptions } from '../keys/ceremony.ts'
 import { testCases } from './cases.ts'

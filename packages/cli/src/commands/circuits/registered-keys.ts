@@ -3,9 +3,9 @@ import { CipherlogError, equalBytes, utf8, VerificationError } from '@cipherlog/
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Circuit } from '@cipherlog/format'
 import type { CircuitFile } from '@cipherlog/format/own-circuit'
-import type { Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { withAnonymousClient } from '../../session.ts'
+import type { Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { withAnonymousClient } from '../../session/session.ts'
 import { readCircuit } from './circuit-files.ts'
 import { formatFields } from './fields.ts'
 

@@ -1,6 +1,6 @@
 /** `cipherlog clients`: who may write, and who may read. */
-import type { CliCommand } from '../../context.ts'
-import { withLog, withOperator } from '../../session.ts'
+import type { CliCommand } from '../../session/context.ts'
+import { withLog, withOperator } from '../../session/session.ts'
 import { addAddClient } from './add-client.ts'
 import { addGrantClient } from './grant-client.ts'
 import { addImportClients } from './import-clients.ts'

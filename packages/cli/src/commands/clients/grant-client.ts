@@ -2,12 +2,12 @@
 import { equalBytes } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
-import { checkGrants, collectGrants } from '../../arguments/grants.ts'
-import { clientNamed } from '../../arguments/lookups.ts'
-import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { exitCodes, UsageError } from '../../exit-codes.ts'
-import { changeAccess } from '../../session.ts'
-import { confirm } from '../../terminal/confirm.ts'
+import { checkGrants, collectGrants } from './grants.ts'
+import { clientNamed } from '../../session/lookups.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { changeAccess } from '../../session/session.ts'
+import { confirm } from '../../session/confirm.ts'
 
 interface GrantOptions {
   readonly grant: readonly Grant[]

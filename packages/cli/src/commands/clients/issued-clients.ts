@@ -10,8 +10,8 @@ import { readProfile, tlsOf } from '@cipherlog/client/profile'
 import { counted, equalBytes, foldLabel, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { z } from 'zod'
-import { UsageError } from '../../exit-codes.ts'
-import { exists, readText, replaceContent } from '../../files.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { exists, readText, replaceContent } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
 
 interface Issuer {

@@ -1,10 +1,10 @@
 /** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
 import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
 import { counted, toHex } from '@cipherlog/core'
-import { clientNamed } from '../../arguments/lookups.ts'
-import { confirm } from '../../terminal/confirm.ts'
-import type { CliCommand } from '../../context.ts'
-import { changeAccess } from '../../session.ts'
+import { clientNamed } from '../../session/lookups.ts'
+import { confirm } from '../../session/confirm.ts'
+import type { CliCommand } from '../../session/context.ts'
+import { changeAccess } from '../../session/session.ts'
 
 const aboutRevoking = `
 A revoked client can no longer write, and replicas serve it only public data. It

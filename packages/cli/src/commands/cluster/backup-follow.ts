@@ -1,12 +1,12 @@
 /** `cipherlog backup --follow`: keeps a folder within seconds of the running cluster. */
 import { errorCode } from '@cipherlog/core'
 import type { ClusterClient } from '@cipherlog/server'
-import { listedIn, logOf, othersOf, replicaOf } from '../../admin/backup/replicas.ts'
-import { openAdmin } from '../../admin/cluster/members/local-members.ts'
-import { followCluster } from '../../admin/follow/follow-cluster.ts'
-import type { Context } from '../../context.ts'
-import { withReadOnlyLog } from '../../session.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { listedIn, logOf, othersOf, replicaOf } from '@cipherlog/recovery/backup/replicas'
+import { openAdmin } from '@cipherlog/cluster/members/local-members'
+import { followCluster } from '@cipherlog/recovery/follow/follow-cluster'
+import type { Context } from '../../session/context.ts'
+import { withReadOnlyLog } from '../../session/session.ts'
+import { shown } from '@cipherlog/common/shown-path'
 
 interface FollowArguments {
   readonly cluster: Uint8Array

@@ -11,24 +11,24 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { Option } from 'commander'
 import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
-import { parseDuration } from '../../arguments/units.ts'
-import type { Completed } from '../../admin/backup/checked-backup.ts'
-import type { FetchedBackup, FetchOptions } from '../../admin/backup/fetch-backup.ts'
-import { acceptedByQuorum, acceptedWarning } from '../../admin/backup/losses/accepted-losses.ts'
-import type { Spared } from '../../admin/backup/kept-backups.ts'
-import type { BackupPoint } from '../../admin/backup/backup-barrier.ts'
-import { listNodes, nodeNumbered, type NodeFiles } from '../../admin/cluster/layout.ts'
-import { runsOnDemand, stopForUsers } from '../../admin/cluster/local/on-demand.ts'
-import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
-import { reviewPlan } from '../../admin/rescue/plan-text.ts'
+import { parseDuration } from '@cipherlog/common/units'
+import type { Completed } from '@cipherlog/recovery/backup/checked-backup'
+import type { FetchedBackup, FetchOptions } from '@cipherlog/recovery/backup/fetch-backup'
+import { acceptedByQuorum, acceptedWarning } from '@cipherlog/recovery/backup/losses/accepted-losses'
+import type { Spared } from '@cipherlog/recovery/backup/kept-backups'
+import type { BackupPoint } from '@cipherlog/recovery/backup/backup-barrier'
+import { listNodes, nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
+import { runsOnDemand, stopForUsers } from '@cipherlog/cluster/local/on-demand'
+import { runningPid } from '@cipherlog/cluster/processes/pid-file'
+import { reviewPlan } from '../../terminal/plan-text.ts'
 import { readProfile } from '@cipherlog/client/profile'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readBytes, readTrustPolicy, requireWritable } from '../../files.ts'
-import type { StoreOptions } from '../../replay/kept-store.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes, readTrustPolicy, requireWritable } from '@cipherlog/common/files'
+import type { StoreOptions } from '@cipherlog/recovery/replay/kept-store'
 import { progressBar, showSteps } from '../../terminal/progress-bar.ts'
-import { withOperator, withReadOnlyLog } from '../../session.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { withOperator, withReadOnlyLog } from '../../session/session.ts'
+import { shown } from '@cipherlog/common/shown-path'
 
 interface BackupOptions {
   readonly node?: readonly string[]
@@ -115,8 +115,8 @@ export function addBackup(program: CliCommand): void {
       if (from === undefined || to === undefined || identity === undefined)
         throw new UsageError('Name the backup and a new folder, and give the age identity file with --identity.')
       await requireWritable(resolve(to))
-      const { backupAt, makeBackup } = await import('../../admin/backup/kept-backups.ts')
-      const { decryptTo } = await import('../../admin/backup/decrypted-backup.ts')
+      const { backupAt, makeBackup } = await import('@cipherlog/recovery/backup/kept-backups')
+      const { decryptTo } = await import('@cipherlog/recovery/backup/decrypted-backup')
       const found = await backupAt(resolve(from))
       const damaged: string[] = []
       await makeBackup(resolve(to), (folder) =>
@@ -150,7 +150,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   }
   if (keep === undefined) await requireWritable(folder)
   if (recipients.length > 0) {
-    const { encrypterTo } = await import('../../admin/backup/age-keys.ts')
+    const { encrypterTo } = await import('@cipherlog/recovery/backup/age-keys')
     await encrypterTo(recipients)
   }
   const nodes = await Promise.all(chosen.map((each) => nodeAt(context, each)))
@@ -174,11 +174,11 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     await (published === true ? copyStopped(context, folder, node!, store) : rescue(context, folder, nodes, options))
     return
   }
-  const { fetchBackup } = await import('../../admin/backup/fetch-backup.ts')
-  const { replicaSource } = await import('../../admin/cluster/named-files.ts')
-  const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../admin/backup/kept-backups.ts')
+  const { fetchBackup } = await import('@cipherlog/recovery/backup/fetch-backup')
+  const { replicaSource } = await import('@cipherlog/cluster/named-files')
+  const { addBackupTo, isFullCheckDue, makeBackup } = await import('@cipherlog/recovery/backup/kept-backups')
   const { checkedBackup, fromIntactReplica, requireAllBodies, requireAllGroups } =
-    await import('../../admin/backup/checked-backup.ts')
+    await import('@cipherlog/recovery/backup/checked-backup')
   const fetchFrom =
     (first: ClusterClient) =>
     (to: string, earlier: readonly string[], isEnough: Required<FetchOptions>['isEnough']): Promise<FetchedBackup> => {
@@ -244,7 +244,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
 
 /** The replicas that are asked for the digests of their states. Without a quorum, the log cannot say which others there are. */
 async function signers(replicas: Replicas, hasQuorum: boolean, warn: (text: string) => void) {
-  const { Nodes } = await import('../../admin/follow/nodes.ts')
+  const { Nodes } = await import('@cipherlog/recovery/follow/nodes')
   const nodes = new Nodes(async () => [replicas.first, ...(hasQuorum ? await replicas.others() : [])], warn)
   await nodes.connect()
   return nodes
@@ -289,7 +289,7 @@ async function openStore(
   if ((folder + sep).startsWith(target + sep) || target.startsWith(folder + sep)) {
     throw new UsageError('The store is trusted and is not encrypted, so give it a folder apart from the backups.')
   }
-  const { claimStore } = await import('../../replay/kept-store.ts')
+  const { claimStore } = await import('@cipherlog/recovery/replay/kept-store')
   const store = { folder, cluster: await clusterOf(context, node), warn: (text: string) => context.output.warn(text) }
   await claimStore(store)
   return store
@@ -308,12 +308,12 @@ interface Replicas {
 
 /** @param node - undefined: any that does not lead. @returns undefined if that node does not run. */
 async function openReplicas(context: Context, node: ChosenNode | undefined): Promise<Replicas | undefined> {
-  const { keysOf, listedIn, logOf, othersOf, replicaOf } = await import('../../admin/backup/replicas.ts')
+  const { keysOf, listedIn, logOf, othersOf, replicaOf } = await import('@cipherlog/recovery/backup/replicas')
   const opened: ClusterClient[] = []
   let ownLog: Promise<Cipherlog> | undefined
   const logBy = ({ configFile }: ChosenNode): Promise<Cipherlog> => (ownLog ??= logOf(configFile))
   const all = async (): Promise<readonly ClusterClient[]> => {
-    const { openAdmin } = await import('../../admin/cluster/members/local-members.ts')
+    const { openAdmin } = await import('@cipherlog/cluster/members/local-members')
     const found =
       node === undefined
         ? await (await withReadOnlyLog(context, (log) => openAdmin(context.directory, log))).replicas()
@@ -341,7 +341,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       await Promise.allSettled(opened.map((client) => client.backup(`/${time}`, { method: 'POST' })))
     },
     async mark(after) {
-      const { requireEarlierPoint, submitBackupBarrier } = await import('../../admin/backup/backup-barrier.ts')
+      const { requireEarlierPoint, submitBackupBarrier } = await import('@cipherlog/recovery/backup/backup-barrier')
       context.output.progress('Waiting for all groups …')
       const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.warn(gapNotes[gap]))
       const byOperator = async (): Promise<void> =>
@@ -477,8 +477,8 @@ async function copyStopped(
   store: StoreOptions | undefined,
 ): Promise<void> {
   const { addToBackup, backUp, readNamedFile } = await import('@cipherlog/server')
-  const { makeBackup } = await import('../../admin/backup/kept-backups.ts')
-  const { completeBackup, requireAllGroups } = await import('../../admin/backup/checked-backup.ts')
+  const { makeBackup } = await import('@cipherlog/recovery/backup/kept-backups')
+  const { completeBackup, requireAllGroups } = await import('@cipherlog/recovery/backup/checked-backup')
   const data = await dataOf(node.configFile)
   context.output.progress('Copying …')
   const made = await makeBackup(folder, async (to) => {
@@ -510,10 +510,10 @@ async function test(
   const { output } = context
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
-  const { readBesideWriter } = await import('../../admin/backup/moving-backup.ts')
-  const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
-  const { testBackup } = await import('../../admin/restore/test-restore.ts')
-  const { removingScratch } = await import('../../scratch-folders.ts')
+  const { readBesideWriter } = await import('@cipherlog/recovery/backup/moving-backup')
+  const { withDecrypted } = await import('@cipherlog/recovery/backup/decrypted-backup')
+  const { testBackup } = await import('@cipherlog/recovery/restore/test-restore')
+  const { removingScratch } = await import('../../session/scratch-folders.ts')
   const { createScratch } = await import('@cipherlog/storage')
   await mkdir(resolve(scratch), { recursive: true })
   // A new private folder, which no other user can have prepared or can read.
@@ -567,7 +567,7 @@ async function test(
 
 /** Runs `work` while a node is stopped, and starts the node again if it ran. */
 export async function whileStopped<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
-  const { startNodes, startOnDemand } = await import('../../admin/cluster/processes/run-nodes.ts')
+  const { startNodes, startOnDemand } = await import('@cipherlog/cluster/processes/run-nodes')
   const pid = node && (await runningPid(node))
   const isOnDemand = pid !== undefined && (await runsOnDemand(pid))
   const ran = node !== undefined && (await stopForUsers(node))

@@ -1,14 +1,14 @@
 /** `cipherlog cluster nodes`: the nodes of a cluster with their zones, and those that retire. */
 import type { NodeInfo } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
-import { confirm } from '../../terminal/confirm.ts'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { zoneArgument } from '../../arguments/hosts.ts'
-import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { confirm } from '../../session/confirm.ts'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { zoneArgument } from '@cipherlog/cluster/hosts'
+import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
-import { changeCluster } from '../../admin/cluster/members/admin-session.ts'
-import { peerIdNamed } from '../../arguments/lookups.ts'
+import { changeCluster } from '../../session/admin-session.ts'
+import { peerIdNamed } from '../../session/lookups.ts'
 
 export function addClusterNodes(cluster: CliCommand): void {
   const nodes = cluster
@@ -39,7 +39,7 @@ export function addClusterNodes(cluster: CliCommand): void {
     .handle(async (context, name: string) => {
       const peerId = await peerIdNamed(context, name)
       await changeCluster(context, async (log, admin, progress) => {
-        const { promoteNode } = await import('../../admin/cluster/members/change-part.ts')
+        const { promoteNode } = await import('@cipherlog/cluster/members/change-part')
         await promoteNode(log, admin, peerId, progress)
       })
       context.output.result({ peerId, isCosigner: true }, `${peerId} signs for the root log, and votes.`)
@@ -52,7 +52,7 @@ export function addClusterNodes(cluster: CliCommand): void {
     .handle(async (context, name: string) => {
       const peerId = await peerIdNamed(context, name)
       await changeCluster(context, async (log, admin, progress) => {
-        const { demoteNode } = await import('../../admin/cluster/members/change-part.ts')
+        const { demoteNode } = await import('@cipherlog/cluster/members/change-part')
         await demoteNode(log, admin, peerId, progress)
       })
       context.output.result({ peerId, isCosigner: false }, `${peerId} follows the root log, and has no vote in it.`)

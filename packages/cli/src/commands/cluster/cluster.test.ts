@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import type { ClusterStatus } from '../../admin/cluster/members/admin.ts'
+import type { ClusterStatus } from '@cipherlog/cluster/members/admin'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
 import { transfer } from './cluster.ts'

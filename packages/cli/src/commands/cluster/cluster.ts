@@ -1,24 +1,24 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
 import { toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import type { ClusterAdmin, ClusterStatus } from '../../admin/cluster/members/admin.ts'
-import type { NewMember } from '../../admin/cluster/members/change-members.ts'
-import type { AddedNode } from '../../admin/cluster/members/local-members.ts'
-import type { NodeAddress } from '../../admin/cluster/node-files.ts'
-import { readStatus, type ReplicaRow } from '../../admin/cluster/members/replica-rows.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
+import type { ClusterAdmin, ClusterStatus } from '@cipherlog/cluster/members/admin'
+import type { NewMember } from '@cipherlog/cluster/members/change-members'
+import type { AddedNode } from '@cipherlog/cluster/members/local-members'
+import type { NodeAddress } from '@cipherlog/cluster/node-files'
+import { readStatus, type ReplicaRow } from '@cipherlog/cluster/members/replica-rows'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { hostArgument, requireHosts } from '@cipherlog/cluster/hosts'
 import { table } from '../../terminal/table.ts'
 import { trailHealthText } from '../../terminal/trail-health.ts'
 import { warningLines } from '../../terminal/warnings.ts'
-import { withAnonymousAdmin, changeCluster } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin, changeCluster } from '../../session/admin-session.ts'
 import { addClusterGroups } from '../groups/groups.ts'
 import { addClusterNodes } from './cluster-nodes.ts'
 import { addClusterRules } from './rules.ts'
 import { movingSteps } from './init.ts'
-import { shown } from '../../terminal/shown-path.ts'
-import { nodeHere, peerIdNamed } from '../../arguments/lookups.ts'
+import { shown } from '@cipherlog/common/shown-path'
+import { nodeHere, peerIdNamed } from '../../session/lookups.ts'
 import { addClusterLosses } from './losses.ts'
 
 /** A replica on another machine: its host, or the output of `cipherlog-node member` there and its addresses. */
@@ -42,7 +42,7 @@ export function addCluster(program: CliCommand): void {
     .onClosedPipe('stop')
     .handle(async (context, { wait }: { wait?: boolean }) => {
       if (wait === true) {
-        const { untilWhole } = await import('../../admin/doctor/until-whole.ts')
+        const { untilWhole } = await import('@cipherlog/cluster/doctor/until-whole')
         const { replicas } = await withAnonymousAdmin(context, readStatus)
         const apis = replicas.map(({ api }) => api)
         await untilWhole(apis, context.output)
@@ -62,7 +62,7 @@ export function addCluster(program: CliCommand): void {
       if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
+        const { addLocal, addRemote } = await import('@cipherlog/cluster/members/local-members')
         if (elsewhere !== undefined) {
           context.output.note(`Waiting for the new replica at ${elsewhere.address.peers} …`)
           return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
@@ -84,7 +84,7 @@ export function addCluster(program: CliCommand): void {
       }
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        const { replaceLocal, replaceRemote } = await import('../../admin/cluster/members/local-members.ts')
+        const { replaceLocal, replaceRemote } = await import('@cipherlog/cluster/members/local-members')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
           context.output.note(`Waiting for the new replica at ${elsewhere.address.peers} …`)
@@ -104,8 +104,8 @@ export function addCluster(program: CliCommand): void {
     .handle(async (context, replica: string, { force = false }: { force?: boolean }) => {
       const peerId = await peerIdNamed(context, replica)
       const { files, warnings } = await changeCluster(context, async (log, admin, progress) => {
-        const { removeReplica } = await import('../../admin/cluster/members/local-members.ts')
-        const { forcedWarning } = await import('../../admin/cluster/members/group-safety.ts')
+        const { removeReplica } = await import('@cipherlog/cluster/members/local-members')
+        const { forcedWarning } = await import('@cipherlog/cluster/members/group-safety')
         const aside = await removeReplica(context.directory, log, admin, peerId, { force, progress })
         return {
           files: aside,
@@ -146,7 +146,7 @@ async function fromHost(
   await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
-    const { bringInFromHost } = await import('../../admin/cluster/members/host-members.ts')
+    const { bringInFromHost } = await import('@cipherlog/cluster/members/host-members')
     return bringInFromHost(directory, log, admin, { host, basePort, forGroups, force, instead }, progress)
   })
   if (!('folder' in node)) {
@@ -161,7 +161,7 @@ async function fromHost(
 }
 
 async function withArchives({ directory }: Context, warnings: readonly string[] | undefined) {
-  const { formerArchiveWarnings } = await import('../../admin/cluster/members/former-archives.ts')
+  const { formerArchiveWarnings } = await import('@cipherlog/cluster/members/former-archives')
   const further = await formerArchiveWarnings(directory)
   return further.length === 0 ? warnings : [...(warnings ?? []), ...further]
 }
@@ -204,7 +204,7 @@ async function readMember(options: RemoteOptions): Promise<NewMember | undefined
     throw new UsageError('--member needs --peers-address and --api: the others must know where the replica listens.')
   }
   await requireReachable(peersAddress, api)
-  const { readMemberFile } = await import('../../admin/cluster/members/member-file.ts')
+  const { readMemberFile } = await import('@cipherlog/cluster/members/member-file')
   const described = await readMemberFile(file)
   return { ...described, address: { peerId: toHex(described.member.peerId), peers: peersAddress, api }, forGroups }
 }

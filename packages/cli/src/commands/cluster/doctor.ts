@@ -2,17 +2,17 @@
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { listNodes } from '../../admin/cluster/layout.ts'
+import { listNodes } from '@cipherlog/cluster/layout'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { merged, type Finding } from '../../admin/doctor/finding.ts'
-import type { Probe } from '../../admin/doctor/probe.ts'
-import { exitCodes } from '../../exit-codes.ts'
-import { unlessMissing } from '../../files.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { merged, type Finding } from '@cipherlog/cluster/doctor/finding'
+import type { Probe } from '@cipherlog/cluster/doctor/probe'
+import { exitCodes } from '@cipherlog/common/exit-codes'
+import { unlessMissing } from '@cipherlog/common/files'
 import { style } from '../../terminal/output.ts'
 import { trailHealthText } from '../../terminal/trail-health.ts'
-import { shown } from '../../terminal/shown-path.ts'
-import { liveProfile } from '../../session.ts'
+import { shown } from '@cipherlog/common/shown-path'
+import { liveProfile } from '../../session/session.ts'
 
 export function addDoctor(program: CliCommand): void {
   program
@@ -52,8 +52,8 @@ async function examineCluster(context: Context, probes: Probe[]): Promise<Findin
     context.output.warn(error.message)
     return readProfile(context.directory)
   })
-  const { judge, peerPorts, unasked } = await import('../../admin/doctor/judge.ts')
-  const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
+  const { judge, peerPorts, unasked } = await import('@cipherlog/cluster/doctor/judge')
+  const { findClosedPorts, probe } = await import('@cipherlog/cluster/doctor/probe')
   context.output.progress('Asking the replicas …')
   probes.push(...(await Promise.all(profile.endpoints.map(probe))))
   probes.push(...(await Promise.all(unasked(probes).map(probe))))
@@ -75,11 +75,11 @@ async function examineCluster(context: Context, probes: Probe[]): Promise<Findin
 async function examineLog(context: Context, profile: Profile, probes: readonly Probe[]): Promise<Finding[]> {
   if (probes.every(({ status }) => status === undefined)) return []
   context.output.progress('Verifying the log …')
-  const { judgeKits } = await import('../../admin/kit/key-findings.ts')
-  const { judgeAccess } = await import('../../admin/access-findings.ts')
+  const { judgeKits } = await import('@cipherlog/recovery/kit/key-findings')
+  const { judgeAccess } = await import('@cipherlog/cluster/doctor/access-findings')
   const { judgeCircuits, judgeIndexes } = await import('@cipherlog/client/access')
   const { connectWithMemory, judgeGroupHistories, judgeHistory } =
-    await import('../../admin/doctor/history-findings.ts')
+    await import('@cipherlog/cluster/doctor/history-findings')
   try {
     const log = await connectWithMemory(profile)
     try {
@@ -213,8 +213,8 @@ async function examineFiles(folder: string): Promise<Finding[]> {
 async function examineNode({ output }: Context, folder: string, probes: Probe[]): Promise<Finding[]> {
   const findings = await examineFiles(folder)
   const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
-  const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
-  const { peersAddress } = await import('../../admin/cluster/node-files.ts')
+  const { findClosedPorts, probe } = await import('@cipherlog/cluster/doctor/probe')
+  const { peersAddress } = await import('@cipherlog/cluster/node-files')
   const loaded = await loadConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} }).catch(() => undefined)
   // The wrong setting is among the findings.
   if (loaded === undefined) return findings

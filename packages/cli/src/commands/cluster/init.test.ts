@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path'
 import { expect, vi } from 'vitest'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { movingSteps } from './init.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { shown } from '@cipherlog/common/shown-path'
 
 testUnless(needsUnix('the paths'))('paths are shown as absolute if the working directory is /, as in a service', () => {
   const cwd = vi.spyOn(process, 'cwd').mockReturnValue('/')

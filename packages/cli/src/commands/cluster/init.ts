@@ -2,12 +2,12 @@
 import { isIP } from 'node:net'
 import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
-import { initCluster, initDefaults, modeNames, type InitOptions } from '../../admin/cluster/init-cluster.ts'
-import { hostDirectory } from '../../admin/cluster/layout.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { hostArgument, parseHosts, requireHosts, type Host } from '../../arguments/hosts.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { initCluster, initDefaults, modeNames, type InitOptions } from '../../session/init-cluster.ts'
+import { hostDirectory } from '@cipherlog/cluster/layout'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { hostArgument, parseHosts, requireHosts, type Host } from '@cipherlog/cluster/hosts'
+import { shown } from '@cipherlog/common/shown-path'
 import { table } from '../../terminal/table.ts'
 
 interface InitArguments extends InitOptions {

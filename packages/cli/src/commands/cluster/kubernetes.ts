@@ -1,13 +1,13 @@
 /** `cipherlog kubernetes`: creates, grows and shrinks a cluster that runs from the Helm chart. */
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { initDefaults, modeNames } from '../../admin/cluster/init-cluster.ts'
-import { shown } from '../../terminal/shown-path.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import type { ApproveOptions } from '../../admin/kubernetes/approve.ts'
-import type { Consent } from '../../admin/kubernetes/consent.ts'
-import type { Pods } from '../../admin/kubernetes/pods.ts'
+import { initDefaults, modeNames } from '../../session/init-cluster.ts'
+import { shown } from '@cipherlog/common/shown-path'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import type { ApproveOptions } from '../../kubernetes/approve.ts'
+import type { Consent } from '../../kubernetes/consent.ts'
+import type { Pods } from '../../kubernetes/pods.ts'
 
 interface InitArguments extends Consent {
   readonly name: string
@@ -43,8 +43,8 @@ export function addKubernetes(program: CliCommand): void {
     .option(...yes)
     .handle(async (context, options: ApproveOptions) => {
       const pods = await podsOf(context)
-      await (await import('../../admin/kubernetes/bootstrap.ts')).start(context, pods)
-      await (await import('../../admin/kubernetes/approve.ts')).approve(context, pods, options)
+      await (await import('../../kubernetes/bootstrap.ts')).start(context, pods)
+      await (await import('../../kubernetes/approve.ts')).approve(context, pods, options)
       await equipFollower(context, pods)
     })
 
@@ -54,15 +54,15 @@ export function addKubernetes(program: CliCommand): void {
     .argument('<nodes>', 'the number of pods that stay', integer(1, 64))
     .option(...yes)
     .handle(async (context, count: number, options: Consent) => {
-      await (await import('../../admin/kubernetes/shrink.ts')).shrink(context, await podsOf(context), count, options)
+      await (await import('../../kubernetes/shrink.ts')).shrink(context, await podsOf(context), count, options)
     })
 }
 
 async function init(context: Context, name: string, options: InitArguments): Promise<void> {
   const [{ bootstrap, start }, { kubectl, Pods }, { readRelease, releaseSchema }] = await Promise.all([
-    import('../../admin/kubernetes/bootstrap.ts'),
-    import('../../admin/kubernetes/pods.ts'),
-    import('../../admin/cluster/helm/release.ts'),
+    import('../../kubernetes/bootstrap.ts'),
+    import('../../kubernetes/pods.ts'),
+    import('@cipherlog/cluster/helm/release'),
   ])
   const config = async (...args: string[]): Promise<string> => (await kubectl(['config', ...args])).trim()
   // Both are stored, so that a later change of kubectl's settings cannot redirect a command.
@@ -92,8 +92,8 @@ async function equipFollower({ output }: Context, pods: Pods): Promise<void> {
 
 async function podsOf(context: Context): Promise<Pods> {
   const [{ Pods }, { readRelease }] = await Promise.all([
-    import('../../admin/kubernetes/pods.ts'),
-    import('../../admin/cluster/helm/release.ts'),
+    import('../../kubernetes/pods.ts'),
+    import('@cipherlog/cluster/helm/release'),
   ])
   const release = await readRelease(context.directory)
   if (release !== undefined) return new Pods(release)

@@ -1,9 +1,9 @@
 /** `cipherlog cluster losses` and `accept-loss`: values that the log requires, and of which no node has a copy. */
 import { CipherlogError } from '@cipherlog/core'
 import { costOfCut } from '@cipherlog/format'
-import type { ClusterLosses } from '../../admin/cluster/losses.ts'
-import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
-import type { CliCommand, Context } from '../../context.ts'
+import type { ClusterLosses } from '@cipherlog/cluster/losses'
+import { withAnonymousAdmin } from '../../session/admin-session.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
 
 const shownMax = 20
 
@@ -13,7 +13,7 @@ export function addClusterLosses(cluster: CliCommand): void {
     .description('wait until the nodes have checked their trails, and list the values that they have lost')
     .onClosedPipe('finish')
     .handle(async (context) => {
-      const { findLosses } = await import('../../admin/cluster/losses.ts')
+      const { findLosses } = await import('@cipherlog/cluster/losses')
       const found = await withAnonymousAdmin(context, (admin) => findLosses(admin, progressOf(context)))
       show(context, found)
       if (found.unchecked.length > 0) {
@@ -30,7 +30,7 @@ export function addClusterLosses(cluster: CliCommand): void {
     .argument('<loss...>', 'the names that `cluster losses` prints')
     .option('--force', 'accept them although a node that may have a copy is down or has not finished its check')
     .handle(async (context, names: string[], { force }: { force?: boolean }) => {
-      const { acceptLosses } = await import('../../admin/cluster/losses.ts')
+      const { acceptLosses } = await import('@cipherlog/cluster/losses')
       show(
         context,
         await withAnonymousAdmin(context, (admin) => acceptLosses(admin, names, { force, ...progressOf(context) })),

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Restored } from '../../admin/restore/restore-cluster.ts'
-import type { Context } from '../../context.ts'
+import type { Restored } from '@cipherlog/recovery/restore/restore-cluster'
+import type { Context } from '../../session/context.ts'
 import { showRestored } from './restore-report.ts'
 
 test.each<[Partial<Restored>, boolean]>([

@@ -2,11 +2,11 @@
 import { join } from 'node:path'
 import { applicationMemory } from '@cipherlog/client/cluster-folder'
 import { counted } from '@cipherlog/core'
-import { clusterFiles } from '../../admin/cluster/layout.ts'
-import type { PlanSummary } from '../../admin/rescue/plan-text.ts'
-import type { DryRun, Planned, Restored } from '../../admin/restore/restore-cluster.ts'
-import type { Context } from '../../context.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import type { PlanSummary } from '../../terminal/plan-text.ts'
+import type { DryRun, Planned, Restored } from '@cipherlog/recovery/restore/restore-cluster'
+import type { Context } from '../../session/context.ts'
+import { shown } from '@cipherlog/common/shown-path'
 import { table } from '../../terminal/table.ts'
 
 interface Circumstances {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { exitCodes } from '../../exit-codes.ts'
+import { exitCodes } from '@cipherlog/common/exit-codes'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
 

@@ -4,24 +4,24 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
-import { isOnDemand, withStartLock } from '../../admin/cluster/local/on-demand.ts'
-import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
+import { clusterFiles, listNodes } from '@cipherlog/cluster/layout'
+import { isOnDemand, withStartLock } from '@cipherlog/cluster/local/on-demand'
+import { runningPid } from '@cipherlog/cluster/processes/pid-file'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { generationMax } from '../../admin/restore/generation.ts'
-import type { DryRun, Restored } from '../../admin/restore/restore-cluster.ts'
-import type { SourceFolder } from '../../admin/rescue/sources.ts'
-import { planSummary, reviewPlan, type PlanSummary } from '../../admin/rescue/plan-text.ts'
-import { parseMoment } from '../../arguments/units.ts'
-import { confirm } from '../../terminal/confirm.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { exists } from '../../files.ts'
-import { ignoreInGit } from '../../git-ignore.ts'
-import { hostList, requireHosts } from '../../arguments/hosts.ts'
+import { generationMax } from '@cipherlog/recovery/restore/generation'
+import type { DryRun, Restored } from '@cipherlog/recovery/restore/restore-cluster'
+import type { SourceFolder } from '@cipherlog/recovery/rescue/sources'
+import { planSummary, reviewPlan, type PlanSummary } from '../../terminal/plan-text.ts'
+import { parseMoment } from '@cipherlog/common/units'
+import { confirm } from '../../session/confirm.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { exists } from '@cipherlog/common/files'
+import { ignoreInGit } from '@cipherlog/common/git-ignore'
+import { hostList, requireHosts } from '@cipherlog/cluster/hosts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { hostAlias } from './init.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import { shown } from '@cipherlog/common/shown-path'
 
 export function addRestore(program: CliCommand): void {
   program
@@ -102,10 +102,10 @@ async function restore(
   const { nodes, host, hosts = host, basePort } = options
   // Fails early, before the long audit.
   for (const path of erasures) await access(path)
-  const { dryRun, restoreCluster } = await import('../../admin/restore/restore-cluster.ts')
-  const { sourcesAt } = await import('../../admin/rescue/source-paths.ts')
-  const { allDecrypted, isAnyEncrypted, withSources } = await import('../../admin/restore/opened-sources.ts')
-  const { withOlderSources } = await import('../../admin/restore/older-sources.ts')
+  const { dryRun, restoreCluster } = await import('@cipherlog/recovery/restore/restore-cluster')
+  const { sourcesAt } = await import('@cipherlog/recovery/rescue/source-paths')
+  const { allDecrypted, isAnyEncrypted, withSources } = await import('@cipherlog/recovery/restore/opened-sources')
+  const { withOlderSources } = await import('@cipherlog/recovery/restore/older-sources')
   const passphrase = await context.passphrase()
   const named = await sourcesAt(directory, paths, until)
   const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
@@ -160,7 +160,7 @@ async function restore(
           }),
         ),
     )
-  const { removingScratch } = await import('../../scratch-folders.ts')
+  const { removingScratch } = await import('../../session/scratch-folders.ts')
   const done = await removingScratch([directory, tmpdir()], () =>
     withOlderSources(named, { force, readsEncrypted: identity !== undefined && fast !== true, output }, run),
   )
@@ -180,7 +180,7 @@ async function restore(
 
 /** After `--fast`, the nodes themselves read the backup. */
 async function requireReadableSeed(directory: string, backups: readonly string[]): Promise<void> {
-  const { isEncrypted } = await import('../../admin/backup/decrypted-backup.ts')
+  const { isEncrypted } = await import('@cipherlog/recovery/backup/decrypted-backup')
   const encrypted = backups.find(isEncrypted)
   if (encrypted !== undefined)
     throw new UsageError(
@@ -237,7 +237,7 @@ async function requireSilent({ directory, output }: Context, profile: Profile, i
   if (await exists(join(directory, clusterFiles.release))) {
     return output.warn(`The old pods may still run, so stop your clients until they are deleted. ${loss}`)
   }
-  const { findAnswering } = await import('../../admin/restore/old-replicas.ts')
+  const { findAnswering } = await import('@cipherlog/recovery/restore/old-replicas')
   const endpoints = await findAnswering(profile)
   if (endpoints.length === 0) return
   const found = `Nodes of this cluster still run at ${endpoints.join(', ')}. ${loss}`

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { aborted, problemOf, registerIfNew } from '../../admin/cluster/await-quorum.ts'
+import { aborted, problemOf, registerIfNew } from '../../session/await-quorum.ts'
 import {
   clusterFiles,
   isRestoreUnfinished,
@@ -10,19 +10,19 @@ import {
   nodeFiles,
   nodeNumbered,
   type NodeFiles,
-} from '../../admin/cluster/layout.ts'
-import { stopForUsers, stopIfOnDemand, withStartLock } from '../../admin/cluster/local/on-demand.ts'
-import { logTail, type NodeProcess } from '../../admin/cluster/processes/node-process.ts'
-import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
+} from '@cipherlog/cluster/layout'
+import { stopForUsers, stopIfOnDemand, withStartLock } from '@cipherlog/cluster/local/on-demand'
+import { logTail, type NodeProcess } from '@cipherlog/cluster/processes/node-process'
+import { runningPid } from '@cipherlog/cluster/processes/pid-file'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { startWhatCan, stopNodes } from '../../admin/cluster/processes/run-nodes.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { ignoreInGit } from '../../git-ignore.ts'
+import { startWhatCan, stopNodes } from '@cipherlog/cluster/processes/run-nodes'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { ignoreInGit } from '@cipherlog/common/git-ignore'
 import { table } from '../../terminal/table.ts'
 import { countOf } from './init.ts'
-import { initCluster, initDefaults } from '../../admin/cluster/init-cluster.ts'
-import { shown } from '../../terminal/shown-path.ts'
-import { exists } from '../../files.ts'
+import { initCluster, initDefaults } from '../../session/init-cluster.ts'
+import { shown } from '@cipherlog/common/shown-path'
+import { exists } from '@cipherlog/common/files'
 
 interface UpOptions {
   readonly nodes?: number

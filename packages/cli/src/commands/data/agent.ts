@@ -1,12 +1,12 @@
 /** `cipherlog agent`: offers the log to programs in other languages. */
 import { once } from 'node:events'
 import { join, resolve } from 'node:path'
-import type { Credentials } from '../../services/agent/credentials.ts'
+import type { Credentials } from '@cipherlog/services/agent/credentials'
 import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readText } from '../../files.ts'
-import { liveProfile, sidecarSecret } from '../../session.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText } from '@cipherlog/common/files'
+import { liveProfile, sidecarSecret } from '../../session/session.ts'
 import { printError } from '../../terminal/output.ts'
 import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-columns.ts'
 
@@ -73,10 +73,10 @@ export function addAgent(program: CliCommand): void {
           'With CIPHERLOG_SECRET there is no cluster directory for the socket. Give --socket or --port.',
         )
       const [{ Agent }, { listenOnPort, listenOnSocket }, { MemoryGuard }, { connectorOf }] = await Promise.all([
-        import('../../services/agent/agent.ts'),
-        import('../../services/agent/listen.ts'),
-        import('../../services/agent/memory-guard.ts'),
-        import('../../services/agent/credentials.ts'),
+        import('@cipherlog/services/agent/agent'),
+        import('@cipherlog/services/agent/listen'),
+        import('@cipherlog/services/agent/memory-guard'),
+        import('@cipherlog/services/agent/credentials'),
       ])
       const onError = (error: unknown) => printError(error, output.json, context)
       const credentials = await credentialsOf(context)
@@ -119,7 +119,7 @@ async function viewOf(context: Context, credentials: Credentials, flags: AgentFl
   const { sql: namespaces, sqlFile: file, sqlSchema, sqlExpiryRewrite, sqlTimeout = 10 } = flags
   if (namespaces === undefined) return undefined
   const { output } = context
-  const { ViewProcess } = await import('../../services/agent/sql/view-process.ts')
+  const { ViewProcess } = await import('@cipherlog/services/agent/sql/view-process')
   const schema = sqlSchema === undefined ? undefined : await readText(sqlSchema)
   const { columns, search } = columnOptionsOf(namespaces, flags.sqlColumn, flags.sqlSearch)
   const expiryRewriteMs = sqlExpiryRewrite && sqlExpiryRewrite * 1000

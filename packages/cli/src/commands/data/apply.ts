@@ -4,14 +4,14 @@ import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { counted } from '@cipherlog/core'
-import type { Plan, Schema } from '../../app/index.ts'
-import { noteCluster, refuseUnnamedLocalNode } from '../../chosen-cluster.ts'
+import type { Plan, Schema } from '@cipherlog/app'
+import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
-import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { exitCodes, UsageError } from '../../exit-codes.ts'
-import { readBytes, requireAbsent, writeNew } from '../../files.ts'
-import { withLog } from '../../session.ts'
-import { confirm } from '../../terminal/confirm.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes, requireAbsent, writeNew } from '@cipherlog/common/files'
+import { withLog } from '../../session/session.ts'
+import { confirm } from '../../session/confirm.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 
 interface ApplyFlags {
@@ -50,7 +50,7 @@ export function addApply(program: CliCommand): void {
 }
 
 async function loadSchema(file: string, client: string | undefined): Promise<Schema> {
-  const { checkSchema, grantsOfClient } = await import('../../app/schema/define-schema.ts')
+  const { checkSchema, grantsOfClient } = await import('@cipherlog/app/schema/define-schema')
   await readBytes(file)
   try {
     type Exports = { default?: Schema & Exports; schema?: Schema }
@@ -72,9 +72,9 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   const { output, directory, requestFile } = context
   const { secret: client } = flags
   const { Keyring } = await import('@cipherlog/client')
-  const { applySchema, planSchema } = await import('../../app/index.ts')
-  const { withSetupLock } = await import('../../app/local-cluster.ts')
-  const stored = new (await import('../../app/client-keyrings.ts')).ClientKeyrings(directory, log)
+  const { applySchema, planSchema } = await import('@cipherlog/app')
+  const { withSetupLock } = await import('@cipherlog/app/local-cluster')
+  const stored = new (await import('@cipherlog/app/client-keyrings')).ClientKeyrings(directory, log)
   let keyring = client === undefined ? undefined : ((await stored.find(client)) ?? new Keyring())
   const keyrings = (): Record<string, Keyring> | undefined => keyring && { [client!]: keyring }
 
@@ -115,7 +115,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   warnOfLongSecret(output, secret)
   output.result({ ...result, secret }, secret)
   // The programs of a local node need the keyring for the option `as`.
-  const isKept = existsSync((await import('../../admin/cluster/local/on-demand.ts')).onDemandMarker(directory))
+  const isKept = existsSync((await import('@cipherlog/cluster/local/on-demand')).onDemandMarker(directory))
   output.note(
     `${done} Store the line above as CIPHERLOG_SECRET: it ${isKept ? '' : 'is the only copy of its keys, and '}is not encrypted.`,
   )

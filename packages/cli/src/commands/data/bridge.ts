@@ -2,11 +2,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { formatDuration, parseDuration, parseMoment } from '../../arguments/units.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
-import { withSidecarLog } from '../../session.ts'
-import type { Broker } from '../../services/bridge/nats.ts'
+import { formatDuration, parseDuration, parseMoment } from '@cipherlog/common/units'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { withSidecarLog } from '../../session/session.ts'
+import type { Broker } from '@cipherlog/services/bridge/nats'
 
 /** The pause after a failure, or after another bridge was faster. It grows while no message passes, because an attempt can cost a write. */
 const [pauseMsMin, pauseMsMax] = [1000, 60_000]
@@ -57,7 +57,7 @@ async function bridgeIn(context: Context, name: string, namespace: string, optio
   const since = options.since === undefined ? undefined : new Date(parseMoment(options.since, Date.now()))
   const expiresIn = options.expiresIn === undefined ? undefined : parseDuration(options.expiresIn)
   if (expiresIn === 0) throw new UsageError('--expires-in must be above 0.')
-  const { sealStream } = await import('../../services/bridge/seal-stream.ts')
+  const { sealStream } = await import('@cipherlog/services/bridge/seal-stream')
   const progress = new Progress(context, 'sealed')
   await keepRunning(context, options, progress, async (log, broker, signal) => {
     const stream = await broker.stream(name)
@@ -83,7 +83,7 @@ async function bridgeOut(context: Context, namespace: string, subject: string, o
   const { offsets } = options
   if (offsets === namespace) throw new UsageError('--offsets must name another namespace, or each offset is published.')
   if (/[\s*>]/.test(subject)) throw new UsageError('The subject must have no wildcards and no spaces.')
-  const { feedStream } = await import('../../services/bridge/feed-stream.ts')
+  const { feedStream } = await import('@cipherlog/services/bridge/feed-stream')
   const progress = new Progress(context, 'published')
   await keepRunning(context, options, progress, async (log, broker, signal) => {
     const publisher = await broker.publisher(subject)
@@ -114,7 +114,7 @@ async function keepRunning(
   progress: Progress,
   attempt: (log: Cipherlog, broker: Broker, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const { connectionOptions, withBroker } = await import('../../services/bridge/nats.ts')
+  const { connectionOptions, withBroker } = await import('@cipherlog/services/bridge/nats')
   await connectionOptions(server, context.env)
   await withSidecarLog(context, async (log) => {
     // The first result may be days away.

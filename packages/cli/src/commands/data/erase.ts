@@ -4,16 +4,16 @@ import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
-import { confirm } from '../../terminal/confirm.ts'
-import { listNodes } from '../../admin/cluster/layout.ts'
-import { noteCluster, refuseUnnamedLocalNode } from '../../chosen-cluster.ts'
-import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { parseDuration } from '../../arguments/units.ts'
-import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import { exitCodes, UsageError } from '../../exit-codes.ts'
-import { exists, readText, replaceContent } from '../../files.ts'
+import { confirm } from '../../session/confirm.ts'
+import { listNodes } from '@cipherlog/cluster/layout'
+import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { parseDuration } from '@cipherlog/common/units'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
+import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { exists, readText, replaceContent } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
-import { withLog, withReadOnlyLog } from '../../session.ts'
+import { withLog, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
@@ -83,7 +83,7 @@ export function addErase(program: CliCommand): void {
         })
         return
       }
-      const { blindedOf, parseErasures } = await import('../../admin/restore/erasure-list.ts')
+      const { blindedOf, parseErasures } = await import('@cipherlog/recovery/restore/erasure-list')
       const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
       const one =
         subject === undefined
@@ -238,11 +238,12 @@ function withoutReading(error: unknown): true | undefined {
 
 /** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
-  const { changesInSource, findUnreadTrails, findUnverified } = await import('../../admin/restore/changes-since.ts')
+  const { changesInSource, findUnreadTrails, findUnverified } =
+    await import('@cipherlog/recovery/restore/changes-since')
   const { checkGroups, formatChanges, formatErasures, joinChanges, parseChanges } =
-    await import('../../admin/restore/erasure-list.ts')
-  const { mattersToRestore } = await import('../../admin/restore/revocations/lost-events.ts')
-  const { untilPublished } = await import('../../admin/restore/running-sources.ts')
+    await import('@cipherlog/recovery/restore/erasure-list')
+  const { mattersToRestore } = await import('@cipherlog/recovery/restore/revocations/lost-events')
+  const { untilPublished } = await import('@cipherlog/recovery/restore/running-sources')
   const nodes = from === undefined ? await listNodes(directory) : []
   const folders = from === undefined ? nodes.map((node) => node.dataDirectory) : [resolve(from)]
   if (folders.length === 0)
@@ -276,7 +277,7 @@ async function exportErasures({ directory, output }: Context, file: string, from
     const message = `${file} has ${count} erasures, and may lack the newest, because the nodes do not publish the end of ${behind}. Check \`cipherlog cluster status\`, and export to the same file again.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
-  const { findUnpublishedErasure } = await import('../../admin/restore/unpublished-erasures.ts')
+  const { findUnpublishedErasure } = await import('@cipherlog/recovery/restore/unpublished-erasures')
   const unsearched: string[] = []
   const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir(), (why) => unsearched.push(why))
   if (crashed !== undefined) {

@@ -14,11 +14,11 @@ import {
 } from '@cipherlog/format'
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
-import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { minutesWarning } from '../../arguments/retention.ts'
-import { formatDuration, parseDuration } from '../../arguments/units.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { changeAccess, withAnonymousClient, withOperator } from '../../session.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { minutesWarning } from '@cipherlog/common/retention'
+import { formatDuration, parseDuration } from '@cipherlog/common/units'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { changeAccess, withAnonymousClient, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 
 interface CreateOptions {

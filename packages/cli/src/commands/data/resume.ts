@@ -1,8 +1,8 @@
 /** `cipherlog resume`: resolves a write whose outcome is unknown. */
-import { shortPosition } from '../../arguments/positions.ts'
-import type { CliCommand } from '../../context.ts'
-import { readBytes } from '../../files.ts'
-import { withLog } from '../../session.ts'
+import { shortPosition } from '@cipherlog/common/positions'
+import type { CliCommand } from '../../session/context.ts'
+import { readBytes } from '@cipherlog/common/files'
+import { withLog } from '../../session/session.ts'
 import { write, type WriteOptions } from './write-receipt.ts'
 
 interface ResumeOptions extends WriteOptions {

@@ -1,7 +1,7 @@
 /** The flags that declare the columns of a view, for `cipherlog sql` and for the agent. */
 import type { ColumnType, SqlColumn, SqlOptions } from '@cipherlog/client'
-import { parseExactJson } from '../../arguments/exact-json.ts'
-import { UsageError } from '../../exit-codes.ts'
+import { parseExactJson } from '@cipherlog/common/exact-json'
+import { UsageError } from '@cipherlog/common/exit-codes'
 
 export const columnHelp =
   'TABLE.COLUMN=TYPE: a field as a column of text, integer, real, boolean, date or bytes; add :FIELD if the field has another name; repeatable'

@@ -2,10 +2,10 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { canBeTable, mayRead } from '@cipherlog/client/sql/source'
-import { opensNewValues } from '../../app/plan/needs.ts'
-import type { Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { withReadOnlyLog } from '../../session.ts'
+import { opensNewValues } from '@cipherlog/app/plan/needs'
+import type { Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { withReadOnlyLog } from '../../session/session.ts'
 
 /** Each may be a part of a file, of half a megabyte. */
 const sampledRecords = 8

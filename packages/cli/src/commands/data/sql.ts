@@ -6,13 +6,13 @@ import type { SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/clien
 import { csvCell } from '@cipherlog/client/fields/output'
 import { CipherlogError } from '@cipherlog/core'
 import { collect, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
-import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
-import { longLosses } from '../../arguments/positions.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readText } from '../../files.ts'
+import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
+import { longLosses } from '@cipherlog/common/positions'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText } from '@cipherlog/common/files'
 import { readLines } from '../../import/lines.ts'
-import { withReadOnlyLog } from '../../session.ts'
+import { withReadOnlyLog } from '../../session/session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { forTerminal, printError } from '../../terminal/output.ts'
 import { table } from '../../terminal/table.ts'
@@ -86,7 +86,7 @@ async function runSql(context: Context, query: string | undefined, texts: string
   // A slip is reported before the load, which can take minutes.
   if (query !== undefined) checkQuery(query, parameters)
   const schema = flags.schema === undefined ? undefined : await readText(flags.schema)
-  const { callbacksOf } = await import('../../services/agent/sql/warnings.ts')
+  const { callbacksOf } = await import('@cipherlog/services/agent/sql/warnings')
   const callbacks = callbacksOf(flags, 'Skipped', (message) => output.warn(message))
   await withReadOnlyLog(context, async (log) => {
     output.progress('Loading …')

@@ -2,13 +2,13 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { amount, numbers } from '../../arguments/arguments.ts'
-import { requireMachine } from '../../arguments/lookups.ts'
-import { longPosition, shortPosition } from '../../arguments/positions.ts'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
+import { requireMachine } from '../../session/lookups.ts'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
-import { withLog } from '../../session.ts'
+import { withLog } from '../../session/session.ts'
 import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
 
 interface CellOptions extends WriteOptions {

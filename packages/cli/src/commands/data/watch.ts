@@ -2,12 +2,12 @@
 import type { Cipherlog, WatchEntry } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
-import { isPosition, longLosses, longPosition, shortPosition } from '../../arguments/positions.ts'
-import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { parsePeriod } from '../../arguments/units.ts'
+import { isPosition, longLosses, longPosition, shortPosition } from '@cipherlog/common/positions'
+import type { CliCommand } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { parsePeriod } from '@cipherlog/common/units'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
-import { withReadOnlyLog } from '../../session.ts'
+import { withReadOnlyLog } from '../../session/session.ts'
 import { readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 
 interface RangeOptions {

@@ -1,12 +1,12 @@
 /** Shared by all commands that write: prints the position, and saves the receipt if one was requested. */
 import type { Cipherlog, Done, Receipt } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { shortPosition } from '../../arguments/positions.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { requireWritable, writeNew } from '../../files.ts'
+import { shortPosition } from '@cipherlog/common/positions'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { requireWritable, writeNew } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
-import { withLog } from '../../session.ts'
-import { keepUnanswered } from '../../unanswered.ts'
+import { withLog } from '../../session/session.ts'
+import { keepUnanswered } from '../../session/unanswered.ts'
 
 export interface WriteOptions {
   readonly idempotencyKey?: string

@@ -1,7 +1,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { fromHex, systemClock } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import type { MoveReports } from '../../admin/cluster/members/admin.ts'
+import type { MoveReports } from '@cipherlog/cluster/members/admin'
 import type { Output } from '../../terminal/output.ts'
 import { cancelMove } from './cancel.ts'
 

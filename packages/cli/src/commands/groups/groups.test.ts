@@ -2,7 +2,7 @@ import type { GroupInfo } from '@cipherlog/client/operator'
 import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
-import { groupNamed } from '../../arguments/lookups.ts'
+import { groupNamed } from '../../session/lookups.ts'
 
 test.each([
   [['--members-min', '8'], '"8" is not'],

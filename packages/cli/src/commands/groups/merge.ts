@@ -3,11 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { ClusterAdmin } from '../../admin/cluster/members/admin.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
-import { groupNamed, listGroups } from '../../arguments/lookups.ts'
+import type { ClusterAdmin } from '@cipherlog/cluster/members/admin'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { withAnonymousAdmin } from '../../session/admin-session.ts'
+import { groupNamed, listGroups } from '../../session/lookups.ts'
 
 const mergeMsMax = 60_000
 const pollMs = 250

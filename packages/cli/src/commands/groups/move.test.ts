@@ -1,7 +1,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { fromHex } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import type { ClusterAdmin, MoveReports } from '../../admin/cluster/members/admin.ts'
+import type { ClusterAdmin, MoveReports } from '@cipherlog/cluster/members/admin'
 import type { Output } from '../../terminal/output.ts'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'

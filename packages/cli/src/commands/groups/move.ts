@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
-import type { ClusterAdmin, MoveReports } from '../../admin/cluster/members/admin.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { formatDuration, formatSize } from '../../arguments/units.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { withAnonymousAdmin, showProgress } from '../../admin/cluster/members/admin-session.ts'
-import { groupNamed, listGroups, peerIdNamed } from '../../arguments/lookups.ts'
+import type { ClusterAdmin, MoveReports } from '@cipherlog/cluster/members/admin'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { formatDuration, formatSize } from '@cipherlog/common/units'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { withAnonymousAdmin, showProgress } from '../../session/admin-session.ts'
+import { groupNamed, listGroups, peerIdNamed } from '../../session/lookups.ts'
 
 /**
  * The group's leader decides when a move has stalled, so the command gives up only after this long without a report of
@@ -45,14 +45,13 @@ export function addGroupsMove(groups: CliCommand): void {
       const goes = from === undefined ? undefined : await peerIdNamed(context, from)
       const comes = to === undefined ? undefined : await peerIdNamed(context, to)
       const moved = await withAnonymousAdmin(context, async (admin, log) => {
-        const { forcedWarning, requireMovable, settleGroups } =
-          await import('../../admin/cluster/members/group-safety.ts')
+        const { forcedWarning, requireMovable, settleGroups } = await import('@cipherlog/cluster/members/group-safety')
         const { group, members } = groupNamed(name, await listGroups(log))
         const exchange = { group, comes, goes }
         const session = { log, admin, progress: showProgress(context) }
         // A mistyped peer id is no member either, and the root log refuses it.
         const { registry } = log.view.current
-        const { listedMembers } = await import('../../admin/cluster/members/local-members.ts')
+        const { listedMembers } = await import('@cipherlog/cluster/members/local-members')
         const isKnown = goes === undefined || listedMembers(registry).some(({ peerId }) => toHex(peerId) === goes)
         const isRepeated = isKnown && isCarriedOut(exchange, members)
         if (!isRepeated && !force) await requireMovable(session, exchange)

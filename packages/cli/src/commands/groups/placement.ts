@@ -2,12 +2,12 @@
 import type { GetPlacementResponse, PlacementStep } from '@cipherlog/api'
 import type { PlacementLimits } from '@cipherlog/format'
 import { integer } from '../../arguments/arguments.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { formatDuration, parseDuration } from '../../arguments/units.ts'
-import { withOperator, withReadOnlyLog } from '../../session.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { formatDuration, parseDuration } from '@cipherlog/common/units'
+import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
-import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
-import { groupNamed, listGroups } from '../../arguments/lookups.ts'
+import { withAnonymousAdmin } from '../../session/admin-session.ts'
+import { groupNamed, listGroups } from '../../session/lookups.ts'
 
 const aboutLimits = `
 Without options, the command shows the current limits. They are recorded on the

@@ -12,17 +12,17 @@ import { readProfile } from '@cipherlog/client/profile'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
 import type { LevelTables } from '@cipherlog/storage'
-import type { NodeFiles } from '../../admin/cluster/layout.ts'
-import type { RestorableGroup } from '../../admin/restore/restore-group.ts'
-import { confirm } from '../../terminal/confirm.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { exists, readTrustPolicy, requireWritable, writeNew } from '../../files.ts'
-import { withAnonymousAdmin, showProgress } from '../../admin/cluster/members/admin-session.ts'
-import { anyRegistryAge, withOperator, withReadOnlyLog } from '../../session.ts'
-import { shown } from '../../terminal/shown-path.ts'
+import type { NodeFiles } from '@cipherlog/cluster/layout'
+import type { RestorableGroup } from '@cipherlog/recovery/restore/restore-group'
+import { confirm } from '../../session/confirm.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { exists, readTrustPolicy, requireWritable, writeNew } from '@cipherlog/common/files'
+import { withAnonymousAdmin, showProgress } from '../../session/admin-session.ts'
+import { anyRegistryAge, withOperator, withReadOnlyLog } from '../../session/session.ts'
+import { shown } from '@cipherlog/common/shown-path'
 import { dataOf, whileStopped } from '../cluster/backup.ts'
-import { groupNamed, listGroups, nodeHere } from '../../arguments/lookups.ts'
+import { groupNamed, listGroups, nodeHere } from '../../session/lookups.ts'
 
 const listedMsMax = 30_000
 
@@ -84,7 +84,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
   )
   await withOperator(context, (operator, log) => submitRestore(context, operator, log, operations))
   const next = toHex(group.started.ledger.group)
-  const { settleGroups } = await import('../../admin/cluster/members/group-safety.ts')
+  const { settleGroups } = await import('@cipherlog/cluster/members/group-safety')
   const warnings = await withAnonymousAdmin(context, async (admin, log) => {
     // The replica that answers may not have published the new directory yet.
     await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
@@ -123,7 +123,7 @@ async function prepareOnHost(context: Context, name: string, folder: string, opt
   if (requestFile === undefined) {
     throw new UsageError('With the folder of a node, add --request FILE. Operators submit it once the node runs again.')
   }
-  const { logOf, replicaOf } = await import('../../admin/backup/replicas.ts')
+  const { logOf, replicaOf } = await import('@cipherlog/recovery/backup/replicas')
   const { Operator } = await import('@cipherlog/client/operator')
   const running = await replicaOf(configFile)
   running?.close()
@@ -216,8 +216,8 @@ async function requireNoMajority(
 }
 
 async function backupOf({ backup }: RestoreOptions): Promise<string | undefined> {
-  const { openedBackupAt } = await import('../../admin/backup/decrypted-backup.ts')
-  const { requireOrdinary } = await import('../../admin/backup/require-ordinary.ts')
+  const { openedBackupAt } = await import('@cipherlog/recovery/backup/decrypted-backup')
+  const { requireOrdinary } = await import('@cipherlog/recovery/backup/require-ordinary')
   if (backup === undefined) return undefined
   const folder = await openedBackupAt(resolve(backup))
   await requireOrdinary(
@@ -243,13 +243,13 @@ async function rebuildOnNode(
   const { directory, output } = context
   const { addRestoredGroups, copyOnNode, openBackup } = await import('@cipherlog/server')
   const { withScratchTables } = await import('@cipherlog/storage')
-  const { rebuildGroup } = await import('../../admin/restore/restore-group.ts')
-  const { partlyErasedWarning } = await import('../../admin/restore/erasure-scope.ts')
-  const { erasuresOfGroup } = await import('../../admin/restore/group-erasures.ts')
-  const { withSources } = await import('../../admin/restore/opened-sources.ts')
-  const { endedVersionWarnings } = await import('../../admin/restore/revocations/lost-rewraps.ts')
+  const { rebuildGroup } = await import('@cipherlog/recovery/restore/restore-group')
+  const { partlyErasedWarning } = await import('@cipherlog/recovery/restore/erasure-scope')
+  const { erasuresOfGroup } = await import('@cipherlog/recovery/restore/group-erasures')
+  const { withSources } = await import('@cipherlog/recovery/restore/opened-sources')
+  const { endedVersionWarnings } = await import('@cipherlog/recovery/restore/revocations/lost-rewraps')
   output.progress('Rebuilding the group …')
-  const { removingScratch } = await import('../../scratch-folders.ts')
+  const { removingScratch } = await import('../../session/scratch-folders.ts')
   const rebuild = async (tables: LevelTables) => {
     const rebuilt = await rebuildGroup(lost, entries, {
       copy: backup === undefined ? await copyOnNode(data.dataDir, toHex(lost.group)) : await openBackup(backup),
@@ -309,7 +309,7 @@ async function submitRestore(
     if (indexes?.namespace !== name || indexes.definitions === undefined || indexes.restoredBy <= number) continue
     output.warn(`Lookups in ${name} fail until you run \`cipherlog indexes check ${name} --repair\`.`)
   }
-  const { rewrapWarnings } = await import('../../admin/restore/revocations/lost-rewraps.ts')
+  const { rewrapWarnings } = await import('@cipherlog/recovery/restore/revocations/lost-rewraps')
   for (const warning of rewrapWarnings(registry)) output.warn(warning)
 }
 

@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { requireContributions } from '@cipherlog/format/own-circuit'
 import type { CeremonyState } from '@cipherlog/prover'
-import { readText, replaceContent } from '../../files.ts'
+import { readText, replaceContent } from '@cipherlog/common/files'
 
 export interface RecordedContribution {
   readonly hash: string

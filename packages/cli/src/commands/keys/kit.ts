@@ -4,11 +4,11 @@ import { readProfile } from '@cipherlog/client/profile'
 import type { KitGap } from '@cipherlog/client/recovery-kit'
 import { equalBytes, toHex } from '@cipherlog/core'
 import type { RecoveryKit } from '@cipherlog/format/recovery-kit'
-import { shown } from '../../terminal/shown-path.ts'
-import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { exitCodes, UsageError } from '../../exit-codes.ts'
-import { exists, readText, readTrustPolicy, requireWritable } from '../../files.ts'
-import { changeAccess, withAnonymousClient } from '../../session.ts'
+import { shown } from '@cipherlog/common/shown-path'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { exists, readText, readTrustPolicy, requireWritable } from '@cipherlog/common/files'
+import { changeAccess, withAnonymousClient } from '../../session/session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 
 interface KitOptions {
@@ -67,7 +67,7 @@ function kitPassphrase(context: Context, kit: string, file: string | undefined, 
 async function create(context: Context, file: string, options: KitOptions): Promise<void> {
   const { identity, kitPassphraseFile, force = false } = options
   const profile = await readProfile(context.directory)
-  const { openKit, requireCluster, writeKit } = await import('../../admin/kit/kit-file.ts')
+  const { openKit, requireCluster, writeKit } = await import('@cipherlog/recovery/kit/kit-file')
   const { Keyring } = await import('@cipherlog/client')
   const { isExternalKey } = await import('@cipherlog/crypto/signature')
   const isNew = !(await exists(file))
@@ -113,14 +113,14 @@ async function create(context: Context, file: string, options: KitOptions): Prom
 }
 
 async function identitiesIn(file: string): Promise<string[]> {
-  const { decrypterWith } = await import('../../admin/backup/age-keys.ts')
+  const { decrypterWith } = await import('@cipherlog/recovery/backup/age-keys')
   await decrypterWith(file)
   return (await readText(file)).split(/\s+/).filter((word) => word.startsWith('AGE-SECRET-KEY-'))
 }
 
 async function check(context: Context, file: string, { kitPassphraseFile }: KitOptions): Promise<void> {
   const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
-  const { openKit, requireCluster } = await import('../../admin/kit/kit-file.ts')
+  const { openKit, requireCluster } = await import('@cipherlog/recovery/kit/kit-file')
   const { Keyring } = await import('@cipherlog/client')
   const { checkRecoveryKit } = await import('@cipherlog/client/recovery-kit')
   const { encodeTrustPolicy } = await import('@cipherlog/registry')
@@ -166,8 +166,8 @@ async function recover(
   if (passphraseFiles.length > 1 && passphraseFiles.length !== files.length) {
     throw new UsageError('Give --kit-passphrase-file once, or once for each kit.')
   }
-  const { identityFile, readKit, recoverDirectory, requireCluster } = await import('../../admin/kit/kit-file.ts')
-  const { requireEmpty } = await import('../../admin/cluster/create-cluster.ts')
+  const { identityFile, readKit, recoverDirectory, requireCluster } = await import('@cipherlog/recovery/kit/kit-file')
+  const { requireEmpty } = await import('@cipherlog/cluster/create-cluster')
   await requireEmpty(directory)
   const kits: RecoveryKit[] = []
   // A pipe can be read only once.

@@ -1,8 +1,8 @@
 /** Sessions for commands about one keyset, which the user names as `keysetNamed` describes. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import type { Context } from '../../context.ts'
-import { changeAccess, withLog, withSidecarLog } from '../../session.ts'
+import type { Context } from '../../session/context.ts'
+import { changeAccess, withLog, withSidecarLog } from '../../session/session.ts'
 
 export const keysetHelp = "a namespace that uses the keyset, or the keyset's label, id or id prefix"
 

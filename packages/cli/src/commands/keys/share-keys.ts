@@ -3,10 +3,10 @@ import { resolve } from 'node:path'
 import { readProfile } from '@cipherlog/client/profile'
 import { withLock } from '@cipherlog/client/lock'
 import { toHex } from '@cipherlog/core'
-import type { CliCommand, Context } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { readPassphrase } from '../../terminal/passphrase.ts'
-import { lockFile } from '../../session.ts'
+import { lockFile } from '../../session/session.ts'
 import { keysetHelp, withKeyset } from './named-keyset.ts'
 
 const aboutSharing = `

@@ -2,10 +2,10 @@
 import type { TrusteesProgress } from '@cipherlog/client/operator'
 import { RefusedError, toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { clientNamed } from '../../arguments/lookups.ts'
-import type { CliCommand, Context } from '../../context.ts'
-import { readText, replaceContent, requireAbsent, writeNew } from '../../files.ts'
-import { withAnonymousClient, withLog, withOperator } from '../../session.ts'
+import { clientNamed } from '../../session/lookups.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { readText, replaceContent, requireAbsent, writeNew } from '@cipherlog/common/files'
+import { withAnonymousClient, withLog, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 
 interface BeginOptions {

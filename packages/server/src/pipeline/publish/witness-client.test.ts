@@ -1,4 +1,4 @@
-import { Witness, type WitnessStore } from '@cipherlog/cli/witness'
+import { Witness, type WitnessStore } from '@cipherlog/services/witness'
 import { silentLogger, toHex, utf8 } from '@cipherlog/core'
 import { assembleNote } from '@cipherlog/merkle/tree'
 import {

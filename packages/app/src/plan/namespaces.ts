@@ -1,0 +1,144 @@
+/** Plans namespaces, their retention and their indexes. A cluster that has them all loads no code of the operator. */
+import type { Cipherlog } from '@cipherlog/client'
+import type { IndexReport } from '@cipherlog/client/operator'
+import { requireSame, shapeOf } from '@cipherlog/client/schema'
+import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
+import { indexesSince } from '@cipherlog/registry'
+import { minutesWarning } from '@cipherlog/common/retention'
+import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
+import { impossible, type Task, type Tasks } from './step.ts'
+
+const importAccess = () => import('@cipherlog/client/access')
+
+export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, plan: Tasks): Promise<void> {
+  const { wanted, keep } = declared
+  const target = wanted.name
+  const existing = log.view.current.registry.namespace(target)
+  try {
+    if (existing === undefined) return void plan.steps.push(await planCreation(log, declared))
+    requireSame(existing, { ...wanted, retention: existing.retention })
+    const [before, after] = [existing.retention?.keepMs, wanted.retention?.keepMs]
+    if (before === after) return
+    if (keep === undefined) return void plan.undeclared.push({ kind: 'retention', target })
+    await (await importAccess()).checkNewNamespace(log, wanted)
+    const isShorter = (after ?? Infinity) < (before ?? Infinity)
+    plan.steps.push({
+      action: 'set-retention',
+      target,
+      risk: isShorter ? 'destructive' : 'safe',
+      message: `Change the retention of ${target} from ${retentionText(before)} to ${retentionText(after)}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
+      warning: minutesWarning(target, declared.machine, keep),
+      run: (operator, options) => operator.setRetention(target, after, options),
+    })
+  } catch (error) {
+    plan.steps.push(impossible(existing ? 'change-namespace' : 'create-namespace', target, error))
+  }
+}
+
+const retentionText = (keepMs: number | undefined): string =>
+  keepMs === undefined ? 'all' : keepMs === 0 ? 'newest' : spellDuration(keepMs)
+
+async function planCreation(
+  log: Cipherlog,
+  { machine, wanted, keep = 'all', ordered }: CheckedNamespace,
+): Promise<Task> {
+  const step = { action: 'create-namespace', target: wanted.name } as const
+  if (machine === 'poll') {
+    return {
+      ...step,
+      risk: 'manual',
+      message: `Create the poll ${wanted.name} with \`cipherlog polls create\`, once its trustees have made a key.`,
+    }
+  }
+  await (await importAccess()).checkNewNamespace(log, wanted)
+  return {
+    ...step,
+    risk: 'safe',
+    message: `Create the ${machine} namespace ${wanted.name}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
+    eventsMax: 3,
+    warning: minutesWarning(wanted.name, machine, keep),
+    run: (operator, options) => operator.ensureNamespace(wanted, options),
+  }
+}
+
+/** @throws CipherlogError `ERR_KEY_MISSING`, `ERR_POLICY_READ` if the client cannot read the definitions of the indexes. */
+export async function planIndexes(
+  log: Cipherlog,
+  schema: CheckedSchema,
+  namespace: string,
+  plan: Tasks,
+): Promise<void> {
+  const { registry } = log.view.current
+  const { indexes = {} } = schema.namespaces.get(namespace)!
+  // All partitions have the same indexes, and a schema may demand that a handle names one.
+  const present =
+    registry.indexesOf(namespace)?.definitions === undefined
+      ? []
+      : await log.kv(namespace, { partition: 'any' }).indexes()
+  for (const name of new Set(present.map((index) => index.name))) {
+    if (!Object.hasOwn(indexes, name)) plan.undeclared.push({ kind: 'index', target: `${namespace}:${name}` })
+  }
+  for (const [name, index] of Object.entries(indexes)) {
+    const step = { target: `${namespace}:${name}`, indexed: namespace }
+    const what = `index ${name} of ${namespace}`
+    const named = present.filter((each) => each.name === name)
+    const isDefined = named.some((each) => shapeOf(each) === shapeOf(index))
+    const isReady = named.some(({ ready }) => ready)
+    if (isDefined && isReady) continue
+    if (registry.rulesVersion < indexesSince) {
+      const message = `The ${what} needs newer rules; run \`cipherlog cluster rules ${indexesSince}\`.`
+      plan.steps.push({ ...step, action: 'create-index', risk: 'impossible', message })
+      continue
+    }
+    // Duplicates can arrive after the drop, so even a scan before it could not promise that either index can be built again.
+    if (isReady && index.unique) {
+      const message = `The ${what} has other fields or options. A unique index cannot replace it, because one duplicate would leave you with neither. Declare the new index under another name. If no program uses the old one, you can instead run \`cipherlog indexes drop ${namespace} ${name}\`.`
+      plan.steps.push({ ...step, action: 'create-index', risk: 'impossible', message })
+      continue
+    }
+    if (named.length > 0 && !isDefined) {
+      const duplicates = named.some(({ unique }) => unique) ? ' Once dropped, it no longer refuses duplicates.' : ''
+      plan.steps.push({
+        ...step,
+        action: 'drop-index',
+        risk: 'destructive',
+        message: `Drop the ${what}, which has other fields or options. Its lookups fail until it is built again, and programs that declare the old index can no longer start.${duplicates}`,
+        run: (operator, options) => operator.dropIndex(namespace, name, options),
+      })
+    }
+    // The declared writers are readers by then.
+    const lockedOut = (isDefined ? [] : (await importAccess()).lockedOutByIndex(log, namespace))
+      .filter(({ label = '' }) => !schema.clients.has(label))
+      .map(({ id, label }) => label ?? toHex(id))
+    const lockOutWriters = lockedOut.length > 0
+    const hindered = isDefined ? [] : plan.steps.filter(({ writesUnopened }) => writesUnopened?.includes(namespace))
+    const wait = hindered
+      .map(({ target }) => ` ${target} must open the older records to keep it, so take that manual step.`)
+      .join('')
+    const loss = lockOutWriters
+      ? ` These clients cannot read there, and so can no longer write: ${lockedOut.join(', ')}.`
+      : ''
+    plan.steps.push({
+      ...step,
+      action: 'create-index',
+      risk: lockOutWriters || wait !== '' ? 'destructive' : 'safe',
+      message: `${isDefined ? 'Finish' : 'Create'} the ${index.unique ? 'unique ' : ''}${what}, on ${index.fields.join(', ')}${index.ignoreCase ? ', ignoring letter case' : ''}.${loss}${wait}`,
+      eventsMax: isDefined ? 0 : 1,
+      run: (operator, { signal }) =>
+        operator.createIndex(namespace, name, { ...index, lockOutWriters, signal }).catch(async (error: unknown) => {
+          if (isDefined || !(error instanceof CipherlogError) || error.code !== 'ERR_NOT_UNIQUE') throw error
+          // The unfinished index would refuse writes, even after it has left the schema again.
+          await operator.dropIndex(namespace, name, { signal })
+          throw droppedAgain(what, error)
+        }),
+    })
+  }
+}
+
+/** The error of `createIndex` says that the index stays and refuses duplicates, which the drop has made untrue. */
+function droppedAgain(what: string, { code, details }: CipherlogError): CipherlogError {
+  const [duplicate] = details['duplicates'] as IndexReport['duplicates']
+  const names = duplicate!.names.map((each) => JSON.stringify(each)).join(' and ')
+  const message = `Records such as ${names} break the unique ${what}. It was dropped again, so nothing refuses further duplicates. Change or delete these records, and apply the schema again to take the remaining steps.`
+  return new CipherlogError(code, message, { details })
+}

@@ -1,0 +1,48 @@
+/**
+ * Grants on the command line: `orders:put,delete`. `orders/*` stands for everything below `orders`, but not for
+ * `orders` itself.
+ */
+import type { Cipherlog } from '@cipherlog/client'
+import type { Grant } from '@cipherlog/format'
+import { builtInOperations, pollOperations, usualOperations } from '@cipherlog/format/grant-operations'
+import type { Context } from '../../session/context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { withAnonymousClient } from '../../session/session.ts'
+
+const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'transact', 'erase', ...pollOperations]
+
+/** @throws UsageError `ERR_USAGE`. Without operations, all of the built-in machines are granted. */
+export function parseGrant(text: string): Grant {
+  const [pattern, operations, ...rest] = text.split(':')
+  const chosen = operations?.split(',') ?? usualOperations
+  const isWellFormed = chosen.every((name) => /^[a-z][a-z0-9-]{0,31}$/.test(name))
+  if (!/^(\*|[a-z0-9][a-z0-9._/-]*(\/\*)?)$/.test(pattern!) || rest.length > 0 || !isWellFormed) {
+    throw new UsageError(
+      `${JSON.stringify(text)} is not a grant; write it like orders:put,delete, or * for everything.`,
+    )
+  }
+  // A writer of sealed values also needs the envelope of their key.
+  const sealed = chosen.some((operation) => !writesNoEnvelope.includes(operation))
+  return { namespaces: pattern!, operations: [...new Set(sealed ? ['envelope', ...chosen] : chosen)] }
+}
+
+export const isForPolls = ({ operations }: Grant): boolean => operations.some((name) => pollOperations.includes(name))
+
+const isBuiltIn = ({ operations }: Grant): boolean => operations.every((name) => builtInOperations.includes(name))
+
+/** Refuses a misspelt operation, because the useless grant would stay on the log. @throws UsageError `ERR_USAGE` */
+export async function requireOperations(grants: readonly Grant[], { view }: Pick<Cipherlog, 'view'>): Promise<void> {
+  const { unknownOperations } = await import('@cipherlog/client/access')
+  const [misspelt] = unknownOperations(view.current.registry, grants)
+  if (misspelt !== undefined) throw new UsageError(misspelt.message)
+}
+
+/** Checked before a command asks for a passphrase. */
+export async function checkGrants(context: Context, grants: readonly Grant[]): Promise<void> {
+  if (!grants.every(isBuiltIn)) await withAnonymousClient(context, (log) => requireOperations(grants, log))
+}
+
+/** For an option that may be repeated. */
+export function collectGrants(text: string, before: readonly Grant[] = []): Grant[] {
+  return [...before, parseGrant(text)]
+}

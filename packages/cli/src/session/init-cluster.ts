@@ -1,0 +1,84 @@
+/** Creates a cluster for `init`, `up` and `kubernetes init`. It loads the SDK only when it is called. */
+import type { Profile } from '@cipherlog/client/profile'
+import { modes } from '@cipherlog/format'
+import { oneOf } from '../arguments/arguments.ts'
+import type { Host } from '@cipherlog/cluster/hosts'
+import type { Context } from './context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { shown } from '@cipherlog/common/shown-path'
+import type { Founder } from '@cipherlog/cluster/create-cluster'
+
+export interface InitOptions {
+  readonly name: string
+  readonly nodes: number
+  /** 0: any free ports. */
+  readonly basePort: number
+  readonly mode: string
+  readonly token?: string
+  /** Default: the newest. */
+  readonly rules?: number
+  /** File with outside witnesses. */
+  readonly witnesses?: string
+  /** The replicas, if their hosts have made their keys. */
+  readonly founders?: readonly Founder[]
+}
+
+export const modeNames = Object.keys(modes) as (keyof typeof modes)[]
+
+export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'development' }
+
+/**
+ * Creates the cluster and prints the facts that its owner should know.
+ * @param hosts - one for each replica; default: this machine.
+ */
+export async function initCluster(context: Context, options: InitOptions, hosts?: readonly Host[]): Promise<Profile> {
+  const mode = oneOf(options.mode, modeNames, 'mode')
+  const { isClusterName } = await import('@cipherlog/merkle/verify')
+  if (!isClusterName(options.name)) {
+    throw new UsageError(
+      `${JSON.stringify(options.name)} is not a name such as example.com/ledger: lower case, digits, dots, dashes, slashes.`,
+    )
+  }
+  const { name, basePort, rules } = options
+  const { rescueRules, rulesVersionMax } = await import('@cipherlog/registry')
+  if (rules !== undefined && rules > rulesVersionMax)
+    throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
+  if (rules === rescueRules)
+    throw new UsageError(`Only a rescue leads to rules ${rules}. For older clients, use --rules 5.`)
+  const passphrase = await context.passphrase(true)
+  const { createCluster } = await import('@cipherlog/cluster/create-cluster')
+  const profile = await createCluster(context.directory, {
+    name,
+    nodes: hosts?.length ?? options.nodes,
+    passphrase,
+    mode,
+    basePort,
+    token: options.token,
+    founders: options.founders,
+    ...(rules === undefined ? {} : { rulesVersion: rules }),
+    ...(hosts === undefined ? {} : { hosts }),
+  })
+  const { output } = context
+  if (mode === 'production' && rules !== undefined && rules < (await import('@cipherlog/registry')).rangeProofsSince) {
+    output.note('Counters need proving keys from a ceremony: see `cipherlog ceremony --help`.')
+  }
+  // A development cluster is often thrown away, so it gets only a hint.
+  output[mode === 'production' ? 'warn' : 'note'](
+    `${shown(profile.keyringFile)} holds the only copy of the cluster's keys. Once the cluster runs, make a recovery kit with \`cipherlog kit create FILE\`, and keep it offline.`,
+  )
+  if (options.witnesses !== undefined) {
+    const { useWitnesses } = await import('@cipherlog/cluster/witnesses')
+    await useWitnesses(context.directory, options.witnesses)
+    output.note(
+      'Give each witness what `cipherlog audit policy` prints, before `cipherlog up`: nobody can write without them.',
+    )
+    return profile
+  }
+  output.note(
+    'No outside witness is configured, so a party that runs all nodes could show a different history to a new client.',
+  )
+  output.note(
+    "Keep receipts and checkpoints out of that party's reach; `cipherlog audit verify --earlier` checks a trail against a checkpoint.",
+  )
+  return profile
+}

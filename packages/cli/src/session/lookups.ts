@@ -1,0 +1,87 @@
+/** Finds clients, namespaces, nodes and groups by what a person types: an id, a label or a node number. */
+import type { Cipherlog } from '@cipherlog/client'
+import type { GroupInfo } from '@cipherlog/client/operator'
+import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
+import { id, integer } from '../arguments/arguments.ts'
+import type { Context } from './context.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { withAnonymousClient } from './session.ts'
+import { nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
+
+/**
+ * @param orRevoked - if no active client has the label, finds the one that was revoked last.
+ * @throws CipherlogError `ERR_REGISTRY_UNKNOWN`; UsageError if several clients have the label
+ */
+export async function clientNamed(context: Context, text: string, orRevoked = false): Promise<Uint8Array> {
+  if (/^[0-9a-fA-F]{32}$/.test(text)) return id(text, 'client')
+  const clients = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
+  const named = namedLike(
+    clients.filter(({ revoked }) => revoked === undefined),
+    text,
+    ({ label }) => label,
+  )
+  if (named.length > 1) {
+    const ids = named.map((client) => toHex(client.id)).join(', ')
+    throw new UsageError(`${named.length} clients have the label ${text}; name one by its id: ${ids}.`)
+  }
+  if (named.length === 0) {
+    const [last] = namedLike(clients, text, ({ label }) => label).sort((a, b) => b.revoked!.number - a.revoked!.number)
+    if (orRevoked && last !== undefined) return last.id
+    throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `No active client has the label ${text}; see \`clients list\`.`)
+  }
+  return named[0]!.id
+}
+
+const usageOf: Readonly<Record<string, (namespace: string) => string>> = {
+  kv: (name) => `Read it with \`cipherlog get ${name} NAME\`, and write with \`cipherlog put\`.`,
+  log: (name) => `Read it with \`cipherlog log --namespace ${name}\`, and write with \`cipherlog append\`.`,
+  counter: (name) => `Read it with \`cipherlog read ${name}\`, and write with \`cipherlog add ${name} 1999\`.`,
+  poll: (name) => `Vote with \`cipherlog polls vote ${name}\`, and see \`cipherlog polls result ${name}\`.`,
+  vector: (name) => `Read it with \`cipherlog read ${name}\`, and write with \`cipherlog add ${name} '[1,2,3]'\`.`,
+}
+
+/**
+ * The SDK refuses a namespace of another type too, but its advice is about handles, not commands.
+ * @throws PolicyError `ERR_POLICY_NAMESPACE`
+ */
+export function requireMachine({ view }: Cipherlog, name: string, wanted: string): void {
+  const { machine = wanted } = view.current.registry.namespace(name) ?? {}
+  const usage = machine === wanted ? undefined : usageOf[machine]?.(name)
+  if (usage === undefined) return
+  throw new PolicyError('ERR_POLICY_NAMESPACE', `The namespace ${name} is a ${machine}, not a ${wanted}. ${usage}`)
+}
+
+const isPeerId = (name: string): boolean => /^[0-9a-f]{32}$/.test(name)
+
+/** The files of a node here. */
+export function nodeHere({ directory }: Context, name: string): Promise<NodeFiles> {
+  if (isPeerId(name)) {
+    throw new UsageError(
+      `Name a local node by its number, or give --member if ${name} runs on another host. If its keys are lost too, remove the node and add another.`,
+    )
+  }
+  return nodeNumbered(directory, integer(1, 99)(name))
+}
+
+export async function peerIdNamed(context: Context, name: string): Promise<string> {
+  if (isPeerId(name)) return name
+  const { peerIdOf } = await import('@cipherlog/cluster/node-files')
+  return peerIdOf(await nodeHere(context, name))
+}
+
+/** The serving group whose id begins with `name`. */
+export function groupNamed(name: string, groups: readonly GroupInfo[]): GroupInfo {
+  // An unset variable of a script would otherwise name the only group.
+  if (name === '') throw new UsageError('The id of the group is empty; `cipherlog cluster groups` lists the ids.')
+  const named = groups.filter(
+    ({ group, successors }) => group.startsWith(name.toLowerCase()) && successors.length === 0,
+  )
+  if (named.length === 1) return named[0]!
+  const which = named.length === 0 ? 'No group that serves data has' : 'Several groups have'
+  throw new UsageError(`${which} an id that begins with ${name}; \`cipherlog cluster groups\` lists them.`)
+}
+
+/** All groups, also those that have ended. The operator's part of the SDK is loaded only now. */
+export async function listGroups(log: Cipherlog): Promise<GroupInfo[]> {
+  return (await import('@cipherlog/client/operator')).listGroups(log)
+}

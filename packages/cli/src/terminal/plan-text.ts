@@ -1,0 +1,74 @@
+/** Shows the plan of a rescue, and refuses one with gaps. */
+import type { RescuePlan } from '@cipherlog/audit/rescue'
+import { CipherlogError, counted } from '@cipherlog/core'
+import type { Output } from './output.ts'
+import { table } from './table.ts'
+
+const timeText = (ms: number): string => new Date(ms).toISOString()
+
+export type PlanSummary = ReturnType<typeof planSummary>
+
+/** The plan for `--json`. */
+export function planSummary({ logs, covers, added, gaps, lostValues, holes, rescue }: RescuePlan) {
+  const current = logs.filter(({ isOlder }) => !isOlder)
+  return {
+    logs: current.map(({ checkpoint: _, isOlder: __, ...log }) => log),
+    covers,
+    added,
+    gaps,
+    lostValues,
+    holes,
+    rules: rescue?.rules,
+  }
+}
+
+/**
+ * @param accepted - the gaps that the operator has accepted before, or `all`.
+ * @throws CipherlogError `ERR_BACKUP_GAPS`
+ */
+export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | readonly string[]): void {
+  const { logs, covers, added, gaps, lostValues, holes, rules } = planSummary(plan)
+  const lostIn = (origin: string): number =>
+    lostValues.filter((value) => value.origin === origin).length +
+    holes.filter(({ position }) => position.startsWith(`${origin}#`)).length
+  const rows = logs
+    .filter(({ serves }, i) => serves || i === 0)
+    .map(({ origin, group, source = 'none', time, held, cosigned, lost }, i) => [
+      i === 0 ? 'root log' : group,
+      source,
+      timeText(time),
+      ...[held, held - cosigned, lost + lostIn(origin)].map(String),
+    ])
+  output.progress(undefined)
+  output.note(table(['log', 'source', 'complete until', 'leaves', 'not cosigned', 'known to be lost'], rows))
+  output.note(`The backup covers the time from ${timeText(covers.from)} to ${timeText(covers.to)}.`)
+  if (added.keyEvents + added.transactions > 0) {
+    output.note(
+      `The restore takes ${counted(added.keyEvents, 'key event')} from groups, and finishes ${counted(added.transactions, 'transaction')}.`,
+    )
+  }
+  for (const [i, { group, base }] of logs.entries()) {
+    if (base === undefined) continue
+    const log = i === 0 ? 'The root log' : `Group ${group}`
+    output.note(`${log} begins at a base of ${base.size} leaves, signed by ${base.signers.join(', ')}.`)
+  }
+  if (logs.some(({ base }) => base?.signers.length === 1))
+    output.warn(
+      'A base is signed by a lone node. If its host also wrote the backup, that host alone can have falsified the state.',
+    )
+  if (rules !== undefined)
+    output.note(
+      `The restored cluster follows rules ${rules}, so its nodes, clients and auditors need Cipherlog ${rules === 6 ? '0.3.0' : '0.5.0'} or newer.`,
+    )
+  if (accepted !== 'all' && gaps.some((gap) => !accepted.includes(gap))) {
+    const message = `The data cannot be made whole. ${gaps.join(' ')} Use a further node or another backup, or accept the loss with --force.`
+    throw new CipherlogError('ERR_BACKUP_GAPS', message, { details: { gaps } })
+  }
+  for (const gap of gaps) output.warn(gap)
+  if (holes.length > 0)
+    output.warn(
+      'Audits, proven readers and views stop at a lost value until you give them its position with --accept-loss.',
+    )
+  if (plan.rescue?.hasGaps !== undefined)
+    output.warn('After the restore, no index answers until you run `cipherlog indexes check NAMESPACE --repair`.')
+}

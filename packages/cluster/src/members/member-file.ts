@@ -1,0 +1,51 @@
+/** The output of `cipherlog-node member`: the public values with which operators list a replica. */
+import { CipherlogError, fromHex } from '@cipherlog/core'
+import type { CosignerMember } from '@cipherlog/format'
+import { z } from 'zod'
+import { readText } from '@cipherlog/common/files'
+import type { NewMember } from './change-members.ts'
+
+const hex = (bytes: number) =>
+  z
+    .string()
+    .regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `expected ${bytes} bytes as hex`)
+    .transform((text) => fromHex(text))
+const keysSchema = z.strictObject({
+  peerId: hex(16),
+  tlsKey: hex(32),
+  logKey: hex(32),
+  cosignerKey: hex(32),
+  answerKey: hex(32),
+})
+const memberSchema = keysSchema.extend({ answerPossession: hex(64) })
+
+export type DescribedMember = Pick<NewMember, 'member' | 'answerPossession'>
+
+/** @throws CipherlogError `ERR_FILE` */
+export async function readMemberFile(file: string): Promise<DescribedMember> {
+  return parseMember(await readText(file), file)
+}
+
+/** @param source - names the text in errors. @throws CipherlogError `ERR_FILE` */
+export function parseMember(text: string, source: string): DescribedMember {
+  const { answerPossession, ...member } = parse(memberSchema, text, source)
+  return { member, answerPossession }
+}
+
+/** As {@link parseMember}, for the output that names no cluster. */
+export const parseKeys = (text: string, source: string): CosignerMember => parse(keysSchema, text, source)
+
+function parse<T>(schema: z.ZodType<T>, text: string, source: string): T {
+  const parsed = schema.safeParse(parseJson(text, source))
+  if (parsed.success) return parsed.data
+  const issue = parsed.error.issues[0]!
+  throw new CipherlogError('ERR_FILE', `${source}: ${issue.path.join('.') || 'the file'}: ${issue.message}.`)
+}
+
+function parseJson(text: string, source: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch (cause) {
+    throw new CipherlogError('ERR_FILE', `${source} is not what \`cipherlog-node member\` prints.`, { cause })
+  }
+}

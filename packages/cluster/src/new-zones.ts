@@ -1,0 +1,20 @@
+/** The zones of a new cluster's replicas, which wait in a file for the first `up`. */
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Operator } from '@cipherlog/client/operator'
+import { fromHex } from '@cipherlog/core'
+import { readText } from '@cipherlog/common/files'
+import { clusterFiles } from './layout.ts'
+
+const zonesFile = (directory: string): string => join(directory, clusterFiles.zones)
+
+export const hasNewZones = (directory: string): boolean => existsSync(zonesFile(directory))
+
+/** Records the zones of a new cluster's replicas on the log, once. */
+export async function setNewZones(directory: string, operator: Pick<Operator, 'setZone'>): Promise<void> {
+  if (!hasNewZones(directory)) return
+  const zones = JSON.parse(await readText(zonesFile(directory))) as Readonly<Record<string, string>>
+  for (const [peerId, zone] of Object.entries(zones)) await operator.setZone(fromHex(peerId), zone)
+  await rm(zonesFile(directory))
+}

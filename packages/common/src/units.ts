@@ -1,0 +1,78 @@
+/**
+ * Durations (`60s`), times (`2026-12-24T18:00`, or `2h` for two hours ago) and sizes (`10GB`) on the command line.
+ * Times are in UTC unless they name an offset. Size units are powers of 1000.
+ */
+import { durationMs, unitMs } from '@cipherlog/core'
+import { UsageError } from './exit-codes.ts'
+
+/** One year: longer than any duration in the formats. */
+const durationMsMax = 31_536_000_000
+
+/** Milliseconds. @throws UsageError `ERR_USAGE`, also above 365 days. */
+export function parseDuration(text: string): number {
+  const ms = durationMs(text)
+  if (ms === undefined) throw new UsageError(`${JSON.stringify(text)} is not a duration; write it like 60s, 5m or 2h.`)
+  if (ms > durationMsMax)
+    throw new UsageError(`${text} is longer than 365 days, the longest duration that a log accepts.`)
+  return ms
+}
+
+/** The coarsest exact unit: 90000 → `90s`. */
+export function formatDuration(ms: number): string {
+  for (const unit of ['d', 'h', 'm', 's']) {
+    const size = unitMs[unit]!
+    if (ms >= size && ms % size === 0) return `${ms / size}${unit}`
+  }
+  return `${ms}ms`
+}
+
+const dateAndTime =
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?:(:\d\d)(?:[.,](\d{1,9}))?)? ?(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?)?)?$/i
+
+/**
+ * Milliseconds since 1970.
+ * @param now - the current time, for relative times.
+ * @throws UsageError `ERR_USAGE`
+ */
+export function parseMoment(text: string, now: number): number {
+  if (/^\d{1,12}[a-z]/.test(text)) {
+    const parts = text.replace(/ ago$/, '').split(/(?<=[a-z]) ?(?=\d)/)
+    return now - parts.reduce((sum, part) => sum + parseDuration(part), 0)
+  }
+  const [, date, time = '00:00', seconds = ':00', fraction = '', hours = '+00', minutes = '00'] =
+    dateAndTime.exec(text) ?? []
+  const ms = Date.parse(`${date}T${time}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${hours}:${minutes}`)
+  // JavaScript takes 30 February for 2 March.
+  const isDay = date !== undefined && new Date(`${date}T00:00Z`).toJSON()?.startsWith(date) === true
+  if (isDay && !Number.isNaN(ms)) return ms
+  throw new UsageError(`${JSON.stringify(text)} is not a time; write it like 2026-12-24, 2026-12-24T18:00 or 2h (ago).`)
+}
+
+const units = ['B', 'KB', 'MB', 'GB', 'TB'] as const
+
+/** Bytes. @throws UsageError `ERR_USAGE` */
+export function parseSize(text: string): number {
+  const [, digits, unit = ''] = /^(\d{1,12}(?:\.\d{1,3})?) ?([KMGT]?B)?$/i.exec(text) ?? []
+  const power = unit === '' ? 0 : units.indexOf(unit.toUpperCase() as (typeof units)[number])
+  const bytes = Math.round(Number(digits) * 1000 ** power)
+  if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes
+  throw new UsageError(`${JSON.stringify(text)} is not a size; write it like 10GB or 500MB.`)
+}
+
+/** Such as `5.6 MB`. */
+export function formatSize(bytes: number): string {
+  const power = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3))
+  const value = bytes / 1000 ** power
+  return `${power === 0 || value >= 100 ? Math.floor(value) : Math.floor(value * 10) / 10} ${units[power]}`
+}
+
+/** The two ends of a range of time, as {@link parseMoment} reads them. @throws UsageError if the range holds no time. */
+export function parsePeriod(start: string | undefined, end: string | undefined, now: number) {
+  const [since, until] = [start, end].map((text) => (text === undefined ? undefined : parseMoment(text, now)))
+  if (since === undefined || until === undefined || since < until) return { since, until }
+  // A program that polls can ask twice within one second.
+  if (since === until && end!.includes(':')) return { since, until }
+  throw new UsageError(
+    `The range since ${start} until ${end} holds no time. Give a later end: a range until a date ends before that day, and a duration counts back from now.`,
+  )
+}

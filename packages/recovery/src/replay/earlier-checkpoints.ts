@@ -1,0 +1,26 @@
+/** Reads the files of `--earlier`: the checkpoints that an audited trail must extend. */
+import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import type { TrustPolicy } from '@cipherlog/format'
+import { readBytes } from '@cipherlog/common/files'
+
+export async function readEarlier(files: readonly string[], trustPolicy: TrustPolicy): Promise<EarlierCheckpoint[]> {
+  return (await Promise.all(files.map((file) => readCheckpoints(file, trustPolicy)))).flat()
+}
+
+async function readCheckpoints(file: string, trustPolicy: TrustPolicy): Promise<EarlierCheckpoint[]> {
+  const { disclosureBytesMax } = await import('@cipherlog/format/disclosure')
+  const { checkpointsIn } = await import('@cipherlog/client/verify/earlier')
+  const { reportBytesMax } = await import('@cipherlog/client/verify/report-file')
+  const bytes = await readBytes(file, Math.max(disclosureBytesMax, reportBytesMax))
+  try {
+    return checkpointsIn(bytes, trustPolicy)
+  } catch (cause) {
+    if (errorCode(cause) !== 'ERR_FILE') throw cause
+    throw new CipherlogError(
+      'ERR_FILE',
+      (cause as Error).message.replace('The file', () => file),
+      { cause },
+    )
+  }
+}

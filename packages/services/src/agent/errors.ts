@@ -1,0 +1,84 @@
+/** The errors of the agent as HTTP answers (docs/reference/agent.md "Errors"). */
+import { CipherlogError } from '@cipherlog/core'
+import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { OutOfRoom } from './memory-guard.ts'
+
+/** The agent cannot use a request, and has sent nothing to the cluster. */
+export class RequestError extends CipherlogError {
+  override readonly name = 'RequestError'
+  readonly status: number
+  readonly headers: Readonly<Record<string, string>>
+
+  constructor(status: number, message: string, headers: Readonly<Record<string, string>> = {}) {
+    super('ERR_AGENT_REQUEST', message)
+    this.status = status
+    this.headers = headers
+  }
+}
+
+/** A restored cluster has a new generation, and its nodes have new keys. */
+export const afterRestore: ReadonlySet<unknown> = new Set(['ERR_POLICY_GENERATION', 'ERR_POLICY_ENDPOINT'])
+
+const statusOfCode: Readonly<Record<string, number>> = {
+  ERR_SQL: 400,
+  ERR_KEY_MISSING: 403,
+  ERR_POLICY_CLIENT: 403,
+  ERR_POLICY_GRANT: 403,
+  ERR_POLICY_READ: 403,
+  ERR_POLICY_REVOKED: 403,
+  ERR_NOT_FOUND: 404,
+  ERR_POLICY_NAMESPACE: 404,
+  ERR_INDEX_UNKNOWN: 404,
+  ERR_FILE_ABANDONED: 409,
+  ERR_FILE_GONE: 409,
+  ERR_NOT_UNIQUE: 409,
+  ERR_TRANSACTION_CONFLICT: 409,
+  ERR_REJECTED_CHANGED: 412,
+  ERR_TOO_LARGE: 413,
+  ERR_CLOSED: 503,
+  ERR_INDEX_NOT_READY: 503,
+  ERR_KEY_UNPROVEN: 503,
+  ERR_POLICY_ENDPOINT: 503,
+  ERR_POLICY_GENERATION: 503,
+  ERR_OUTCOME_UNKNOWN: 504,
+}
+
+export interface Failure {
+  readonly status: number
+  readonly headers: Readonly<Record<string, string>>
+  readonly error: Pick<CipherlogError, 'code' | 'message' | 'details'>
+}
+
+export function failureOf(thrown: unknown): Failure {
+  if (thrown instanceof OutOfRoom) return failureOf(new CipherlogError('ERR_BUSY', thrown.message))
+  const cause = isWrongArgument(thrown) ? new RequestError(400, asSentence(thrown.message)) : thrown
+  if (!(cause instanceof CipherlogError)) {
+    const message = 'The agent has an internal error, which it has printed. Report it.'
+    return { status: 500, headers: {}, error: { code: 'ERR_INTERNAL', message, details: {} } }
+  }
+  const { code, details } = cause
+  const message = code === 'ERR_OUTCOME_UNKNOWN' && details['committed'] !== true ? outcomeUnknown : cause.message
+  const error = { code, message, details }
+  return cause instanceof RequestError
+    ? { status: cause.status, headers: cause.headers, error }
+    : { status: statusOf(cause), headers: {}, error }
+}
+
+/** The SDK's advice is about methods of its error. */
+const outcomeUnknown =
+  'The write was sent and no replica has answered, so it may have been applied. Repeat it only with the same Idempotency-Key or condition.'
+
+const isWrongArgument = (error: unknown): error is Error =>
+  error instanceof RangeError || error instanceof TypeError || error instanceof UsageError
+
+/** The name of an option at the start, such as `expiresIn`, keeps its case. */
+const asSentence = (text: string): string =>
+  text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/\.?$/, '.')
+
+function statusOf(error: CipherlogError): number {
+  if (Object.hasOwn(statusOfCode, error.code)) return statusOfCode[error.code]!
+  if (error.code.startsWith('ERR_VERIFY_')) return 502
+  const exitCode = exitCodeOf(error)
+  if (exitCode === exitCodes.unavailable) return 503
+  return exitCode === exitCodes.internal || exitCode === exitCodes.config ? 500 : 422
+}

@@ -1,0 +1,302 @@
+/** The agent's calls on `kv` namespaces. */
+import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value, Warning } from '@cipherlog/client'
+import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
+import { z } from 'zod'
+import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
+import { parseLookupValue, type LookupType } from '@cipherlog/common/lookup-values'
+import { RequestError } from './errors.ts'
+import {
+  answerTo,
+  anyValue,
+  callQuery,
+  fieldsOf,
+  flag,
+  position,
+  problemAfterWrite,
+  route,
+  valueFields,
+  wholeNumber,
+  writeQuery,
+  written,
+  writtenOf,
+  type Answer,
+  type Call,
+} from './route.ts'
+
+export const partition = z.string().optional().describe('The partition, such as a tenant.')
+export const tags = z.record(z.string(), z.string()).optional().describe('Up to four tags of an appended record.')
+export const confirmed = flag.describe('With `true`, a quorum of replicas must sign the answer.')
+const early = z
+  .enum(['quorum'])
+  .optional()
+  .describe('With `quorum`, a new value does not wait for its checkpoint: a quorum of replicas signs it instead.')
+export const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
+export const subject = z.string().optional().describe('The person or thing that the value is about, for its erasure.')
+
+export function conditionOf({ headers }: Pick<Call<unknown, unknown>, 'headers'>): NameWriteOptions {
+  const { 'if-match': match, 'if-none-match': noneMatch, 'idempotency-key': idempotencyKey } = headers
+  if (noneMatch !== undefined && (noneMatch !== '*' || match !== undefined))
+    throw new RequestError(400, 'If-None-Match takes only *, and cannot be combined with If-Match.')
+  if (noneMatch !== undefined) return { idempotencyKey, ifAbsent: true }
+  // To the SDK, `ifPosition: undefined` is a condition too.
+  return match === undefined ? { idempotencyKey } : { idempotencyKey, ifPosition: positionIn(match) }
+}
+
+/** A position, or the ETag that quotes it. Any other text would fail as a condition forever. */
+function positionIn(text: string): string {
+  const bare = text.replace(/^"(.*)"$/, '$1')
+  if (/^[^\s"]+#(0|[1-9]\d*)\.(0|[1-9]\d*)$/.test(bare)) return bare
+  throw new RequestError(
+    400,
+    `${JSON.stringify(text.slice(0, 300))} is not a position; send the ETag of a read or a write.`,
+  )
+}
+
+/** A page ends once its JSON has this length. */
+const pageLengthMax = 4 * 2 ** 20
+/** Each list holds an answer of a node before it opens the values, so further lists wait. */
+const lists = new Semaphore(2)
+
+export const paging = {
+  after: z.string().optional().describe('The `next` of the previous page.'),
+  limit: wholeNumber(10_000).describe(
+    'The number of entries, at most 10,000. Default: 256. A page also ends after 4 MiB.',
+  ),
+}
+
+export const cursorWarnings = z
+  .array(z.strictObject({ code: z.string(), message: z.string() }))
+  .optional()
+  .describe('Present if `after` is from another namespace or partition.')
+
+const page = z.strictObject({
+  entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
+  next: z.string().optional().describe('Absent on the last page.'),
+})
+
+const entryOfValue = ({ name, value, position }: Listed): Value => ({ name, ...fieldsOf(value), position })
+
+export function pageOf<T extends Pick<Listed, 'cursor'>>(
+  start: (onWarning: (warning: Warning) => void) => AsyncIterable<T>,
+  limit: number,
+  entryOf: (listed: T) => Value,
+): Promise<Answer> {
+  return lists.take(async (): Promise<Answer> => {
+    const entries: Value[] = []
+    let length = 0
+    const warned: { warnings?: Value[] } = {}
+    for await (const listed of start(({ code, message }) => void (warned.warnings = [{ code, message }]))) {
+      entries.push(entryOf(listed))
+      length += toStrictJson(entries.at(-1)!).length
+      if (entries.length === limit || length >= pageLengthMax)
+        return { json: { entries, next: listed.cursor, ...warned } }
+    }
+    return { json: { entries, ...warned } }
+  })
+}
+
+const get = route({
+  id: 'get',
+  method: 'GET',
+  path: '/v1/kv/{namespace}/{name}',
+  summary: 'Read the newest value of a name',
+  query: z.strictObject({ partition, confirmed, early, ...callQuery }),
+  answer: anyValue,
+  async handle({ log, namespace, name, query: { partition, ...options } }) {
+    const read = await log.kv(namespace, { partition }).get(name, options)
+    if (read !== undefined) return { value: read.value, position: read.position }
+    throw new CipherlogError('ERR_NOT_FOUND', `Nothing is stored under ${JSON.stringify(name)} in ${namespace}.`)
+  },
+})
+
+const put = route({
+  id: 'put',
+  method: 'PUT',
+  path: get.path,
+  summary: 'Store a value under a name',
+  query: z.strictObject({ partition, subject, expiresIn, ...writeQuery }),
+  headers: ['if-match', 'if-none-match', 'idempotency-key'],
+  body: anyValue,
+  answer: written,
+  handle(call) {
+    const { log, namespace, name, query, body } = call
+    const { partition, subject, expiresIn, timeoutMs } = query
+    const options = { subject, expiresIn, timeoutMs, ...conditionOf(call) }
+    return answerTo(log.kv(namespace, { partition }).put(name, body, options), query)
+  },
+})
+
+const remove = route({
+  id: 'delete',
+  method: 'DELETE',
+  path: get.path,
+  summary: 'Delete a name, and keep its history',
+  query: z.strictObject({ partition, subject, ...writeQuery }),
+  headers: ['if-match', 'idempotency-key'],
+  answer: written,
+  handle(call) {
+    const { log, namespace, name, query } = call
+    const { partition, subject, timeoutMs } = query
+    const options = { subject, timeoutMs, ...conditionOf(call) }
+    return answerTo(log.kv(namespace, { partition }).delete(name, options), query)
+  },
+})
+
+const list = route({
+  id: 'list',
+  method: 'GET',
+  path: '/v1/kv/{namespace}',
+  summary: 'Read a page of names and values',
+  query: z.strictObject({
+    partition,
+    prefix: z.string().optional().describe('Only names that begin with this text.'),
+    from: z.string().optional().describe('In an ordered namespace: the first name.'),
+    to: z.string().optional().describe('In an ordered namespace: the name before which the list ends.'),
+    ...paging,
+    confirmed,
+    early,
+    ...callQuery,
+  }),
+  answer: page.extend({ warnings: cursorWarnings }),
+  handle: ({
+    log,
+    namespace,
+    query: { partition, limit = 256, prefix, from, to, after, confirmed, early, timeoutMs },
+  }) =>
+    pageOf(
+      (onWarning) =>
+        log
+          .kv(namespace, { partition })
+          .list({ limit, prefix, from, to, after, confirmed, early, timeoutMs, onWarning }),
+      limit,
+      entryOfValue,
+    ),
+})
+
+const find = route({
+  id: 'find',
+  method: 'GET',
+  path: '/v1/indexes/{namespace}/{name}',
+  summary: 'Read a page of the records that have a value in an index',
+  query: z
+    .strictObject({
+      value: z.string().optional().describe('The text to look for.'),
+      json: z
+        .string()
+        .optional()
+        .describe('Instead of `value`: a number, a boolean, or a list with a value for each field, as JSON.'),
+      type: z
+        .string()
+        .transform((text) => text.split(','))
+        .pipe(z.array(z.enum(['json', 'date', 'bytes'])))
+        .optional()
+        .describe(
+          'For each value, separated by commas: `date` (ISO 8601), `bytes` (hex), or `json`, which leaves it as it is.',
+        ),
+      partition,
+      ...paging,
+      confirmed,
+      ...callQuery,
+    })
+    .refine(({ value, json }) => (value === undefined) !== (json === undefined), 'expected either value or json'),
+  answer: page,
+  handle({ log, namespace, name, query: { value, json, type, partition, limit = 256, after, confirmed, timeoutMs } }) {
+    const given = value ?? parseExactJson(json!, 'json, ')
+    if (given === undefined) throw new RequestError(400, 'The parameter json is not JSON. Send text as value.')
+    const wanted = type === undefined ? given : withTypes([given].flat(), type)
+    return pageOf(
+      () => log.kv(namespace, { partition }).find(name, wanted as LookupValue, { limit, after, confirmed, timeoutMs }),
+      limit,
+      entryOfValue,
+    )
+  },
+})
+
+function withTypes(values: readonly unknown[], types: readonly LookupType[]): unknown[] {
+  if (values.length !== types.length) throw new RequestError(400, 'The parameter type needs one type for each value.')
+  return values.map((value, i) => {
+    const type = types[i]!
+    if (type === 'json') return value
+    if (typeof value !== 'string') throw new RequestError(400, `A value of the type ${type} must be text.`)
+    return parseLookupValue(value, type)
+  })
+}
+
+const named = { namespace: z.string(), partition, name: z.string() }
+const hasOneValue = [
+  (write: object) => 'value' in write !== 'bytes' in write,
+  'expected either value or bytes',
+] as const
+const transactionBody = z.strictObject({
+  conditions: z
+    .array(
+      z.strictObject({
+        ...named,
+        position: position.nullable().describe('A position or an ETag. Null: the name has no value.'),
+      }),
+    )
+    .max(256)
+    .default([]),
+  writes: z
+    .array(
+      z.discriminatedUnion('op', [
+        z.strictObject({ op: z.literal('put'), ...named, ...valueFields, subject, expiresIn }).refine(...hasOneValue),
+        z.strictObject({ op: z.literal('delete'), ...named, subject }),
+        z
+          .strictObject({ op: z.literal('append'), namespace: z.string(), partition, tags, ...valueFields, subject })
+          .refine(...hasOneValue),
+      ]),
+    )
+    .max(256),
+})
+
+async function run(tx: Transaction, log: Cipherlog, { conditions, writes }: z.infer<typeof transactionBody>) {
+  const kvOf = ({ namespace, partition }: z.infer<z.ZodObject<typeof named>>) => log.kv(namespace, { partition })
+  const expected = conditions.map(({ position }) => (position === null ? undefined : positionIn(position)))
+  const reads = await Promise.all(conditions.map((condition) => tx.get(kvOf(condition), condition.name)))
+  const failed = expected.findIndex((position, i) => position !== reads[i]?.position)
+  if (failed !== -1) {
+    throw new CipherlogError(
+      'ERR_REJECTED_CHANGED',
+      `The condition on ${JSON.stringify(conditions[failed]!.name)} does not hold, so nothing was written. Read the name again.`,
+      { details: { condition: failed } },
+    )
+  }
+  for (const write of writes) {
+    const { namespace, partition, subject } = write
+    if (write.op === 'delete') tx.delete(kvOf(write), write.name, { subject })
+    else {
+      const value = write.bytes === undefined ? write.value! : fromBase64(write.bytes)
+      if (write.op === 'append') tx.append(log.log(namespace, { partition }), value, { subject, tags: write.tags })
+      else tx.put(kvOf(write), write.name, value, { subject, expiresIn: write.expiresIn })
+    }
+  }
+}
+
+const transaction = route({
+  id: 'transaction',
+  method: 'POST',
+  path: '/v1/transactions',
+  summary: 'Apply all writes if all conditions hold, and otherwise none',
+  query: z.strictObject(writeQuery),
+  body: transactionBody,
+  answer: z.strictObject({
+    writes: z
+      .array(written)
+      .optional()
+      .describe('One for each written name, in the order of their first writes, and then one for each append.'),
+    problem: z.string().optional().describe('The code of the error that kept `writes` out. All writes are applied.'),
+  }),
+  async handle({ log, query, body }): Promise<Answer> {
+    const { timeoutMs } = query
+    const done = await log.transaction((tx) => run(tx, log, body), { timeoutMs })
+    try {
+      const writes = await done.writes({ timeoutMs })
+      return { json: { writes: await Promise.all(writes.map((each) => writtenOf(each, query))) } }
+    } catch (error) {
+      return { json: { problem: problemAfterWrite(error) } }
+    }
+  },
+})
+
+export const valueRoutes = [get, put, remove, list, find, transaction]

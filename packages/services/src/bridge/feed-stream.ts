@@ -1,0 +1,69 @@
+/**
+ * Publishes the applied commands of a namespace to a stream, at least once.
+ *
+ * Invariant: the next entry is requested only after the broker has acknowledged the last one, so the stored offset never passes
+ * an entry that the stream lacks.
+ */
+import type { Cipherlog } from '@cipherlog/client'
+import { utf8 } from '@cipherlog/core'
+import { toJson } from '@cipherlog/common/printable-json'
+
+export interface Publisher {
+  readonly subject: string
+  /** The name of the stream, and when it was created. */
+  readonly identity: string
+  readonly dataBytesMax: number
+  /** Resolves once the stream has stored the message under this subject, now or earlier. */
+  publish(id: string, data: Uint8Array): Promise<void>
+}
+
+export interface FeedOptions {
+  readonly namespace: string
+  /** The `kv` namespace that stores the offset. */
+  readonly offsets: string
+  readonly signal: AbortSignal
+  /** @param problem - the error code, if the message has no value. */
+  readonly onPublished: (position: string, problem: string | undefined) => void
+  readonly onWarning: (message: string) => void
+}
+
+/** Runs until the signal aborts. @throws as the publisher and `log.consume`. */
+export async function feedStream(log: Cipherlog, publisher: Publisher, options: FeedOptions): Promise<void> {
+  const { namespace, offsets, signal, onPublished } = options
+  const consumer = `bridge ${namespace} ${publisher.subject}`
+  await noteStream(log, consumer, publisher, options)
+  // A publication that is given up throws, so a stop need not repeat a finished one.
+  for await (const entry of log.consume(consumer, { namespace, offsets, signal, finishOnAbort: true })) {
+    if (entry.verdictName !== 'applied') continue
+    const { position, logTime, client, op, partition, tags, name, value, transaction } = entry
+    const head = { position, logTime, client, namespace, op, transaction }
+    let { problem } = entry
+    let data = utf8(toJson({ ...head, partition, tags, name, value, problem }))
+    if (data.length > publisher.dataBytesMax) {
+      // Nobody can remove an entry from the log, so stopping here would end the feed for good.
+      problem = 'ERR_BRIDGE_MESSAGE'
+      data = utf8(toJson({ ...head, problem }))
+    }
+    await publisher.publish(position, data)
+    onPublished(position, problem)
+  }
+}
+
+/** The name of the offset does not contain the stream, so another stream would silently get only the newer entries. */
+async function noteStream(
+  log: Cipherlog,
+  consumer: string,
+  { identity }: Publisher,
+  options: FeedOptions,
+): Promise<void> {
+  const { offsets, signal, onWarning } = options
+  const [kv, name] = [log.kv<string>(offsets), `stream of ${consumer}`]
+  const before = (await kv.get(name, { signal }))?.value
+  if (before === identity) return
+  if (before !== undefined) {
+    onWarning(
+      `Earlier entries went to stream ${before}, and this is ${identity}. It gets only the newer ones. To publish all entries again, name a new namespace with --offsets.`,
+    )
+  }
+  await kv.put(name, identity, { signal })
+}
