@@ -4,7 +4,8 @@ import type { ClusterAdmin } from '@cipherlog/cluster/members/admin'
 import type { Progress } from '@cipherlog/cluster/members/change-members'
 import type { Context } from './context.ts'
 import { progressBar } from '../terminal/progress-bar.ts'
-import { anyRegistryAge, bestEffort, withAnonymousClient, withLog, withReadOnlyLog } from './session.ts'
+import { bestEffort, withAnonymousClient, withLog, withReadOnlyLog } from './session.ts'
+import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 import { listNodes } from '@cipherlog/cluster/layout'
 
 /**

@@ -69,18 +69,6 @@ export async function peerIdNamed(context: Context, name: string): Promise<strin
   return peerIdOf(await nodeHere(context, name))
 }
 
-/** The serving group whose id begins with `name`. */
-export function groupNamed(name: string, groups: readonly GroupInfo[]): GroupInfo {
-  // An unset variable of a script would otherwise name the only group.
-  if (name === '') throw new UsageError('The id of the group is empty; `cipherlog cluster groups` lists the ids.')
-  const named = groups.filter(
-    ({ group, successors }) => group.startsWith(name.toLowerCase()) && successors.length === 0,
-  )
-  if (named.length === 1) return named[0]!
-  const which = named.length === 0 ? 'No group that serves data has' : 'Several groups have'
-  throw new UsageError(`${which} an id that begins with ${name}; \`cipherlog cluster groups\` lists them.`)
-}
-
 /** All groups, also those that have ended. The operator's part of the SDK is loaded only now. */
 export async function listGroups(log: Cipherlog): Promise<GroupInfo[]> {
   return (await import('@cipherlog/client/operator')).listGroups(log)

@@ -13,6 +13,7 @@ import { CommandEnded, type Context } from './context.ts'
 import { asUsageError } from '@cipherlog/common/exit-codes'
 import { writeNew } from '@cipherlog/common/files'
 import { warnOnce } from '../terminal/output.ts'
+import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 
 /** The command that writes the client's memory holds this lock. */
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')
@@ -142,9 +143,6 @@ export async function withSidecarLog<T>(
   if (secret === undefined) return withFolder(context, use)
   return using(await (await import('@cipherlog/client')).Cipherlog.fromSecret(secret), use)
 }
-
-/** For commands that must connect although nothing is being published. */
-export const anyRegistryAge = { registryMaxAgeMs: 100 * 365 * 86_400_000 } as const
 
 /** A cluster without quorum has an old checkpoint. Its status must still be shown, and soon. */
 export const bestEffort: GuestOptions = { ...anyRegistryAge, readMsMax: 3_000, withoutWitnesses: true }

@@ -4,6 +4,7 @@ import type { CosignerMember } from '@cipherlog/format'
 import { z } from 'zod'
 import { readText } from '@cipherlog/common/files'
 import type { NewMember } from './change-members.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 
 const hex = (bytes: number) =>
   z
@@ -47,5 +48,22 @@ function parseJson(text: string, source: string): unknown {
     return JSON.parse(text)
   } catch (cause) {
     throw new CipherlogError('ERR_FILE', `${source} is not what \`cipherlog-node member\` prints.`, { cause })
+  }
+}
+
+/** The addresses are checked before they are written to the log, because the other replicas will use them. */
+export async function requireReachable(peers: string, api: string): Promise<void> {
+  const { isWildcard, parseAddress } = await import('@cipherlog/server')
+  const address = parseAddress(peers)
+  if (address === undefined || address.port === 0 || isWildcard(address.host)) {
+    throw new UsageError(
+      `--peers-address ${peers} is not an address that other replicas can connect to; give host:port, such as 10.0.0.4:7444.`,
+    )
+  }
+  const url = URL.canParse(api) ? new URL(api) : undefined
+  if (url?.protocol !== 'https:' || isWildcard(url.hostname.replace(/^\[|\]$/g, ''))) {
+    throw new UsageError(
+      `--api ${api} is not a URL that clients can connect to; give https://host:port, such as https://10.0.0.4:7443.`,
+    )
   }
 }

@@ -18,7 +18,6 @@ import { acceptedByQuorum, acceptedWarning } from '@cipherlog/recovery/backup/lo
 import type { Spared } from '@cipherlog/recovery/backup/kept-backups'
 import type { BackupPoint } from '@cipherlog/recovery/backup/backup-barrier'
 import { listNodes, nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
-import { runsOnDemand, stopForUsers } from '@cipherlog/cluster/local/on-demand'
 import { runningPid } from '@cipherlog/cluster/processes/pid-file'
 import { reviewPlan } from '../../terminal/plan-text.ts'
 import { readProfile } from '@cipherlog/client/profile'
@@ -29,6 +28,7 @@ import type { StoreOptions } from '@cipherlog/recovery/replay/kept-store'
 import { progressBar, showSteps } from '../../terminal/progress-bar.ts'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { shown } from '@cipherlog/common/shown-path'
+import { whileStopped } from '@cipherlog/cluster/processes/while-stopped'
 
 interface BackupOptions {
   readonly node?: readonly string[]
@@ -563,19 +563,6 @@ async function test(
     'ERR_KEY_MISSING',
     'The backup is complete, but this keyring cannot read all of it. Use the copy of the keyring that made the missing versions, and back that one up. If they are lost for good, rotate the key and retire them with `cipherlog keys retire`.',
   )
-}
-
-/** Runs `work` while a node is stopped, and starts the node again if it ran. */
-export async function whileStopped<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
-  const { startNodes, startOnDemand } = await import('@cipherlog/cluster/processes/run-nodes')
-  const pid = node && (await runningPid(node))
-  const isOnDemand = pid !== undefined && (await runsOnDemand(pid))
-  const ran = node !== undefined && (await stopForUsers(node))
-  try {
-    return await work()
-  } finally {
-    if (ran) await (isOnDemand ? startOnDemand(node) : startNodes([node], { detached: true }))
-  }
 }
 
 /** Paths and identity of a node, from its configuration. */

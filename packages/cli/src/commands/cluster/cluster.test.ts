@@ -1,16 +1,6 @@
-import { expect, test, vi } from 'vitest'
-import type { ClusterStatus } from '@cipherlog/cluster/members/admin'
+import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
-import { transfer } from './cluster.ts'
-
-test('transfer() does nothing if the target is already the leader', async () => {
-  const status = () => Promise.resolve({ role: 'leader', peerId: 'a' } as ClusterStatus)
-  const transferLeadership = vi.fn((to = 'b') => Promise.resolve(to))
-  expect(await transfer({ status, transferLeadership }, 'a')).toEqual({ leaderId: 'a', before: true })
-  expect(transferLeadership).not.toHaveBeenCalled()
-  expect(await transfer({ status, transferLeadership }, undefined)).toEqual({ leaderId: 'b', before: false })
-})
 
 test.each([
   ['0.0.0.0:7544', 'https://10.0.0.4:7443', '--peers-address 0.0.0.0:7544'],

@@ -1,7 +1,7 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
 import { toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import type { ClusterAdmin, ClusterStatus } from '@cipherlog/cluster/members/admin'
+import type { ClusterStatus } from '@cipherlog/cluster/members/admin'
 import type { NewMember } from '@cipherlog/cluster/members/change-members'
 import type { AddedNode } from '@cipherlog/cluster/members/local-members'
 import type { NodeAddress } from '@cipherlog/cluster/node-files'
@@ -20,6 +20,7 @@ import { movingSteps } from './init.ts'
 import { shown } from '@cipherlog/common/shown-path'
 import { nodeHere, peerIdNamed } from '../../session/lookups.ts'
 import { addClusterLosses } from './losses.ts'
+import { transfer } from '@cipherlog/cluster/members/transfer'
 
 /** A replica on another machine: its host, or the output of `cipherlog-node member` there and its addresses. */
 interface RemoteOptions {
@@ -172,16 +173,6 @@ function showAdded({ output }: Context, node: AddedNode, instead?: string): void
   for (const warning of node.warnings ?? []) output.note(warning)
 }
 
-/** @returns the new leader, and whether it is the old one although another was requested. */
-export async function transfer(
-  admin: Pick<ClusterAdmin, 'status' | 'transferLeadership'>,
-  to: string | undefined,
-): Promise<{ leaderId: string; before: boolean }> {
-  const { role, peerId } = await admin.status()
-  if (role === 'leader' && peerId === to) return { leaderId: peerId, before: true }
-  return { leaderId: await admin.transferLeadership(to), before: false }
-}
-
 function remote(command: CliCommand): CliCommand {
   return command
     .option(
@@ -203,27 +194,10 @@ async function readMember(options: RemoteOptions): Promise<NewMember | undefined
   if (peersAddress === undefined || api === undefined) {
     throw new UsageError('--member needs --peers-address and --api: the others must know where the replica listens.')
   }
+  const { readMemberFile, requireReachable } = await import('@cipherlog/cluster/members/member-file')
   await requireReachable(peersAddress, api)
-  const { readMemberFile } = await import('@cipherlog/cluster/members/member-file')
   const described = await readMemberFile(file)
   return { ...described, address: { peerId: toHex(described.member.peerId), peers: peersAddress, api }, forGroups }
-}
-
-/** The addresses are checked before they are written to the log, because the other replicas will use them. */
-async function requireReachable(peers: string, api: string): Promise<void> {
-  const { isWildcard, parseAddress } = await import('@cipherlog/server')
-  const address = parseAddress(peers)
-  if (address === undefined || address.port === 0 || isWildcard(address.host)) {
-    throw new UsageError(
-      `--peers-address ${peers} is not an address that other replicas can connect to; give host:port, such as 10.0.0.4:7444.`,
-    )
-  }
-  const url = URL.canParse(api) ? new URL(api) : undefined
-  if (url?.protocol !== 'https:' || isWildcard(url.hostname.replace(/^\[|\]$/g, ''))) {
-    throw new UsageError(
-      `--api ${api} is not a URL that clients can connect to; give https://host:port, such as https://10.0.0.4:7443.`,
-    )
-  }
 }
 
 const partOf = ({ votes }: AddedNode): string =>

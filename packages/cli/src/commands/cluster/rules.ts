@@ -1,9 +1,8 @@
 /** `cipherlog cluster rules`: shows or raises the version of the rules that the log follows. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { AppliedEvent, Operator } from '@cipherlog/client/operator'
-import { RefusedError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { readStatus, type ReplicaRow } from '@cipherlog/cluster/members/replica-rows'
+import { readStatus, requireKnown } from '@cipherlog/cluster/members/replica-rows'
 import { withAdmin } from '../../session/admin-session.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -97,23 +96,4 @@ function raise(operator: Operator, rulesVersion: number): Promise<AppliedEvent> 
 
 function raisedText(rulesVersion: number, { leaf }: AppliedEvent): string {
   return `The log follows rules ${rulesVersion} from leaf ${leaf} on.`
-}
-
-/** @throws RefusedError `ERR_RULES_UNSUPPORTED` that names the nodes to be updated or started. */
-function requireKnown(
-  replicas: readonly Pick<ReplicaRow, 'peerId' | 'api' | 'rulesVersionMax' | 'own'>[],
-  rulesVersion: number,
-): void {
-  const behind = replicas
-    .map(({ peerId, api, rulesVersionMax, own }) => ({ peerId, api, knows: own?.rulesVersionMax ?? rulesVersionMax }))
-    .filter(({ knows }) => knows < rulesVersion)
-  if (behind.length === 0) return
-  const names = behind.map(
-    ({ peerId, api, knows }) => `${peerId} (${api}) ${knows === 0 ? 'has not said what it knows' : `knows ${knows}`}`,
-  )
-  throw new RefusedError(
-    'ERR_RULES_UNSUPPORTED',
-    `Not every node knows rules ${rulesVersion}: ${names.join(', ')}; update and start each of them first.`,
-    { details: { rulesVersion, nodes: behind } },
-  )
 }

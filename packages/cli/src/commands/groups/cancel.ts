@@ -1,23 +1,8 @@
-/**
- * `cipherlog cluster groups cancel`: rolls back a move that is still copying.
- *
- * Members keep a cancellation only in memory. So the command repeats it until the group has declined the order, and
- * decides by the state of the cluster. A second call continues an interrupted one.
- */
-import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
-import { CipherlogError, fromHex, pollUntil, RefusedError, systemClock, toHex, type TimedClock } from '@cipherlog/core'
-import type { GroupEntry } from '@cipherlog/format'
+/** `cipherlog cluster groups cancel`: rolls back a move that is still copying. */
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
-import type { ClusterAdmin, MoveReports } from '@cipherlog/cluster/members/admin'
-import { groupNamed, listGroups } from '../../session/lookups.ts'
-import type { CliCommand, Context } from '../../session/context.ts'
-import { isCarriedOut, type Exchange } from './move.ts'
-
-/** Time for an election, for the root log to record the answer, and for the new node to delete its copy. */
-const cancelMsMax = 120_000
-const pollMs = 250
-const noLeader = 'the group has no leader that answers'
+import { listGroups } from '../../session/lookups.ts'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
+import type { CliCommand } from '../../session/context.ts'
 
 const aboutCancel = `
 The group keeps its members, and the new node deletes its copy. Once that node
@@ -28,20 +13,6 @@ command then says how to move back.
 const placementNote =
   'Automatic placement is on. It leaves this group alone for a while, unless the group lacks a member or a zone. `cipherlog cluster groups pause` stops it.'
 
-interface Move extends Exchange {
-  readonly order: number
-}
-
-export interface Cancelled {
-  readonly group: string
-  /** The number of the order that the group has declined. */
-  readonly order: number
-  readonly members: readonly string[]
-  /** False if the group had declined its last move before this call. */
-  readonly wasMoving: boolean
-  readonly warnings: readonly string[]
-}
-
 export function addGroupsCancel(groups: CliCommand): void {
   groups
     .command('cancel')
@@ -49,8 +20,9 @@ export function addGroupsCancel(groups: CliCommand): void {
     .argument('<group>', "the group's id, or a prefix of it")
     .addHelpText('after', aboutCancel)
     .handle(async (context, name: string) => {
+      const { cancelMove } = await import('@cipherlog/cluster/groups/cancel')
       const { warnings, ...done } = await withAnonymousAdmin(context, async (admin, log) => {
-        const cancelled = await cancelMove(context, admin, log, groupNamed(name, await listGroups(log)))
+        const cancelled = await cancelMove(context.output, admin, log, groupNamed(name, await listGroups(log)))
         const isPaused = log.view.current.registry.groups?.placement?.paused === true
         return isPaused ? cancelled : { ...cancelled, warnings: [...cancelled.warnings, placementNote] }
       })
@@ -61,102 +33,4 @@ export function addGroupsCancel(groups: CliCommand): void {
       )
       for (const warning of warnings) context.output.note(warning)
     })
-}
-
-/**
- * Resolves once the directory has no such order, the group has no learner, and no other node reports a copy.
- * @throws CipherlogError `ERR_GROUP_ORDER` if there is nothing to roll back; `ERR_UNIMPLEMENTED`, `ERR_TIMEOUT`.
- */
-export async function cancelMove(
-  { output }: Pick<Context, 'output'>,
-  admin: Pick<ClusterAdmin, 'moveReports' | 'cancelMove'>,
-  { view }: Pick<Cipherlog, 'view'>,
-  { group }: Pick<GroupInfo, 'group'>,
-  clock: TimedClock = systemClock,
-): Promise<Cancelled> {
-  let move: Move | undefined
-  let wasMoving = false
-  let obstacle = ''
-  const waitFor = (what: string): undefined => void output.progress(`Waiting: ${(obstacle = what)} …`)
-  const cancelled = await pollUntil(clock, { msMax: cancelMsMax, pollMs }, async () => {
-    const entry = (await view.logs.renew()).entries.find((each) => toHex(each.group) === group)!
-    const members = entry.members.members.map(({ peerId }) => toHex(peerId))
-    const { leader, holders, answered, outdated } = await admin.moveReports(fromHex(group), entry.members.members)
-    if (!wasMoving && outdated.length > 0) throw oldMembers(outdated)
-    move ??= moveToCancel(entry, leader)
-    if (move === undefined) return waitFor(noLeader)
-    const { order, comes, goes } = move
-    const stage = leader?.order === order ? leader.stage : undefined
-    const isDone = (comes ?? goes) !== undefined && isCarriedOut(move, members)
-    if (isDone || stage === 'switching' || stage === 'done') throw tooLate(move)
-    if (entry.order?.number === order || stage === 'copying') {
-      wasMoving = true
-      await admin.cancelMove(fromHex(group), order)
-      return waitFor(leader === undefined ? noLeader : 'the directory still has the order')
-    }
-    if (leader === undefined) return waitFor(noLeader)
-    if (stage === 'declining' || leader.order < order) return waitFor('the group has not removed the new node')
-    const next = openMoveOf(entry)
-    if (comes !== undefined && next?.comes === comes) throw orderedAgain(next)
-    const holder = holders.find((peerId) => !members.includes(peerId) && peerId !== next?.comes)
-    if (holder !== undefined) return waitFor(`node ${holder} has not deleted its copy`)
-    const warnings = [
-      ...(comes === undefined || answered.includes(comes)
-        ? []
-        : [`Node ${comes} has not confirmed that its copy is gone. It deletes the copy by itself when it runs.`]),
-      ...(entry.order === undefined ? [] : ['The group already has a new order; `cipherlog cluster groups` shows it.']),
-    ]
-    return { group, order, members, wasMoving, warnings }
-  })
-  if (cancelled !== undefined) return cancelled
-  throw new CipherlogError(
-    'ERR_TIMEOUT',
-    `The rollback is not complete: ${obstacle}. Check \`cipherlog status\`, and repeat this command.`,
-  )
-}
-
-function openMoveOf({ group, order }: GroupEntry): Move | undefined {
-  if (order?.change.type !== 'move') return undefined
-  const { comes, goes } = order.change
-  return { group: toHex(group), order: order.number, comes: comes && toHex(comes), goes: goes && toHex(goes) }
-}
-
-/** The open move, or else the last one. Undefined until the group has a leader that knows it. */
-function moveToCancel(entry: GroupEntry, leader: MoveReports['leader']): Move | undefined {
-  const group = toHex(entry.group)
-  if (entry.order !== undefined) {
-    const open = openMoveOf(entry)
-    if (open !== undefined) return open
-    const message = `Group ${group} has an order to ${entry.order.change.type}, and only a move can be cancelled. Wait until \`cipherlog cluster groups\` shows its successors.`
-    throw new RefusedError('ERR_GROUP_ORDER', message)
-  }
-  if (leader === undefined) return undefined
-  if (leader.order > 0) return { group, order: leader.order, comes: leader.comes, goes: leader.goes }
-  const message = `Group ${group} is not moving, and has never moved. \`cipherlog cluster groups\` shows the open orders.`
-  throw new RefusedError('ERR_GROUP_ORDER', message)
-}
-
-/** As the next leader, a member of 0.3.0 could make the new node a voter before it has applied the refusal. */
-function oldMembers(peerIds: readonly string[]): CipherlogError {
-  return new CipherlogError(
-    'ERR_UNIMPLEMENTED',
-    `The group has a member whose version cannot cancel a move. Nothing was changed. Upgrade ${peerIds.join(', ')}, or stop the joining node for a minute: the group then declines the move.`,
-  )
-}
-
-function tooLate({ group, comes, goes }: Exchange): RefusedError {
-  const options = [...(comes === undefined ? [] : ['--from', comes]), ...(goes === undefined ? [] : ['--to', goes])]
-  const moveBack = `cipherlog cluster groups move ${group} ${options.join(' ')}`
-  return new RefusedError(
-    'ERR_GROUP_ORDER',
-    `It is too late to cancel, because the group has changed its members. Once \`cipherlog cluster groups\` shows no order for it, move it back with \`${moveBack}\`.`,
-    { details: { moveBack } },
-  )
-}
-
-function orderedAgain({ group, comes }: Exchange): RefusedError {
-  return new RefusedError(
-    'ERR_GROUP_ORDER',
-    `The move was cancelled, but group ${group} has been ordered to node ${comes} again. Automatic placement does that if the group needs a member and no other node has room. Run \`cipherlog cluster groups pause\`, and repeat this command.`,
-  )
 }

@@ -2,7 +2,7 @@ import type { GroupInfo } from '@cipherlog/client/operator'
 import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
-import { groupNamed } from '../../session/lookups.ts'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 test.each([
   [['--members-min', '8'], '"8" is not'],
@@ -30,4 +30,10 @@ test('a group can be named by a prefix of its id, if the prefix is unique and th
   expect(() => groupNamed('ab', groups)).toThrow('Several groups')
   expect(() => groupNamed('', groups.slice(1, 2))).toThrow('is empty')
   expect(() => groupNamed('00', groups)).toThrow('No group')
+})
+
+test('`move` requires the node that joins or leaves', async () => {
+  const io = testIo()
+  expect(await run(['cluster', 'groups', 'move', 'ab'], io)).toBe(2)
+  expect(io.err()).toContain('Give --from for the node that leaves')
 })

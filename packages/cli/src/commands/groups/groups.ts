@@ -2,9 +2,8 @@
 import type { GetPlacementResponse } from '@cipherlog/api'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
-import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import type { ClusterAdmin } from '@cipherlog/cluster/members/admin'
 import { withAdmin, withAnonymousAdmin } from '../../session/admin-session.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
@@ -17,7 +16,7 @@ import { addGroupsMerge } from './merge.ts'
 import { addGroupsMove } from './move.ts'
 import { addGroupsRestore } from './restore.ts'
 import { addPlacement, stepText } from './placement.ts'
-import { groupNamed, listGroups } from '../../session/lookups.ts'
+import { listGroups } from '../../session/lookups.ts'
 
 const aboutGroups = `
 A cluster starts with one log. With groups, each of several logs serves a range
@@ -104,8 +103,9 @@ export function addClusterGroups(cluster: CliCommand): void {
             '--partition-id takes 1 to 16 bytes in lower-case hex, and requires --at with the namespace.',
           )
         }
+        const { split } = await import('@cipherlog/cluster/groups/split')
         const halves = await withAnonymousAdmin(context, (admin, log) =>
-          split(context, admin, log, { name, at, partitionId }),
+          split(context.output, admin, log, { name, at, partitionId }),
         )
         context.output.result(halves.map(printed), rows(halves))
       },
@@ -141,38 +141,6 @@ function usedBy({ group }: GroupInfo, placement: GetPlacementResponse | undefine
   if (found === undefined) return {}
   const { leaderLoad: load, order } = found
   return { load, ...(order === undefined ? {} : { order: stepText(order) }) }
-}
-
-/** Time for a group to hand its data over, and for its halves to begin. */
-const splitMsMax = 60_000
-const pollMs = 250
-
-/** @returns the two groups that have the data now. */
-async function split(
-  { output }: Context,
-  admin: Pick<ClusterAdmin, 'splitGroup'>,
-  log: Cipherlog,
-  {
-    name,
-    at,
-    partitionId = '',
-  }: { readonly name: string; readonly at: string | undefined; readonly partitionId: string | undefined },
-): Promise<GroupInfo[]> {
-  const { routingKeyOf } = await import('@cipherlog/registry')
-  const { group } = groupNamed(name, await listGroups(log))
-  await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at, fromHex(partitionId)))
-  output.progress('The group hands its data over …')
-  const serving = await pollUntil(systemClock, { msMax: splitMsMax, pollMs }, async () => {
-    const groups = await listGroups(log)
-    const successors = groups.find((each) => each.group === group)?.successors ?? []
-    const halves = groups.filter((each) => successors.includes(each.group))
-    return halves.length > 0 && halves.every(({ leaderId }) => leaderId !== undefined) && halves
-  })
-  if (serving !== undefined) return serving
-  throw new CipherlogError(
-    'ERR_TIMEOUT',
-    'The group was told to split and has not answered yet. `cipherlog cluster groups` shows when it has.',
-  )
 }
 
 function rows(groups: readonly PlacedInfo[]): string {

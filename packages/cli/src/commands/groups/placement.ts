@@ -7,7 +7,8 @@ import { formatDuration, parseDuration } from '@cipherlog/common/units'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
-import { groupNamed, listGroups } from '../../session/lookups.ts'
+import { listGroups } from '../../session/lookups.ts'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 const aboutLimits = `
 Without options, the command shows the current limits. They are recorded on the

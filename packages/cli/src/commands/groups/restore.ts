@@ -19,10 +19,13 @@ import type { CliCommand, Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { exists, readTrustPolicy, requireWritable, writeNew } from '@cipherlog/common/files'
 import { withAnonymousAdmin, showProgress } from '../../session/admin-session.ts'
-import { anyRegistryAge, withOperator, withReadOnlyLog } from '../../session/session.ts'
+import { withOperator, withReadOnlyLog } from '../../session/session.ts'
+import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 import { shown } from '@cipherlog/common/shown-path'
-import { dataOf, whileStopped } from '../cluster/backup.ts'
-import { groupNamed, listGroups, nodeHere } from '../../session/lookups.ts'
+import { dataOf } from '../cluster/backup.ts'
+import { whileStopped } from '@cipherlog/cluster/processes/while-stopped'
+import { listGroups, nodeHere } from '../../session/lookups.ts'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 const listedMsMax = 30_000
 

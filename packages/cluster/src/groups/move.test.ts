@@ -1,10 +1,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { fromHex } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import type { ClusterAdmin, MoveReports } from '@cipherlog/cluster/members/admin'
-import type { Output } from '../../terminal/output.ts'
-import { run } from '../../program.ts'
-import { testIo } from '../../streams.fixture.ts'
+import type { ClusterAdmin, MoveReports } from '../members/admin.ts'
 import { move } from './move.ts'
 
 const [group, first, second, third] = ['01', '0a', '0b', '0c'].map((id) => id.repeat(16)) as [
@@ -17,7 +14,7 @@ const moveReports = vi.fn<ClusterAdmin['moveReports']>()
 const reports = (leader?: object) => ({ leader, answered: [], holders: [], outdated: [] }) as MoveReports
 beforeEach(() => void moveReports.mockResolvedValue(reports()))
 afterEach(() => void vi.restoreAllMocks())
-const output = { progress: vi.fn() } as unknown as Output
+const output = { progress: vi.fn() }
 
 /** Asks for an exchange of the first by the third, while the directory shows these members and this open order in turn. */
 function exchange(...shown: readonly (readonly [members: readonly string[], order?: number])[]) {
@@ -30,7 +27,7 @@ function exchange(...shown: readonly (readonly [members: readonly string[], orde
   }
   const moveGroup = vi.fn(() => Promise.resolve(7))
   const log = { view: { logs: { renew } } } as unknown as Cipherlog
-  return move({ output }, { moveGroup, moveReports }, log, { group, comes: third, goes: first })
+  return move(output, { moveGroup, moveReports }, log, { group, comes: third, goes: first })
 }
 
 test('waits until the directory has the new members, even if the move order is not listed at first', async () => {
@@ -59,10 +56,4 @@ test('waits for hours while the leader reports that the node copies, shows its p
   expect(output.progress).toHaveBeenCalledWith(expect.stringContaining('has copied 500 MB of 2 GB, 12 entries behind'))
   answer()
   await expect(exchange([open[0]], open)).rejects.toMatchObject({ code: 'ERR_TIMEOUT' })
-})
-
-test('requires the node that joins or leaves', async () => {
-  const io = testIo()
-  expect(await run(['cluster', 'groups', 'move', 'ab'], io)).toBe(2)
-  expect(io.err()).toContain('Give --from for the node that leaves')
 })

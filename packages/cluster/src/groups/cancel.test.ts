@@ -1,8 +1,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { fromHex, systemClock } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import type { MoveReports } from '@cipherlog/cluster/members/admin'
-import type { Output } from '../../terminal/output.ts'
+import type { MoveReports } from '../members/admin.ts'
 import { cancelMove } from './cancel.ts'
 
 const [group, ada, ben, cleo] = ['01', '0a', '0b', '0c'].map((id) => id.repeat(16)) as [string, string, string, string]
@@ -40,9 +39,9 @@ function cancel(...moments: readonly Moment[]) {
   }
   const clock = { ...systemClock, monotonic: () => polls * 10_000 }
   const log = { view: { logs: { renew } } } as unknown as Cipherlog
-  const output = { progress() {} } as unknown as Output
+  const output = { progress() {} }
   const after: typeof clock.after = (_ms, run) => systemClock.after(0, run)
-  const result = cancelMove({ output }, admin, log, { group }, { ...clock, after })
+  const result = cancelMove(output, admin, log, { group }, { ...clock, after })
   return { result, cancelled, polls: () => polls }
 }
 

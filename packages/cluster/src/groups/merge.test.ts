@@ -2,7 +2,6 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { fromHex, utf8 } from '@cipherlog/core'
 import { expect, test, vi } from 'vitest'
-import type { Output } from '../../terminal/output.ts'
 import { merge, neighbours } from './merge.ts'
 
 const idOf = (digit: string): string => digit.repeat(32)
@@ -28,7 +27,7 @@ test('finds the next group, and accepts two adjacent groups in either order', ()
   expect(() => neighbours(c, undefined, all)).toThrow('This is the last group')
 })
 
-const output = { progress: vi.fn() } as unknown as Output
+const output = { progress: vi.fn() }
 
 /** Asks for a merge, while the directory shows this successor or this open order in turn. */
 function merged(...shown: readonly { readonly successor?: string; readonly order?: number }[]) {
@@ -43,7 +42,7 @@ function merged(...shown: readonly { readonly successor?: string; readonly order
     return Promise.resolve({ entries: [entry] })
   }
   const log = { view: { logs: { renew } } } as unknown as Cipherlog
-  return merge({ output }, { mergeGroups: () => Promise.resolve(7) }, log, [a.group, b.group])
+  return merge(output, { mergeGroups: () => Promise.resolve(7) }, log, [a.group, b.group])
 }
 
 test('waits until the directory has the new group, even if the merge order is not listed at first', async () => {

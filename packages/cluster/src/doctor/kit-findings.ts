@@ -2,7 +2,7 @@
 import { describeKeyset, gapsOfKits, kitsOf } from '@cipherlog/client/recovery-kit'
 import { equalBytes, toHex } from '@cipherlog/core'
 import type { Registry } from '@cipherlog/registry'
-import type { Finding } from '@cipherlog/cluster/doctor/finding'
+import type { Finding } from './finding.ts'
 
 const createKit = '`cipherlog kit create FILE`'
 
