@@ -348,7 +348,7 @@ const recoveryMutants: readonly UnitMutant[] = [
     // Either the record of the earlier restore or the time of the erasure shows that the copy has it.
     patches: [
       {
-        file: 'packages/recovery/src/restore/group-erasures.ts',
+        file: 'packages/recovery/src/restore/group/group-erasures.ts',
         find: 'await readRepeated(local.directory, copy.root)',
         replace: 'undefined',
       },

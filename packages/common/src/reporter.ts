@@ -8,6 +8,3 @@ export interface Reporter {
   /** The present step, which replaces the last one. Undefined: no step is under way. */
   progress(text: string | undefined): void
 }
-
-/** Gets the share of a step that is done. */
-export type OnSteps = (progress: { readonly step: string; readonly done: number; readonly total: number }) => void

@@ -1,33 +1,14 @@
-/** Shows the plan of a rescue, and refuses one with gaps. */
+/** Shows the plan of a rescue. */
 import type { RescuePlan } from '@cipherlog/audit/rescue'
-import { CipherlogError, counted } from '@cipherlog/core'
+import { counted } from '@cipherlog/core'
 import type { Output } from './output.ts'
 import { table } from './table.ts'
+import { planSummary } from '@cipherlog/recovery/rescue/review-plan'
 
 const timeText = (ms: number): string => new Date(ms).toISOString()
 
-export type PlanSummary = ReturnType<typeof planSummary>
-
-/** The plan for `--json`. */
-export function planSummary({ logs, covers, added, gaps, lostValues, holes, rescue }: RescuePlan) {
-  const current = logs.filter(({ isOlder }) => !isOlder)
-  return {
-    logs: current.map(({ checkpoint: _, isOlder: __, ...log }) => log),
-    covers,
-    added,
-    gaps,
-    lostValues,
-    holes,
-    rules: rescue?.rules,
-  }
-}
-
-/**
- * @param accepted - the gaps that the operator has accepted before, or `all`.
- * @throws CipherlogError `ERR_BACKUP_GAPS`
- */
-export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | readonly string[]): void {
-  const { logs, covers, added, gaps, lostValues, holes, rules } = planSummary(plan)
+export function showPlan(output: Output, plan: RescuePlan): void {
+  const { logs, covers, added, lostValues, holes, rules } = planSummary(plan)
   const lostIn = (origin: string): number =>
     lostValues.filter((value) => value.origin === origin).length +
     holes.filter(({ position }) => position.startsWith(`${origin}#`)).length
@@ -60,15 +41,4 @@ export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | r
     output.note(
       `The restored cluster follows rules ${rules}, so its nodes, clients and auditors need Cipherlog ${rules === 6 ? '0.3.0' : '0.5.0'} or newer.`,
     )
-  if (accepted !== 'all' && gaps.some((gap) => !accepted.includes(gap))) {
-    const message = `The data cannot be made whole. ${gaps.join(' ')} Use a further node or another backup, or accept the loss with --force.`
-    throw new CipherlogError('ERR_BACKUP_GAPS', message, { details: { gaps } })
-  }
-  for (const gap of gaps) output.warn(gap)
-  if (holes.length > 0)
-    output.warn(
-      'Audits, proven readers and views stop at a lost value until you give them its position with --accept-loss.',
-    )
-  if (plan.rescue?.hasGaps !== undefined)
-    output.warn('After the restore, no index answers until you run `cipherlog indexes check NAMESPACE --repair`.')
 }

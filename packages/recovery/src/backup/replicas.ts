@@ -2,7 +2,7 @@
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { errorCode, fromHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { openGenesis } from '@cipherlog/registry'
+import { openGenesis, clusterOfSigned } from '@cipherlog/registry'
 import {
   configuredAddresses,
   connectCluster,
@@ -78,5 +78,26 @@ async function connected(options: ClusterClientOptions): Promise<ClusterClient |
   } catch (error) {
     if (errorCode(error) === 'ERR_UNAVAILABLE' || errorCode(error) === 'ERR_PEER_KEY') return undefined
     throw error
+  }
+}
+
+/** Paths and identity of a node, from its configuration. */
+export async function dataOf(configFile: string) {
+  const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
+  const { peerId } = await readNodeKeys(config.keysFile, config.token)
+  const { dataDir, machinesDir } = config
+  return { dataDir, machinesDir, cluster: clusterOfSigned(await readBytes(config.genesisFile)), peerId }
+}
+
+export async function connectAsNode(configFile: string): Promise<ClusterClient[]> {
+  try {
+    const log = await logOf(configFile)
+    return await listedIn(log, configFile).finally(() => log.close())
+  } catch (error) {
+    if (errorCode(error) === undefined) throw error
+    // Without a quorum of the root log, the nodes in the settings may still have writes that the backup lacks.
+    const known = [(await replicaOf(configFile)) ?? [], await othersOf(configFile)].flat()
+    if (known.length === 0) throw error
+    return known
   }
 }

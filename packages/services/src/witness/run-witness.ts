@@ -9,6 +9,8 @@ import { formatSplitView } from '@cipherlog/registry'
 import { createWitnessServer } from './serve.ts'
 import { keepEvidence, KnownLogs, readWitnessKey, signedNotes } from './witness-folder.ts'
 import { Witness } from './witness.ts'
+import { join } from 'node:path'
+import { withLock } from '@cipherlog/client/lock'
 
 export interface WitnessHost {
   readonly clock: Pick<Clock, 'now'>
@@ -76,4 +78,19 @@ export async function runWitness(
   }
   const { address: host, port, family } = server.address() as AddressInfo
   return { vkey: formatVkey(key), url: `http://${family === 'IPv6' ? `[${host}]` : host}:${port}`, origins, server }
+}
+
+/** Runs a witness until `use` has ended. It locks the folder, because two processes could sign two histories. */
+export function withWitness(
+  folder: string,
+  address: { readonly host: string; readonly port: number },
+  host: Omit<WitnessHost, 'requireHeld'>,
+  use: (witness: RunningWitness) => Promise<void>,
+): Promise<void> {
+  return withLock(join(folder, 'lock'), async (requireHeld) => {
+    const witness = await runWitness(folder, address, { ...host, requireHeld })
+    await use(witness)
+    witness.server.close()
+    witness.server.closeAllConnections()
+  })
 }

@@ -1,8 +1,7 @@
 /** `cipherlog audit watch` follows a log as a service, and `cipherlog audit evidence` checks what that has found. */
-import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
+import { toHex } from '@cipherlog/core'
 import { Option } from 'commander'
 import { oneOf } from '../../arguments/arguments.ts'
 import { clusterFiles } from '@cipherlog/cluster/layout'
@@ -10,7 +9,7 @@ import type { CliCommand } from '../../session/context.ts'
 import { parseDuration } from '@cipherlog/common/units'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, replaceContent, readTrustPolicy } from '@cipherlog/common/files'
-import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '@cipherlog/services/monitor/log-watch'
+import type { GroupReport, ReplicaReport, WatchReport } from '@cipherlog/services/monitor/log-watch'
 import { liveProfile } from '../../session/session.ts'
 
 interface WatchOptions {
@@ -23,8 +22,6 @@ interface WatchOptions {
 }
 
 const depths = ['checkpoints', 'records'] as const
-/** Replicas sign an unchanged checkpoint every 20 s. */
-const silentMsMax = 600_000
 
 export function addAuditWatch(audit: CliCommand): void {
   audit
@@ -55,6 +52,7 @@ export function addAuditWatch(audit: CliCommand): void {
         import('@cipherlog/services/monitor/log-watch'),
         import('@cipherlog/services/monitor/remote-trail'),
       ])
+      const { readState, silenceOf, withEvidence } = await import('@cipherlog/services/monitor/watch-results')
       const stop = stopSignal()
       const watch = new LogWatch({
         trails: endpoints.map((url) => remoteTrail(url, options.verifyCertificate)),
@@ -108,41 +106,6 @@ export function addAuditWatch(audit: CliCommand): void {
     })
 }
 
-/** Writes the evidence in an error to a file, which the new error names. */
-async function withEvidence(error: unknown, folder: string): Promise<unknown> {
-  const text = error instanceof VerificationError ? error.details['evidence'] : undefined
-  if (typeof text !== 'string') return error
-  const { sha256 } = await import('@cipherlog/crypto/hash')
-  const evidence = join(folder, `split-view-${toHex(sha256(utf8(text))).slice(0, 16)}.json`)
-  await replaceContent(evidence, text)
-  const message = `${(error as Error).message} It is in ${evidence}; \`cipherlog audit evidence\` checks it.`
-  return new VerificationError('ERR_VERIFY_SPLIT_VIEW', message, { details: { evidence } })
-}
-
-/** Returns an error if no replica shows a recent checkpoint of some log. */
-function silenceOf({ replicas, groups, lacksGroups }: WatchReport): CipherlogError | undefined {
-  const newest = Math.max(...replicas.map(({ cosignedAt, problem }) => (problem === undefined ? (cosignedAt ?? 0) : 0)))
-  if (newest === 0) return new CipherlogError('ERR_UNAVAILABLE', 'No replica shows a checkpoint that can be accepted.')
-  const ageMs = Date.now() - newest
-  if (ageMs >= silentMsMax) {
-    return new CipherlogError('ERR_NOT_PUBLISHED', `The replicas have signed nothing for ${formatDuration(ageMs)}.`)
-  }
-  if (-ageMs >= silentMsMax) {
-    const what = `A checkpoint is dated ${formatDuration(ageMs)} in the future, which would hide that the replicas have stopped`
-    return new CipherlogError('ERR_NOT_PUBLISHED', `${what}; check the clocks of the nodes and of this machine.`)
-  }
-  if (lacksGroups) {
-    const what = 'The cluster has groups, and no replica shows their list, so their logs are not followed'
-    return new CipherlogError('ERR_UNAVAILABLE', `${what}; name a node, such as https://10.0.0.1:7443.`)
-  }
-  const silent = groups.find(({ size, ended }) => size === undefined && !ended)
-  if (silent === undefined) return undefined
-  return new CipherlogError(
-    'ERR_UNAVAILABLE',
-    `No replica shows a checkpoint of group ${silent.group} that can be accepted.`,
-  )
-}
-
 function formatReplica({ url, size, witnessedSize, problem }: ReplicaReport): string {
   const witnessed = witnessedSize === undefined ? '' : `, ${witnessedSize} of them witnessed`
   return `${url}  ${size === undefined ? '' : `${size} leaves${witnessed}`}${problem === undefined ? '' : `  PROBLEM: ${problem}`}`
@@ -167,17 +130,4 @@ export function formatGroups({ replicas, groups }: Pick<WatchReport, 'replicas' 
       ...problemsOf(each).map(([url, problem]) => `  ${url}  PROBLEM: ${problem}`),
     ]),
   ]
-}
-
-async function readState(file: string): Promise<WatchState | undefined> {
-  try {
-    return JSON.parse(await readFile(file, 'utf8')) as WatchState
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    if (!(error instanceof SyntaxError)) throw error
-    throw new CipherlogError(
-      'ERR_FILE',
-      `${file} is not a state file of \`cipherlog audit watch\`; name another with --state.`,
-    )
-  }
 }

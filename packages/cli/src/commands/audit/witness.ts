@@ -1,9 +1,9 @@
 /** `cipherlog witness`: runs a witness for other logs, and lets the log of this folder ask witnesses. */
 import { once } from 'node:events'
-import { join } from 'node:path'
 import { systemClock, systemRandom } from '@cipherlog/core'
 import type { CliCommand } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import type { WitnessHost } from '@cipherlog/services/witness/run-witness'
 
 const listenDefault = '127.0.0.1:7300'
 
@@ -30,30 +30,25 @@ export function addWitness(program: CliCommand): void {
     .argument('<folder>', "the witness's folder")
     .option('--listen <host:port>', 'the address for plain HTTP; put a proxy in front for TLS', listenDefault)
     .handle(async ({ output, stopSignal }, folder: string, { listen }: { readonly listen: string }) => {
-      const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
+      const [{ parseAddress }, { withWitness }] = await Promise.all([
         import('@cipherlog/server'),
         import('@cipherlog/services/witness/run-witness'),
-        import('@cipherlog/client/lock'),
       ])
       const address = parseAddress(listen)
       if (address === undefined) throw new UsageError(`${listen} is not host:port, such as ${listenDefault}.`)
       const stop = stopSignal()
-      // Two processes could sign two histories.
-      await withLock(join(folder, 'lock'), async (requireHeld) => {
-        const { vkey, url, origins, server } = await runWitness(folder, address, {
-          clock: systemClock,
-          requireHeld,
-          warn: (text) => output.note(text),
-          onSplitView: (origin, evidence) =>
-            output.result(
-              { alarm: 'split view', origin, evidence },
-              `SPLIT VIEW of ${origin}: the evidence is in ${evidence}`,
-            ),
-        })
+      const host: WitnessHost = {
+        clock: systemClock,
+        warn: (text) => output.note(text),
+        onSplitView: (origin, evidence) =>
+          output.result(
+            { alarm: 'split view', origin, evidence },
+            `SPLIT VIEW of ${origin}: the evidence is in ${evidence}`,
+          ),
+      }
+      await withWitness(folder, address, host, async ({ vkey, url, origins }) => {
         output.result({ vkey, url, logs: origins() }, `${vkey}\nsigns for ${origins().length} logs at ${url}`)
         if (!stop.aborted) await once(stop, 'abort')
-        server.close()
-        server.closeAllConnections()
       })
     })
   witness

@@ -1,27 +1,17 @@
 /** `cipherlog restore`: starts the next generation of a cluster from backups and stopped nodes. */
-import { access } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { clusterFiles, listNodes } from '@cipherlog/cluster/layout'
-import { isOnDemand, withStartLock } from '@cipherlog/cluster/local/on-demand'
-import { runningPid } from '@cipherlog/cluster/processes/pid-file'
+import { isOnDemand } from '@cipherlog/cluster/local/on-demand'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from '@cipherlog/recovery/restore/generation'
-import type { DryRun, Restored } from '@cipherlog/recovery/restore/restore-cluster'
-import type { SourceFolder } from '@cipherlog/recovery/rescue/sources'
-import { planSummary, reviewPlan, type PlanSummary } from '../../terminal/plan-text.ts'
 import { parseMoment } from '@cipherlog/common/units'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { exists } from '@cipherlog/common/files'
-import { ignoreInGit } from '@cipherlog/common/git-ignore'
 import { hostList, requireHosts } from '@cipherlog/cluster/hosts'
-import { showSteps } from '../../terminal/progress-bar.ts'
 import { hostAlias } from './init.ts'
-import { shown } from '@cipherlog/common/shown-path'
+import { displayOn } from '../../terminal/recovery-display.ts'
+import type { RestoreRequest } from '@cipherlog/recovery/restore/restore-from'
 
 export function addRestore(program: CliCommand): void {
   program
@@ -71,23 +61,17 @@ export function addRestore(program: CliCommand): void {
       const profile = await readProfile(context.directory)
       const isCountGiven = command.getOptionValueSource('nodes') === 'cli'
       const staysAlone = !isCountGiven && isOnDemand(profile)
-      const options = staysAlone ? { ...given, nodes: 1 } : given
-      const { host, hosts = host } = options
+      const nodes = staysAlone ? 1 : given.nodes
+      const { host, hosts = host } = given
       if (hosts !== undefined) {
         const named = hosts.map((name) => ({ name }))
-        await requireHosts(named, isCountGiven ? options.nodes : undefined)
-      } else if (!isCountGiven && profile.endpoints.length > options.nodes) {
+        await requireHosts(named, isCountGiven ? nodes : undefined)
+      } else if (!isCountGiven && profile.endpoints.length > nodes) {
         context.output.warn(
-          `The cluster directory lists ${profile.endpoints.length} nodes, but the restore creates only ${options.nodes}. Pass --nodes, or run \`cipherlog cluster add\` afterwards.`,
+          `The cluster directory lists ${profile.endpoints.length} nodes, but the restore creates only ${nodes}. Pass --nodes, or run \`cipherlog cluster add\` afterwards.`,
         )
       }
-      if (options.dryRun === true) return restore(context, profile, paths, options)
-      await withStartLock(context.directory, async () => {
-        await requireStopped(context.directory)
-        await requireSilent(context, profile, options.allowRunning === true)
-        await ignoreInGit(context.directory)
-        await restore(context, profile, paths, options)
-      })
+      await restore(context, profile, paths, { ...given, nodes, hosts })
     })
 }
 
@@ -95,101 +79,23 @@ async function restore(
   context: Context,
   profile: Profile,
   paths: readonly string[],
-  options: RestoreArguments,
+  request: RestoreRequest,
 ): Promise<void> {
-  const { output, directory } = context
-  const { until, erasures = [], force = false, identity, fast, generation, skipRevocations, settle } = options
-  const { nodes, host, hosts = host, basePort } = options
-  // Fails early, before the long audit.
-  for (const path of erasures) await access(path)
-  const { dryRun, restoreCluster } = await import('@cipherlog/recovery/restore/restore-cluster')
-  const { sourcesAt } = await import('@cipherlog/recovery/rescue/source-paths')
-  const { allDecrypted, isAnyEncrypted, withSources } = await import('@cipherlog/recovery/restore/opened-sources')
-  const { withOlderSources } = await import('@cipherlog/recovery/restore/older-sources')
-  const passphrase = await context.passphrase()
-  const named = await sourcesAt(directory, paths, until)
-  const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
-  if (fast === true) await requireReadableSeed(directory, backups)
-  if (identity !== undefined && !(await isAnyEncrypted(backups, erasures)))
-    output.warn('--identity has no effect, because none of these backups is encrypted.')
-  const onDamage = (text: string) => output.warn(`${text} The restore goes on without that file.`)
-  const open = { identity, scratch: directory, onDamage }
-  let plan: PlanSummary | undefined
-  let isMended = false
-  // An ordinary restore that continues as a rescue reads its backup twice.
-  const said = new Set<string>()
-  const isNew = (text: string): boolean => said.size < said.add(text).size
-  const action: (...args: Parameters<typeof dryRun>) => Promise<DryRun | Restored> =
-    options.dryRun === true ? dryRun : restoreCluster
-  const run = (sources: readonly SourceFolder[], acceptsGaps: boolean, onPlanned: () => void) =>
-    allDecrypted(
-      sources.map(({ folder }) => folder),
-      open,
-      (folders) =>
-        withSources(backups, erasures, open, (searched) =>
-          action(profile, {
-            nodes: hosts?.length ?? nodes,
-            hosts,
-            basePort,
-            generation,
-            skipRevocations,
-            settle,
-            until,
-            fast,
-            ...searched,
-            sources: sources.map((source, i) => ({ ...source, folder: folders[i]! })),
-            // The sources themselves know the revocations in the leaves that are left out.
-            newerBackups: [
-              ...searched.newerBackups,
-              ...(until === undefined && backups.length === 1 && named.length === 1
-                ? []
-                : folders.slice(0, named.length)),
-            ],
-            passphrase,
-            onDamage: acceptsGaps ? (text) => ((isMended = true), output.warn(text)) : undefined,
-            onProgress: showSteps(output),
-            warn: (text) => isNew(text) && output.warn(text),
-            note: (text) => isNew(text) && output.note(text),
-            onPlan(found, accepted) {
-              onPlanned()
-              reviewPlan(output, found, acceptsGaps ? 'all' : accepted)
-              plan = planSummary(found)
-            },
-            onStep: (step) => output.progress(step),
-            onUnknownErasures: (groups) => acceptReturning(context, groups, options.dryRun !== true),
-          }),
-        ),
-    )
+  const { requireApplied, restoreFrom } = await import('@cipherlog/recovery/restore/restore-from')
   const { removingScratch } = await import('../../session/scratch-folders.ts')
-  const done = await removingScratch([directory, tmpdir()], () =>
-    withOlderSources(named, { force, readsEncrypted: identity !== undefined && fast !== true, output }, run),
+  const session = {
+    ...displayOn(context.output),
+    passphrase: () => context.passphrase(),
+    onUnknownErasures: (groups: readonly string[]) => acceptReturning(context, groups, request.dryRun !== true),
+  }
+  const { done, ...found } = await removingScratch([context.directory, tmpdir()], () =>
+    restoreFrom(session, profile, paths, request),
   )
-  output.progress(undefined)
-  if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
-  if (settle === true && !done.addsTail) output.warn('--settle has no effect, because the erasures need no new tail.')
   const { showDryRun, showRestored } = await import('./restore-report.ts')
-  const circumstances = { plan, hasSurvivors: named.some(({ isNode }) => isNode), goesBack: until !== undefined }
+  const circumstances = { ...found, goesBack: request.until !== undefined }
   if ('logs' in done) showDryRun(context, done, circumstances)
-  else showRestored(context, done, { ...circumstances, areLocal: hosts === undefined })
-  if (done.unappliedIn === undefined) return
-  const outcome =
-    'logs' in done ? 'A restore would succeed, but cannot' : 'The cluster is restored, but the restore could not'
-  const message = `${outcome} repeat an erasure that only the write-ahead log in ${shown(done.unappliedIn)} has. Repeat the last erasures before clients connect.`
-  throw new CipherlogError('ERR_BACKUP_ERASURES', message, { details: { directory: done.unappliedIn } })
-}
-
-/** After `--fast`, the nodes themselves read the backup. */
-async function requireReadableSeed(directory: string, backups: readonly string[]): Promise<void> {
-  const { isEncrypted } = await import('@cipherlog/recovery/backup/decrypted-backup')
-  const encrypted = backups.find(isEncrypted)
-  if (encrypted !== undefined)
-    throw new UsageError(
-      `With --fast, the nodes read ${shown(encrypted)} themselves; decrypt it first with \`cipherlog backup open\`.`,
-    )
-  if (await exists(join(directory, clusterFiles.release)))
-    throw new UsageError(
-      'With --fast, the nodes read the backup themselves, which the pods of the chart cannot; leave it out.',
-    )
+  else showRestored(context, done, { ...circumstances, areLocal: request.hosts === undefined })
+  requireApplied(done)
 }
 
 /** Prompts at a terminal; otherwise continues with a warning. @throws UsageError if the user declines. */
@@ -203,46 +109,6 @@ async function acceptReturning(context: Context, groups: readonly string[], mayA
   if (!(await confirm(context, 'Restore anyway?'))) throw new UsageError('Nothing was restored.')
 }
 
-interface RestoreArguments {
-  readonly until?: number
-  readonly force?: boolean
-  readonly fast?: boolean
-  readonly settle?: boolean
-  readonly dryRun?: boolean
-  readonly identity?: string
-  readonly nodes: number
+interface RestoreArguments extends RestoreRequest {
   readonly host?: readonly string[]
-  readonly hosts?: readonly string[]
-  readonly basePort?: number
-  readonly erasures?: readonly string[]
-  readonly skipRevocations?: boolean
-  readonly generation?: number
-  readonly allowRunning?: boolean
-}
-
-/** A running node could continue with entries that the restore removes. */
-async function requireStopped(directory: string): Promise<void> {
-  for (const node of await listNodes(directory)) {
-    const pid = await runningPid(node)
-    if (pid === undefined) continue
-    const message = `Node ${node.number} runs (process ${pid}); stop all nodes with \`cipherlog down\` before a restore.`
-    throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { node: node.number, pid } })
-  }
-}
-
-/** As {@link requireStopped}, for nodes that run elsewhere. */
-async function requireSilent({ directory, output }: Context, profile: Profile, isAllowed: boolean): Promise<void> {
-  const loss = 'The restored cluster will lack every write that they acknowledge.'
-  // The old pods keep their volumes until the restore has succeeded, and `kubernetes approve` refuses to begin beside them.
-  if (await exists(join(directory, clusterFiles.release))) {
-    return output.warn(`The old pods may still run, so stop your clients until they are deleted. ${loss}`)
-  }
-  const { findAnswering } = await import('@cipherlog/recovery/restore/old-replicas')
-  const endpoints = await findAnswering(profile)
-  if (endpoints.length === 0) return
-  const found = `Nodes of this cluster still run at ${endpoints.join(', ')}. ${loss}`
-  if (isAllowed) return output.warn(found)
-  throw new CipherlogError('ERR_ALREADY_RUNNING', `${found} Stop them, or add --allow-running for a rehearsal.`, {
-    details: { endpoints },
-  })
 }

@@ -1,15 +1,11 @@
 /** `cipherlog bridge`: seals a NATS JetStream stream into a namespace, or feeds a namespace to a stream. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import { CipherlogError, errorCode } from '@cipherlog/core'
 import { formatDuration, parseDuration, parseMoment } from '@cipherlog/common/units'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { withSidecarLog } from '../../session/session.ts'
 import type { Broker } from '@cipherlog/services/bridge/nats'
 
-/** The pause after a failure, or after another bridge was faster. It grows while no message passes, because an attempt can cost a write. */
-const [pauseMsMin, pauseMsMax] = [1000, 60_000]
 /** A busy bridge prints its progress at most this often. */
 const reportMs = 5000
 
@@ -107,41 +103,21 @@ async function bridgeOut(context: Context, namespace: string, subject: string, o
   })
 }
 
-/** Starts `attempt` again, with a new connection to the broker, after every failure that may pass. */
 async function keepRunning(
   context: Context,
   { server = context.env['NATS_URL'] ?? 'nats://127.0.0.1:4222', once = false }: BrokerOptions,
   progress: Progress,
   attempt: (log: Cipherlog, broker: Broker, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const { connectionOptions, withBroker } = await import('@cipherlog/services/bridge/nats')
+  const { connectionOptions } = await import('@cipherlog/services/bridge/nats')
+  const { keepBridging } = await import('@cipherlog/services/bridge/keep-bridging')
   await connectionOptions(server, context.env)
   await withSidecarLog(context, async (log) => {
     // The first result may be days away.
     context.output.flush()
     const signal = context.stopSignal()
     try {
-      for (let pauseMs = 0; !signal.aborted;) {
-        const before = progress.count
-        let hasConnected = false
-        try {
-          // The files are read again, so that renewed credentials need no restart.
-          return await withBroker(await connectionOptions(server, context.env), (broker) => {
-            hasConnected = true
-            return attempt(log, broker, signal)
-          })
-        } catch (error) {
-          const isDown = exitCodeOf(error) === exitCodes.unavailable || errorCode(error) === 'ERR_KEY_UNPROVEN'
-          if (signal.aborted && (isDown || errorCode(error) === 'ERR_ABORTED')) return
-          const hasLostRace = errorCode(error) === 'ERR_REJECTED_CHANGED'
-          if (!(error instanceof CipherlogError) || !(hasLostRace || (isDown && !once))) throw error
-          progress.retrying(error.code, hasLostRace ? 'Another bridge has moved the offset.' : error.message)
-          const isStuck = hasConnected && !hasLostRace && progress.count === before
-          pauseMs = Math.min(pauseMsMax, Math.max(pauseMsMin, isStuck ? 2 * pauseMs : 0))
-        }
-        // An abort ends the pause, and then the loop.
-        await sleep(pauseMs, undefined, { signal }).catch(() => undefined)
-      }
+      await keepBridging({ server, env: context.env, once, signal }, progress, (broker) => attempt(log, broker, signal))
     } finally {
       progress.report('stopped')
     }

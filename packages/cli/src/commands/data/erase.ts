@@ -1,17 +1,14 @@
 /** `cipherlog erase`: erases a name, a subject or a partition, and waits until every replica has signed that its disk is clear. */
-import { tmpdir } from 'node:os'
-import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../session/confirm.ts'
-import { listNodes } from '@cipherlog/cluster/layout'
 import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { parseDuration } from '@cipherlog/common/units'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
-import { exists, readText, replaceContent } from '@cipherlog/common/files'
+import { readText } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
 import { withLog, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
@@ -236,61 +233,12 @@ function withoutReading(error: unknown): true | undefined {
   throw error
 }
 
-/** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
-  const { changesInSource, findUnreadTrails, findUnverified } =
-    await import('@cipherlog/recovery/restore/changes-since')
-  const { checkGroups, formatChanges, formatErasures, joinChanges, parseChanges } =
-    await import('@cipherlog/recovery/restore/erasure-list')
-  const { mattersToRestore } = await import('@cipherlog/recovery/restore/revocations/lost-events')
-  const { untilPublished } = await import('@cipherlog/recovery/restore/running-sources')
-  const nodes = from === undefined ? await listNodes(directory) : []
-  const folders = from === undefined ? nodes.map((node) => node.dataDirectory) : [resolve(from)]
-  if (folders.length === 0)
-    throw new UsageError('This directory has no node. Give --from with a backup or the folder of a node.')
-  const behind = await untilPublished(
-    from === undefined
-      ? nodes.map((node) => node.configFile)
-      : [resolve(from, 'node.toml'), resolve(from, '../node.toml')],
-  )
-  const found = await Promise.all(folders.map((folder) => changesInSource(folder, () => 0)))
-  const known = found.filter((each) => each !== undefined)
-  if (known.length === 0) throw new UsageError(`There is no trail that can be read in ${folders.join(', ')}.`)
-  // An earlier list may know erasures that these nodes do not. Any other file is refused.
-  const earlier = (await exists(file)) ? [parseChanges(await readText(file))] : []
-  const { missed, changes: searched } = checkGroups(joinChanges(known))
-  const changes = joinChanges([searched, ...earlier])
-  await replaceContent(file, formatChanges({ ...changes, events: changes.events.filter(mattersToRestore) }))
-  const count = formatErasures(changes.erasures).split('\n').length - 1
-  // A running node may be writing the leaves after its checkpoint.
-  const gap = findUnverified(changes).find(({ isPublished }) => isPublished)
-  const [unread] = gap === undefined ? await findUnreadTrails(folders) : [`${gap.origin}#${gap.leaf}`]
-  if (unread !== undefined) {
-    const message = `${file} has ${count} erasures, and may lack others, because no copy of ${unread} is intact. Export to the same file again, with --from and another node or a backup.`
-    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
-  }
-  if (missed.length > 0) {
-    const message = `${file} has ${count} erasures, and may lack others, because the source has no trail of group ${missed.join(', ')}. Export to the same file again, with --from and a new or continuous backup, which has all groups.`
-    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
-  }
-  if (behind !== undefined) {
-    const message = `${file} has ${count} erasures, and may lack the newest, because the nodes do not publish the end of ${behind}. Check \`cipherlog cluster status\`, and export to the same file again.`
-    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
-  }
-  const { findUnpublishedErasure } = await import('@cipherlog/recovery/restore/unpublished-erasures')
-  const unsearched: string[] = []
-  const crashed = await findUnpublishedErasure(folders, searched.ends, tmpdir(), (why) => unsearched.push(why))
-  if (crashed !== undefined) {
-    const message = `${file} has ${count} erasures, and lacks one that is only in the write-ahead log in ${crashed}. Start the nodes and export again, or restore with that folder as a further source.`
-    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
-  }
-  if (unsearched.length > 0) {
-    const message = `${file} has ${count} erasures, and may lack others. Export to the same file again, with --from and another node. ${unsearched[0]}`
-    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
-  }
+  const { writeErasureList } = await import('@cipherlog/recovery/restore/export-erasures')
+  const { count, newestAt } = await writeErasureList(directory, file, from)
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
   output.note('The list also has the revocations, which a restore repeats.')
-  const newest = new Date(Math.max(...searched.ends.map(({ logTime }) => logTime))).toISOString()
+  const newest = new Date(newestAt).toISOString()
   if (from !== undefined)
     output.note(
       `The newest leaf in ${from} is from ${newest}. If something was erased or revoked later, export from a newer source too.`,

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { readProfile } from '@cipherlog/client/profile'
 import type { KitGap } from '@cipherlog/client/recovery-kit'
-import { equalBytes, toHex } from '@cipherlog/core'
+import { toHex } from '@cipherlog/core'
 import type { RecoveryKit } from '@cipherlog/format/recovery-kit'
 import { shown } from '@cipherlog/common/shown-path'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
@@ -121,24 +121,12 @@ async function identitiesIn(file: string): Promise<string[]> {
 async function check(context: Context, file: string, { kitPassphraseFile }: KitOptions): Promise<void> {
   const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
   const { openKit, requireCluster } = await import('@cipherlog/recovery/kit/kit-file')
-  const { Keyring } = await import('@cipherlog/client')
-  const { checkRecoveryKit } = await import('@cipherlog/client/recovery-kit')
-  const { encodeTrustPolicy } = await import('@cipherlog/registry')
+  const { checkKit } = await import('@cipherlog/recovery/kit/check-kit')
   const { kit, warning } = await openKit(file, await kitPassphrase(context, file, kitPassphraseFile))
   if (warning !== undefined) context.output.warn(warning)
   requireCluster(kit, file, trustPolicy.cluster)
-  if (kit.token !== undefined) (await import('@cipherlog/crypto/signature/token')).openToken(kit.token)
-  const keys = Keyring.fromBytes(kit.keyring)
-  const gaps = await withAnonymousClient(context, ({ view }) => checkRecoveryKit(keys, view.current.registry))
-  if (!equalBytes(encodeTrustPolicy(kit.trustPolicy), encodeTrustPolicy(trustPolicy))) {
-    gaps.push({
-      kind: 'trust-policy',
-      isOutOfDate: true,
-      message: 'the kit has another trust policy than this directory',
-    })
-  }
+  const { client, gaps } = await checkKit(kit, trustPolicy, (use) => withAnonymousClient(context, use))
   const isOutOfDate = gaps.some((gap) => gap.isOutOfDate)
-  const { client } = keys.identity(trustPolicy.cluster)!
   report(context, { file, client, gaps }, `The recovery kit ${file} is ${isOutOfDate ? 'out of date' : 'up to date'}.`)
 }
 

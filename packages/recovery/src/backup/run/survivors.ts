@@ -1,4 +1,4 @@
-/** `cipherlog backup --node` on stopped nodes: keeps everything that any of them holds (docs/operating/restore.md). */
+/** Backs up everything that any of several stopped nodes holds (docs/operating/restore.md). */
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -7,18 +7,17 @@ import { clusterOfSigned } from '@cipherlog/registry'
 import { openBackup } from '@cipherlog/server'
 import { readManifest } from '@cipherlog/server/backup-folder'
 import { syncFolder, withScratchTables } from '@cipherlog/storage'
-import { openedBackupAt } from '@cipherlog/recovery/backup/decrypted-backup'
-import { makeBackup } from '@cipherlog/recovery/backup/kept-backups'
-import { policyOf, rebuildBackup } from '@cipherlog/recovery/backup/rebuild-backup'
+import { openedBackupAt } from '../decrypted-backup.ts'
+import { makeBackup } from '../kept-backups.ts'
+import { policyOf, rebuildBackup } from '../rebuild-backup.ts'
 import { clusterFiles } from '@cipherlog/cluster/layout'
-import { planSummary, reviewPlan } from '../../terminal/plan-text.ts'
-import { nodeSource, type NamedNode } from '@cipherlog/recovery/rescue/source-paths'
-import { writeRescued } from '@cipherlog/recovery/rescue/write-rescued'
-import type { Context } from '../../session/context.ts'
+import { reviewPlan, planSummary } from '../../rescue/review-plan.ts'
+import { nodeSource, type NamedNode } from '../../rescue/source-paths.ts'
+import { writeRescued } from '../../rescue/write-rescued.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes } from '@cipherlog/common/files'
-import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '@cipherlog/common/shown-path'
+import type { BackupSession } from './session.ts'
 
 export interface SurvivorOptions {
   readonly nodes: readonly NamedNode[]
@@ -27,10 +26,11 @@ export interface SurvivorOptions {
 }
 
 export async function backUpSurvivors(
-  { output, directory }: Context,
+  session: BackupSession,
   folder: string,
   { nodes, older, force }: SurvivorOptions,
 ) {
+  const { output, directory } = session
   const found = await Promise.all(nodes.map(nodeSource))
   if (new Set(found.map((each) => each.folder)).size < found.length)
     throw new UsageError('Two options --node name the same data directory; name each node once.')
@@ -44,11 +44,11 @@ export async function backUpSurvivors(
     found.find(({ genesisFile }) => genesisFile !== undefined && existsSync(genesisFile))?.genesisFile ??
       join(directory, clusterFiles.genesis),
   )
-  const onProgress = showSteps(output)
+  const onProgress = session.showSteps()
   const { plan, envelopes, filesLacking } = await makeBackup(folder, async (to) => {
     try {
       const written = await writeRescued(to, { sources, signedGenesis, onProgress, warn: (text) => output.warn(text) })
-      reviewPlan(output, written.plan, force ? 'all' : [])
+      reviewPlan(session, written.plan, force ? 'all' : [])
       const check = {
         name: folder,
         trustPolicy: policyOf(clusterOfSigned(signedGenesis)),

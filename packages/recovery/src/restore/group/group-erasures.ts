@@ -6,12 +6,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isRootLog, type Evidence } from '@cipherlog/audit/rescue'
 import type { Backup } from '@cipherlog/server'
-import { changesInLogs, changesInSource, changesInTrails, dataDirectoriesIn, type EndOf } from './changes-since.ts'
-import { joinChanges, type SearchedLog } from './erasure-list.ts'
-import { changesInNamed } from './lost-changes.ts'
-import type { Sources } from './opened-sources.ts'
-import { readRepeated } from './repeated-erasures.ts'
-import { findUnpublishedErasure } from './unpublished-erasures.ts'
+import { changesInLogs, changesInSource, changesInTrails, dataDirectoriesIn, type EndOf } from '../changes-since.ts'
+import { joinChanges, type SearchedLog } from '../erasure-list.ts'
+import { changesInNamed } from '../lost-changes.ts'
+import type { Sources } from '../opened-sources.ts'
+import { readRepeated } from '../repeated-erasures.ts'
+import { findUnpublishedErasure } from '../unpublished-erasures.ts'
 
 /** The copy from which a group is restored. */
 export interface GroupCopy extends Pick<Backup, 'trail' | 'groupTrails'> {

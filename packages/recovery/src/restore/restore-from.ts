@@ -1,0 +1,191 @@
+/** Restores a cluster from the paths that an operator names: checks that the old nodes have stopped, and opens and completes the sources. */
+import { access } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import { clusterFiles, listNodes } from '@cipherlog/cluster/layout'
+import { withStartLock } from '@cipherlog/cluster/local/on-demand'
+import { runningPid } from '@cipherlog/cluster/processes/pid-file'
+import type { Profile } from '@cipherlog/client/profile'
+import { type DryRun, type Restored, type RestoreOptions, dryRun, restoreCluster } from './restore-cluster.ts'
+import type { SourceFolder } from '../rescue/sources.ts'
+import { reviewPlan, planSummary, type PlanSummary } from '../rescue/review-plan.ts'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { exists } from '@cipherlog/common/files'
+import { ignoreInGit } from '@cipherlog/common/git-ignore'
+import { shown } from '@cipherlog/common/shown-path'
+import { sourcesAt } from '../rescue/source-paths.ts'
+import { allDecrypted, isAnyEncrypted, withSources } from './opened-sources.ts'
+import { withOlderSources } from './older-sources.ts'
+import { isEncrypted } from '../backup/decrypted-backup.ts'
+import { findAnswering } from './old-replicas.ts'
+import type { Display } from '../display.ts'
+import type { Reporter } from '@cipherlog/common/reporter'
+
+export interface RestoreSession extends Display, Pick<RestoreOptions, 'onUnknownErasures'> {
+  /** It is asked for after the quick checks. */
+  readonly passphrase: () => Promise<string>
+}
+
+/** The options of `cipherlog restore`, whose help describes them. */
+export interface RestoreRequest extends Pick<
+  RestoreOptions,
+  'nodes' | 'hosts' | 'basePort' | 'generation' | 'until' | 'fast' | 'settle' | 'skipRevocations'
+> {
+  readonly erasures?: readonly string[] | undefined
+  readonly identity?: string | undefined
+  readonly force?: boolean | undefined
+  readonly dryRun?: boolean | undefined
+  readonly allowRunning?: boolean | undefined
+}
+
+export interface RestoreOutcome {
+  readonly done: DryRun | Restored
+  /** Set if the logs had to be finished first. */
+  readonly plan: PlanSummary | undefined
+  readonly hasSurvivors: boolean
+}
+
+/**
+ * The caller reports the outcome, and then calls {@link requireApplied}.
+ * @param paths - backups, folders of backups, and folders or numbers of stopped nodes.
+ * @throws CipherlogError `ERR_ALREADY_RUNNING`; as `restoreCluster`.
+ */
+export function restoreFrom(
+  session: RestoreSession,
+  profile: Profile,
+  paths: readonly string[],
+  request: RestoreRequest,
+): Promise<RestoreOutcome> {
+  const { directory } = profile
+  if (request.dryRun === true) return fromSources(session, profile, paths, request)
+  return withStartLock(directory, async () => {
+    await requireStopped(directory)
+    await requireSilent(session.output, profile, request.allowRunning === true)
+    await ignoreInGit(directory)
+    return fromSources(session, profile, paths, request)
+  })
+}
+
+async function fromSources(
+  session: RestoreSession,
+  profile: Profile,
+  paths: readonly string[],
+  options: RestoreRequest,
+): Promise<RestoreOutcome> {
+  const [{ output }, { directory }] = [session, profile]
+  const { until, erasures = [], force = false, identity, fast, generation, skipRevocations, settle } = options
+  const { nodes, hosts, basePort } = options
+  // Fails early, before the long audit.
+  for (const path of erasures) await access(path)
+  const passphrase = await session.passphrase()
+  const named = await sourcesAt(directory, paths, until)
+  const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
+  if (fast === true) await requireReadableSeed(directory, backups)
+  if (identity !== undefined && !(await isAnyEncrypted(backups, erasures)))
+    output.warn('--identity has no effect, because none of these backups is encrypted.')
+  const onDamage = (text: string) => output.warn(`${text} The restore goes on without that file.`)
+  const open = { identity, scratch: directory, onDamage }
+  let plan: PlanSummary | undefined
+  let isMended = false
+  // An ordinary restore that continues as a rescue reads its backup twice.
+  const said = new Set<string>()
+  const isNew = (text: string): boolean => said.size < said.add(text).size
+  const action: (...args: Parameters<typeof dryRun>) => Promise<DryRun | Restored> =
+    options.dryRun === true ? dryRun : restoreCluster
+  const run = (sources: readonly SourceFolder[], acceptsGaps: boolean, onPlanned: () => void) =>
+    allDecrypted(
+      sources.map(({ folder }) => folder),
+      open,
+      (folders) =>
+        withSources(backups, erasures, open, (searched) =>
+          action(profile, {
+            nodes: hosts?.length ?? nodes,
+            hosts,
+            basePort,
+            generation,
+            skipRevocations,
+            settle,
+            until,
+            fast,
+            ...searched,
+            sources: sources.map((source, i) => ({ ...source, folder: folders[i]! })),
+            // The sources themselves know the revocations in the leaves that are left out.
+            newerBackups: [
+              ...searched.newerBackups,
+              ...(until === undefined && backups.length === 1 && named.length === 1
+                ? []
+                : folders.slice(0, named.length)),
+            ],
+            passphrase,
+            onDamage: acceptsGaps ? (text) => ((isMended = true), output.warn(text)) : undefined,
+            onProgress: session.showSteps(),
+            warn: (text) => isNew(text) && output.warn(text),
+            note: (text) => isNew(text) && output.note(text),
+            onPlan(found, accepted) {
+              onPlanned()
+              reviewPlan(session, found, acceptsGaps ? 'all' : accepted)
+              plan = planSummary(found)
+            },
+            onStep: (step) => output.progress(step),
+            onUnknownErasures: session.onUnknownErasures,
+          }),
+        ),
+    )
+  const done = await withOlderSources(
+    named,
+    { force, readsEncrypted: identity !== undefined && fast !== true, output },
+    run,
+  )
+  output.progress(undefined)
+  if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
+  if (settle === true && !done.addsTail) output.warn('--settle has no effect, because the erasures need no new tail.')
+  return { done, plan, hasSurvivors: named.some(({ isNode }) => isNode) }
+}
+
+/** The cluster is needed whatever else is wrong, so this comes last. @throws CipherlogError `ERR_BACKUP_ERASURES` */
+export function requireApplied(done: DryRun | Restored): void {
+  if (done.unappliedIn === undefined) return
+  const outcome =
+    'logs' in done ? 'A restore would succeed, but cannot' : 'The cluster is restored, but the restore could not'
+  const message = `${outcome} repeat an erasure that only the write-ahead log in ${shown(done.unappliedIn)} has. Repeat the last erasures before clients connect.`
+  throw new CipherlogError('ERR_BACKUP_ERASURES', message, { details: { directory: done.unappliedIn } })
+}
+
+/** After `--fast`, the nodes themselves read the backup. */
+async function requireReadableSeed(directory: string, backups: readonly string[]): Promise<void> {
+  const encrypted = backups.find(isEncrypted)
+  if (encrypted !== undefined)
+    throw new UsageError(
+      `With --fast, the nodes read ${shown(encrypted)} themselves; decrypt it first with \`cipherlog backup open\`.`,
+    )
+  if (await exists(join(directory, clusterFiles.release)))
+    throw new UsageError(
+      'With --fast, the nodes read the backup themselves, which the pods of the chart cannot; leave it out.',
+    )
+}
+
+/** A running node could continue with entries that the restore removes. */
+async function requireStopped(directory: string): Promise<void> {
+  for (const node of await listNodes(directory)) {
+    const pid = await runningPid(node)
+    if (pid === undefined) continue
+    const message = `Node ${node.number} runs (process ${pid}); stop all nodes with \`cipherlog down\` before a restore.`
+    throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { node: node.number, pid } })
+  }
+}
+
+/** As {@link requireStopped}, for nodes that run elsewhere. */
+async function requireSilent(output: Reporter, profile: Profile, isAllowed: boolean): Promise<void> {
+  const loss = 'The restored cluster will lack every write that they acknowledge.'
+  // The old pods keep their volumes until the restore has succeeded, and `kubernetes approve` refuses to begin beside them.
+  if (await exists(join(profile.directory, clusterFiles.release))) {
+    return output.warn(`The old pods may still run, so stop your clients until they are deleted. ${loss}`)
+  }
+  const endpoints = await findAnswering(profile)
+  if (endpoints.length === 0) return
+  const found = `Nodes of this cluster still run at ${endpoints.join(', ')}. ${loss}`
+  if (isAllowed) return output.warn(found)
+  throw new CipherlogError('ERR_ALREADY_RUNNING', `${found} Stop them, or add --allow-running for a rehearsal.`, {
+    details: { endpoints },
+  })
+}
