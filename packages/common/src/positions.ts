@@ -8,6 +8,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { UsageError } from './exit-codes.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 const rootGroup = '0'.repeat(32)
 const groupDigits = 8
@@ -49,7 +50,7 @@ export async function longLosses(
 async function expand(log: Cluster, position: string): Promise<string> {
   const [, prefix, generation = '0', command] = shortForm.exec(position) ?? []
   if (command === undefined) return position
-  const cluster = log.origin.split('/').slice(0, -2).join('/')
+  const cluster = splitOrigin(log.origin).prefix
   return `${cluster}/${prefix === undefined ? rootGroup : await groupOf(log, prefix)}/${generation}#${command}`
 }
 

@@ -4,7 +4,7 @@
  * The list of groups is not verified here. It only says where to look, and the audit reports each log that is missing.
  */
 import { CipherlogError, decode, fromBase64, toHex, utf8ToString } from '@cipherlog/core'
-import { groupEntry, type TrustPolicy } from '@cipherlog/format'
+import { groupEntry, type TrustPolicy, splitOrigin } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain } from '@cipherlog/registry'
 import type { TrailSource } from '../trail-source.ts'
@@ -47,7 +47,7 @@ export async function trailsBeside(
     for (const { start } of groupStarts) {
       const source = await trailAt([url], start.oldOrigin, options)
       if (source === undefined) break
-      olderGenerations.push({ generation: Number(start.oldOrigin.split('/').at(-1)), source })
+      olderGenerations.push({ generation: splitOrigin(start.oldOrigin).generation, source })
     }
     return { olderGenerations, groups: await groupsOf(url, origin, options) }
   } catch (error) {
@@ -70,7 +70,7 @@ async function groupsOf(url: string, rootOrigin: string, options: HttpTrailOptio
     const { group, generation, members, recorded } = decode(groupEntry, fromBase64(bytes))
     const id = toHex(group)
     const others = members.members.flatMap(({ peerId }) => addresses.get(toHex(peerId)) ?? [])
-    const origin = [...rootOrigin.split('/').slice(0, -2), id, generation].join('/')
+    const origin = `${splitOrigin(rootOrigin).prefix}/${id}/${generation}`
     // The trail of an ended group moves with its successors, so none of its own members may have it.
     const source = await trailAt([url, ...others, ...addresses.values()], origin, options, recorded?.treeSize)
     if (source !== undefined) groups.push({ id, source })
@@ -102,7 +102,7 @@ async function trailAt(
   options: HttpTrailOptions,
   sizeMin = 0,
 ): Promise<TrailSource | undefined> {
-  const path = `${origin.split('/').slice(-3).join('/')}/`
+  const path = `${splitOrigin(origin).folder}/`
   let found: string | undefined
   for (const url of new Set(urls)) {
     const note = await fetched(`${url}${path}checkpoint`, options)

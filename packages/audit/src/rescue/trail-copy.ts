@@ -11,6 +11,7 @@ import {
   type CommandBundle,
   type CommandHead,
   type VerifiedLeaf,
+  splitOrigin,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
 import { kindOf } from '../leaf-check.ts'
@@ -67,7 +68,7 @@ export class TrailCopy {
 
   isOf(origin: string): boolean {
     return (
-      origin.split('/').at(-2) === this.of.group &&
+      splitOrigin(origin).group === this.of.group &&
       (this.of.origin ?? (/^0+$/.test(this.of.group) ? '' : origin)) === origin
     )
   }

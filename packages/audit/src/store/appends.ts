@@ -5,8 +5,19 @@
  * Invariants: leaves that a restore has lost count for nothing, neither as appends nor as erasures or changes of retention.
  * An erasure takes all that it covers, so it excuses nothing in a partition of which the export shows such an append.
  */
-import { CipherlogError, compareBytes, decode, DecodeError, encode, equalBytes, fromBase64 } from '@cipherlog/core'
-import { fromHex, toBase64, toHex, VerificationError } from '@cipherlog/core'
+import {
+  CipherlogError,
+  compareBytes,
+  decode,
+  DecodeError,
+  encode,
+  equalBytes,
+  fromBase64,
+  fromHex,
+  toBase64,
+  toHex,
+  VerificationError,
+} from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
@@ -25,6 +36,7 @@ import {
   type CommandHead,
   type GroupEntry,
   type ListedErasures,
+  splitOrigin,
 } from '@cipherlog/format'
 import { envelopeOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
 import {
@@ -35,8 +47,8 @@ import {
   rangeContains,
   routingKeyOf,
   type Registry,
+  RetentionPeriods,
 } from '@cipherlog/registry'
-import { RetentionPeriods } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { remarksMax, type AuditReport } from '../report.ts'
 import { TableList, TableMap, type Tables } from './tables.ts'
@@ -139,7 +151,7 @@ export class OwedAppends implements AuditObserver {
     const log = { number: this.#logs.size, size, logTime: 0 }
     this.#logs.set(origin, log)
     this.#isReplayed &&= unreplayed === undefined
-    const generation = Number(origin.slice(origin.lastIndexOf('/') + 1))
+    const { generation } = splitOrigin(origin)
     const erasedInBatch = new Set<string>()
     return ({ index, record: bytes, signed }) => {
       if (index >= size) return

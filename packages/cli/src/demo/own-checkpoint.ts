@@ -1,6 +1,6 @@
 /** Signs a checkpoint with the log and cosigner keys of a single replica, which is all that one host has. */
 import { toHex } from '@cipherlog/core'
-import type { NodeKeys } from '@cipherlog/format'
+import { type NodeKeys, splitOrigin } from '@cipherlog/format'
 import { assembleNote, cosignCheckpoint, signCheckpoint } from '@cipherlog/merkle/tree'
 import { cosignerName, formatCheckpoint, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 
@@ -8,8 +8,7 @@ import { cosignerName, formatCheckpoint, parseCheckpoint, parseNote } from '@cip
 export function signOwnCheckpoint(note: string, rootHash: Uint8Array, keys: NodeKeys, timeSeconds: number): string {
   const { origin, size } = parseCheckpoint(parseNote(note).text)
   const text = formatCheckpoint({ origin, size, rootHash })
-  // `<name>/<cluster>/<group>/<generation>`. The cluster's name may contain slashes.
-  const clusterName = origin.split('/').slice(0, -3).join('/')
+  const clusterName = splitOrigin(origin).name
   return assembleNote(text, [
     signCheckpoint(text, { name: origin, secretKey: keys.log }),
     cosignCheckpoint(text, {

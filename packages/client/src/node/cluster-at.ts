@@ -1,6 +1,7 @@
 /** Asks a replica which cluster it belongs to, for somebody who has no trust policy yet. Node only. */
 import { DecodeError, fromHex } from '@cipherlog/core'
 import { nodeDial } from './node-connection.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 /**
  * The cluster of the replica at an address: its id, 32 bytes, and its name. Nothing verifies the answer, so it may only
@@ -15,8 +16,7 @@ export async function clusterAt(address: string): Promise<{ readonly cluster: Ui
     if (!/^[0-9a-f]{64}$/.test(cluster)) {
       throw new DecodeError('ERR_DECODE_VALUE', `${address} names no cluster; check that a replica listens there.`)
     }
-    // The origin ends with the cluster's id, group and generation.
-    return { cluster: fromHex(cluster), name: origin.split('/').slice(0, -3).join('/') }
+    return { cluster: fromHex(cluster), name: splitOrigin(origin).name }
   } finally {
     connection.close()
   }

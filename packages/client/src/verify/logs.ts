@@ -17,7 +17,7 @@ import {
   sleep,
   toHex,
 } from '@cipherlog/core'
-import type { GroupEntry, SuccessorStart } from '@cipherlog/format'
+import { type GroupEntry, type SuccessorStart, splitOrigin } from '@cipherlog/format'
 import { hasDirectory, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { logEnded, noResult } from '../model/errors.ts'
 import { keyBefore } from '../model/key-before.ts'
@@ -190,7 +190,7 @@ export class Logs {
    */
   named(origin: string): LogId | undefined {
     const { view } = this.#options
-    const entry = this.#directory?.withId(origin.split('/').at(-2) ?? '')
+    const entry = this.#directory?.withId(splitOrigin(origin).group)
     return view.logAt(origin) ?? (entry !== undefined && originOf(view, entry) === origin ? entry : undefined)
   }
 

@@ -8,6 +8,7 @@ import { tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { unlessMissing } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
 import { readableManifest } from './kept-backups.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 const newSeries = 'No backup was removed. If the loss is accepted, begin a new series in a new folder.'
 
@@ -39,7 +40,7 @@ export async function requireExtends(
       if (logs.some(({ origin }) => origin === before.origin)) return
       if (clusterOf(before) !== clusterOf(now)) throw refused('that one is of another cluster', 'cluster')
       // A second restore may have left out the generation of the previous backup.
-      if (generationOf(now) > generationOf(before)) return
+      if (splitOrigin(now.origin).generation > splitOrigin(before.origin).generation) return
       throw refused(
         'its nodes are from before a restore that the previous one has; back up the restored cluster',
         'generation',
@@ -71,7 +72,6 @@ export async function requireExtends(
 const rootOf = ({ logs }: Pick<Manifest, 'logs'>): Pick<ManifestLog, 'origin'> =>
   logs.find(({ folder }) => folder === rootTrailName) ?? { origin: '' }
 const clusterOf = ({ origin }: Pick<ManifestLog, 'origin'>): string => origin.slice(0, origin.lastIndexOf('/'))
-const generationOf = ({ origin }: Pick<ManifestLog, 'origin'>): number => Number(origin.split('/').at(-1))
 
 /** In hex. Undefined if the files are encrypted or missing, and the manifest does not have it. */
 async function rootAt(backup: string, log: ManifestLog, size: number): Promise<string | undefined> {

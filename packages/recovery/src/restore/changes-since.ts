@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { erasuresInList, type Erasure } from '@cipherlog/audit/rescue'
 import { decode, errorCode, plainBytes } from '@cipherlog/core'
-import { leafKinds, policyChain } from '@cipherlog/format'
+import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
 import {
@@ -28,7 +28,7 @@ import {
   unreadInAll,
 } from '@cipherlog/storage'
 import { readText, unlessMissing } from '@cipherlog/common/files'
-import { generationOf, joinChanges, parseChanges, type Changes } from './erasure-list.ts'
+import { joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
 
@@ -72,7 +72,7 @@ export async function changesOnNodes(
     for (const dataDirectory of nodes.filter((each) => existsSync(each))) {
       const root = await changesIn(join(dataDirectory, 'trail'), endOf)
       const [end] = root?.ends ?? []
-      if (end !== undefined && generationOf(end.origin) < log.generation) {
+      if (end !== undefined && splitOrigin(end.origin).generation < log.generation) {
         isOlder = true
         continue
       }
@@ -80,7 +80,7 @@ export async function changesOnNodes(
       const beside = await changesBeside(dataDirectory, endOf)
       found.push(...(root === undefined ? [] : [root]), ...beside)
       if (end === undefined || end.size < endOf(end.origin)) continue
-      generations.push(generationOf(end.origin))
+      generations.push(splitOrigin(end.origin).generation)
       if (1 + beside.length < (await trailsIn(dataDirectory)).length) partial++
     }
     if (isOlder && folder !== 'nodes') continue

@@ -10,7 +10,7 @@
 import { targetOf, type Erasure } from '@cipherlog/audit/rescue'
 import type { BlindedErasures } from '@cipherlog/client'
 import { counted, encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
-import { listedErasures, listedErasuresBytesMax, type ListedErasures } from '@cipherlog/format'
+import { listedErasures, listedErasuresBytesMax, type ListedErasures, splitOrigin } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import type { LeafRange } from '@cipherlog/storage'
@@ -52,15 +52,13 @@ export const joinChanges = (all: readonly Changes[]): Changes => ({
  * @returns the groups that the search has missed, and its result, which states no time if there are any.
  */
 export function checkGroups(changes: Changes): { readonly missed: readonly string[]; readonly changes: Changes } {
-  const searched = new Set(changes.ends.map(({ origin }) => origin.split('/').at(-2)))
+  const searched = new Set(changes.ends.map(({ origin }) => splitOrigin(origin).group))
   const missed = [...new Set(changes.ends.flatMap(({ groups = [] }) => [...groups]))].filter(
     (group) => !searched.has(group),
   )
   const ends = missed.length === 0 ? changes.ends : changes.ends.map((end) => ({ ...end, logTime: 0 }))
   return { missed, changes: { ...changes, ends } }
 }
-
-export const generationOf = (origin: string): number => Number(origin.slice(origin.lastIndexOf('/') + 1))
 
 const hex = '((?:[0-9a-f]{2}){1,512})'
 const position = '(?: (\\S{1,256})#(0|[1-9][0-9]{0,14}))?'

@@ -4,8 +4,9 @@ import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
-import { checkGroups, generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { checkGroups, joinChanges, type Changes } from './erasure-list.ts'
 import { readRepeated } from './repeated-erasures.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 export interface SearchOptions {
   /** Exported lists, and folders of newer backups or nodes, that know later erasures and revocations. */
@@ -36,9 +37,6 @@ export interface LostChanges extends Omit<Changes, 'erasures'> {
   readonly laterLeavesHere: number
 }
 
-/** An origin without its group and generation. */
-const clusterOf = (origin: string): string => origin.split('/').slice(0, -2).join('/')
-
 /**
  * Searches the sources that the user has named.
  * @param origin - that of any log of the cluster.
@@ -51,7 +49,10 @@ export async function changesInNamed(sources: readonly string[], endOf: EndOf, o
     if (changes === undefined) {
       throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
     }
-    if (changes.ends.length > 0 && !changes.ends.some((end) => clusterOf(end.origin) === clusterOf(origin))) {
+    if (
+      changes.ends.length > 0 &&
+      !changes.ends.some((end) => splitOrigin(end.origin).prefix === splitOrigin(origin).prefix)
+    ) {
       throw new UsageError(`${source} is of another cluster; give --erasures a list, backup or node of this one.`)
     }
     found.push(changes)
@@ -70,7 +71,8 @@ export async function lostChanges(
   const held = new Map(copy.logs.map((log) => [log.origin, log.held]))
   const found = await changesInNamed(named, (log) => held.get(log) ?? 0, origin)
   // A damaged checkpoint can name another cluster, and its trail is then not searched.
-  const endOfOwn: EndOf = (log) => (clusterOf(log) === clusterOf(origin) ? (held.get(log) ?? 0) : Infinity)
+  const endOfOwn: EndOf = (log) =>
+    splitOrigin(log).prefix === splitOrigin(origin).prefix ? (held.get(log) ?? 0) : Infinity
   // An earlier restore has searched the local nodes for what was lost at the ends that it gave the logs.
   const isOpen = (log: string): boolean => !held.has(log) || log === origin || copy.serving.includes(log)
   const endOf: EndOf = (log) => (isOpen(log) ? endOfOwn(log) : Infinity)
@@ -105,7 +107,7 @@ export async function lostChanges(
     unknown: isBlind ? (isKnown ? unknown : []) : undefined,
     events,
     ends: joinChanges([...found, local]).ends,
-    generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
+    generation: Math.max(registry.generation, ...roots.map((end) => splitOrigin(end.origin).generation)),
     mayHaveReturned: [
       ...(hasAllEvents ? [] : (['revocations'] as const)),
       ...(hasAllErasures && (canErase || erasures.length === 0) ? [] : (['erasures'] as const)),

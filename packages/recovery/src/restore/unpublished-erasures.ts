@@ -7,7 +7,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleIn, heldEntries, proposalOf, unlessInvalid } from '@cipherlog/audit/rescue'
 import { errorCode, toHex } from '@cipherlog/core'
-import { entryKinds, group0 } from '@cipherlog/format'
+import { entryKinds, group0, splitOrigin } from '@cipherlog/format'
 import { createScratch, lockDataDirectory, readIdentity } from '@cipherlog/storage'
 import { openCopiedWal } from '../rescue/copied-wal.ts'
 import { damageIn } from '../rescue/damage.ts'
@@ -60,7 +60,7 @@ async function searchBeyond(node: string, ends: Ends, work: string): Promise<'er
   const root = await originOfTrail(join(node, 'trail')).catch(() => undefined)
   try {
     for (const [group, { refs, payload }] of heldEntries(wal, contents)) {
-      const ofGroup = ends.filter(({ origin, logTime }) => origin.split('/').at(-2) === group && logTime > 0)
+      const ofGroup = ends.filter(({ origin, logTime }) => splitOrigin(origin).group === group && logTime > 0)
       if (ofGroup.length === 0) continue
       const isComparable = (origin: string): boolean => group !== toHex(group0) || origin === root
       for (const { kind, index, time } of refs) {

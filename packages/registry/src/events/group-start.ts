@@ -19,6 +19,7 @@ import {
   type RegistryHead,
   type Seen,
   type SignedGroupStart,
+  splitOrigin,
 } from '@cipherlog/format'
 import { checkNewCosigners } from './check-cosigner-set.ts'
 import {
@@ -160,7 +161,7 @@ function hasOwnTails({ rescue, oldOrigin, end: rootEnd, groups = [] }: GroupStar
   const origins = new Set(rescue.logs.map(({ origin }) => origin))
   if (origins.size < rescue.logs.length || !origins.has(oldOrigin)) return false
   return rescue.logs.every(({ origin, end, cosigned, held, partsFrom }) => {
-    const continued = origin === oldOrigin ? rootEnd : (ends.get(origin.split('/').at(-2) ?? '') ?? end)
+    const continued = origin === oldOrigin ? rootEnd : (ends.get(splitOrigin(origin).group) ?? end)
     const isSame = continued.treeSize === end.treeSize && equalBytes(continued.rootHash, end.rootHash)
     return isSame && cosigned <= held && held <= partsFrom && partsFrom <= end.treeSize
   })

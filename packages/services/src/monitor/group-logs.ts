@@ -16,7 +16,7 @@ import {
   toHex,
   utf8ToString,
 } from '@cipherlog/core'
-import { entryProof, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
+import { entryProof, type GroupEntry, type TrustPolicy, splitOrigin } from '@cipherlog/format'
 import { CompactRange, inclusionProof, tileHeight } from '@cipherlog/merkle/tree'
 import {
   formatTlogProof,
@@ -186,7 +186,7 @@ async function followGroup(
   { trails, trustPolicy, depth }: GroupLogsOptions,
   problems: Faults,
 ): Promise<SeenLog | undefined> {
-  const log = origin.split('/').slice(-3).join('/')
+  const log = splitOrigin(origin).folder
   const isLost = (note: string): boolean => {
     const { size: treeSize, rootHash } = parseCheckpoint(parseNote(note).text)
     return isLostTree(tailOf(list.policy, origin), { treeSize, rootHash })

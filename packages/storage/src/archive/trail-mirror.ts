@@ -16,6 +16,7 @@ import {
 } from '@cipherlog/merkle/verify'
 import type { TrailStore } from '../trail/trail-store.ts'
 import type { Archive } from './archive.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 /** A log with its notes, as of one moment. */
 export interface MirroredLog {
@@ -82,7 +83,7 @@ export class TrailMirror {
   /** @returns the notes that the bucket has afterwards. */
   async #copy({ trail, checkpoint, witnessed }: MirroredLog): Promise<Pick<Copy, 'checkpoint' | 'witnessed'>> {
     const { origin, size } = checkpointOf(checkpoint)
-    const folder = origin.split('/').slice(-3).join('/')
+    const { folder } = splitOrigin(origin)
     const copy = this.#copies.get(folder) ?? (await this.#find(folder))
     this.#copies.set(folder, copy)
     const write = async (path: string): Promise<void> => {

@@ -10,7 +10,7 @@ import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
 import { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
-import type { TrustPolicy } from '@cipherlog/format'
+import { type TrustPolicy, splitOrigin } from '@cipherlog/format'
 import type { ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
@@ -328,10 +328,10 @@ export class Auditor implements AuditThread {
     return {
       trail: trailFiles(trail?.files ?? new Map()),
       olderGenerations: olderGenerations.map(({ origin, files }) => ({
-        generation: Number(origin!.split('/').at(-1)),
+        generation: splitOrigin(origin!).generation,
         source: trailFiles(files),
       })),
-      groups: groups.map(({ origin, files }) => ({ id: origin!.split('/').at(-2)!, source: trailFiles(files) })),
+      groups: groups.map(({ origin, files }) => ({ id: splitOrigin(origin!).group, source: trailFiles(files) })),
     }
   }
 }

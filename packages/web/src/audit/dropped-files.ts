@@ -8,7 +8,7 @@
 import { keptCheckpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 import { reportBytesMax } from '@cipherlog/client/verify/report-file'
 import { decode } from '@cipherlog/core'
-import { groupReceipt, receipt } from '@cipherlog/format'
+import { groupReceipt, receipt, splitOrigin } from '@cipherlog/format'
 import { beginsAsDisclosure, disclosureBytesMax } from '@cipherlog/format/disclosure'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, receiptBytesMax, trustPolicyBytesMax } from '@cipherlog/registry'
@@ -94,8 +94,8 @@ function inRoles(trails: readonly FoundTrail[]): FoundTrails | undefined {
     else known.set(trail.origin ?? trail.folder, trail)
   }
   const logs = [...known.values()].map((trail) => {
-    const [group = '', generation = ''] = trail.origin?.split('/').slice(-2) ?? []
-    return { trail, isRoot: /^0*$/.test(group) && trail.origin !== undefined, generation: Number(generation) }
+    const { group, generation } = splitOrigin(trail.origin ?? '')
+    return { trail, isRoot: /^0*$/.test(group) && trail.origin !== undefined, generation }
   })
   const roots = logs.filter(({ isRoot }) => isRoot).sort((a, b) => a.generation - b.generation)
   // Without a checkpoint that can be read, the outermost folder is the best guess.

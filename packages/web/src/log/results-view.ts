@@ -6,6 +6,7 @@ import { momentText } from '../audit/moment.ts'
 import { classOf, wordsOf } from '../audit/records-view.ts'
 import { countOfText, countText } from '../shell/text.ts'
 import type { FoundRow, LogSearch } from './log-search.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 /** @param restart - searches again from the newest checkpoints. */
 export function resultsView(search: LogSearch, restart: () => void): TemplateResult {
@@ -72,12 +73,12 @@ function progressText({ searched, leaves, reached, isSettled }: LogSearch): stri
 }
 
 function rowView({ log, position, logTime, what, client, fields, ...verdict }: FoundRow): TemplateResult {
-  const generation = log.origin.split('/').at(-1)
+  const { generation } = splitOrigin(log.origin)
   return html`<li>
     <details>
       <summary class="columns">
         <time>${momentText(logTime!).replace(' UTC', '')}</time>
-        <code>${generation === '0' ? '' : `${generation}#`}${position}</code>
+        <code>${generation === 0 ? '' : `${generation}#`}${position}</code>
         <span class="what">${what}</span> <span class="client">${client}</span>
         <span class=${classOf(verdict)}>${wordsOf(verdict)}</span>
       </summary>

@@ -1,6 +1,6 @@
 /** The logs of a cluster, each with the largest tree that this browser has verified. */
 import { toHex } from '@cipherlog/core'
-import type { GroupEntry } from '@cipherlog/format'
+import { type GroupEntry, splitOrigin } from '@cipherlog/format'
 import { originOfGroup } from '@cipherlog/registry'
 import type { WatchedGroup } from './groups.ts'
 import type { Proven } from './root-proof.ts'
@@ -55,4 +55,4 @@ export function knownLogs(
 }
 
 /** `<cluster>/<group>/<generation>`: the end of an origin, and the folder of its log below a node's `/trail/`. */
-export const folderOf = (origin: string): string => origin.split('/').slice(-3).join('/')
+export const folderOf = (origin: string): string => splitOrigin(origin).folder

@@ -5,7 +5,7 @@
  * not repeated, because its target may have been written again. Where the evidence cannot tell, the erasure is repeated and named.
  */
 import { compareBytes, equalBytes, toHex } from '@cipherlog/core'
-import { group0 } from '@cipherlog/format'
+import { group0, splitOrigin } from '@cipherlog/format'
 import { rangeContains, routingKeyOf, type KeyRange } from '@cipherlog/registry'
 import type { CopiedLog, Copy } from './copy.ts'
 import { targetOf, type Erasure } from './erasure.ts'
@@ -207,7 +207,7 @@ const overlap = (a: KeyRange, b: KeyRange): boolean =>
   (a.to === undefined || compareBytes(b.from, a.to) < 0) && (b.to === undefined || compareBytes(a.from, b.to) < 0)
 
 const rootGroup = toHex(group0)
-export const isRootLog = (origin: string): boolean => origin.split('/').at(-2) === rootGroup
+export const isRootLog = (origin: string): boolean => splitOrigin(origin).group === rootGroup
 
 /** The order among the logs of a copy. */
 class Lineage {

@@ -9,6 +9,7 @@ import type { Connection } from '../../transport/connection.ts'
 import { rootUpTo } from '../lasting-checkpoint.ts'
 import { proofIn } from '../stored-command.ts'
 import type { TrustedState } from '../trusted-state.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 /**
  * Advances the trusted state of an ended log to its rescued end, if that end is proven to extend it.
@@ -25,7 +26,7 @@ export async function followRescue(
   const leafIndex = newest.treeSize - 1
   try {
     await ask(async (connection) => {
-      const generation = Number(origin.split('/').at(-1))
+      const { generation } = splitOrigin(origin)
       const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leafIndex, 0, generation))
       const { proof } = parseTlogProof(tlogProof)
       verifyInclusion({ ...tail.end, leafIndex, leafHash: leafHash(record), proof })

@@ -1,7 +1,7 @@
 /** Collects the digests that replicas have signed at their snapshots, and finds those that a quorum has confirmed. */
 import { signersOfBase } from '@cipherlog/audit/rescue'
 import { decode, toHex } from '@cipherlog/core'
-import type { CosignerSet } from '@cipherlog/format'
+import { type CosignerSet, splitOrigin } from '@cipherlog/format'
 import { baseStatement, baseStatements, type SignedBase } from '@cipherlog/format/base'
 import { unlessRejected, type Nodes } from '../../follow/nodes.ts'
 
@@ -12,7 +12,7 @@ export interface Confirmed extends SignedBase {
   readonly treeSize: number
 }
 
-const pathOf = (origin: string): string => `/bases/${origin.split('/').at(-2)!}`
+const pathOf = (origin: string): string => `/bases/${splitOrigin(origin).group}`
 
 /** The statements of one log. */
 export class Statements {

@@ -1,5 +1,5 @@
 /** Decides what the sealed values that a new backup lacks mean for it. */
-import { parsePosition } from '@cipherlog/format'
+import { parsePosition, splitOrigin } from '@cipherlog/format'
 import { readManifest } from '@cipherlog/server/backup-folder'
 import { UnusableBackupError } from '../rebuild-backup.ts'
 import type { LogMembers } from './accepted-losses.ts'
@@ -42,11 +42,11 @@ export async function reviewLosses(folder: string, found: Found, options: Review
     // One certain loss decides, so that a replica cannot delay the choice of another by zeroing its newest values too.
     if (!open.some(({ origin, leaf }) => wasReadEarlier(origin, leaf))) throw new UnsettledLoss()
     const problems = open.map(({ origin, leaf, command }) => {
-      const generation = origin.split('/').at(-1)
+      const { generation } = splitOrigin(origin)
       const message = `The value at ${origin}#${leaf}.${command} is missing, and no erasure or retention explains that.`
       return {
         code: 'ERR_AUDIT_BODY',
-        where: `${generation === '0' ? '' : `generation ${generation}, `}leaf ${leaf}`,
+        where: `${generation === 0 ? '' : `generation ${generation}, `}leaf ${leaf}`,
         message,
       }
     })

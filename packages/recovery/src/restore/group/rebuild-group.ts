@@ -5,7 +5,14 @@
 import { describeCopy, isApplicable, planRepeats, type Copy } from '@cipherlog/audit/rescue'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { CipherlogError, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
-import { parsePosition, successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
+import {
+  parsePosition,
+  successorStart,
+  type GroupEntry,
+  type KeyOperation,
+  type TrustPolicy,
+  splitOrigin,
+} from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
 import { openPolicyChain, originOfGroup, type PolicyView } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
@@ -133,7 +140,7 @@ export async function rebuildGroup(
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
     group: { state: found.state, started },
     trails,
-    holes: (report.lostValues ?? []).filter((position) => logs.has(parsePosition(position).origin.split('/').at(-2)!)),
+    holes: (report.lostValues ?? []).filter((position) => logs.has(splitOrigin(parsePosition(position).origin).group)),
     partlyErased,
     unappliedIn: evidence.unappliedIn,
     warnings: [...evidence.warnings, ...doubtWarnings(doubts)],

@@ -3,7 +3,7 @@
  * signs their operations again, so it accepts only what the operators of this cluster have signed.
  */
 import { equalBytes, RefusedError, toHex } from '@cipherlog/core'
-import type { KeyOperation } from '@cipherlog/format'
+import { type KeyOperation, splitOrigin } from '@cipherlog/format'
 import {
   checkEventSignatures,
   decodeKeyEvent,
@@ -11,7 +11,7 @@ import {
   type OperatorSet,
   type Registry,
 } from '@cipherlog/registry'
-import { generationOf, type ListedEvent } from '../erasure-list.ts'
+import type { ListedEvent } from '../erasure-list.ts'
 import { eventFates } from './event-fates.ts'
 
 export type Operators = Pick<OperatorSet, 'quorum' | 'recovery'>
@@ -32,7 +32,7 @@ export const mattersToRestore = ({ signed }: Pick<ListedEvent, 'signed'>): boole
 export function lostEvents(registry: Registry, found: readonly ListedEvent[]): LostEvent[] {
   const opened = new Map<string, OpenedKeyEvent & { readonly generation: number }>()
   for (const { signed, position } of found) {
-    const each = { ...decodeKeyEvent(signed), generation: generationOf(position.origin) }
+    const each = { ...decodeKeyEvent(signed), generation: splitOrigin(position.origin).generation }
     const { cluster, number, operation } = each.event
     if (!equalBytes(cluster, registry.cluster) || eventFates[operation.type] === 'harmless') continue
     if (equalBytes(registry.eventDigest(number) ?? new Uint8Array(0), each.digest)) continue

@@ -8,6 +8,7 @@ import type { NodeApi } from '../../node-api.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { GroupMember } from '../../pipeline/group-member.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 /** Reads of older trails at one time, over all clients. Each may hold a piece of a file in memory. */
 const readsAtOnceMax = 4
@@ -19,7 +20,7 @@ export type TrailOfLog = (log: string) => TrailFiles | undefined
 
 /** The files of a group's log, also if this node has no replica of it. */
 export function trailOfGroup(groups: Pick<NodeGroups, 'trailOf'>, log: string): TrailFiles | undefined {
-  const trail = groups.trailOf(log.split('/').at(-2) ?? '')
+  const trail = groups.trailOf(splitOrigin(log).group)
   const note = trail?.checkpoint()
   if (trail === undefined || note === undefined) return undefined
   const { origin } = checkpointIn(note)
@@ -34,7 +35,7 @@ export function trailOfLog(
   const semaphore = new Semaphore(readsAtOnceMax)
   return (log) => {
     const { origin, generation } = member.ledger
-    const asked = Number(log.split('/').at(-1))
+    const asked = splitOrigin(log).generation
     // The log of another cluster or group.
     if (!origin.replace(/[^/]*$/, String(asked)).endsWith(`/${log}`)) return undefined
     if (asked === generation) return member.replica

@@ -10,6 +10,7 @@ import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { Problem } from '../../problem.ts'
 import type { NodeContext } from '../node-context.ts'
 import { FormerArchives, formerNodes } from './former-archives.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 /** The pause after all old files have moved, or after an error. */
 const pauseMs = 60_000
@@ -84,11 +85,11 @@ export function archivedTrails({
 }: Pick<NodeGroups, 'root' | 'members' | 'localTrails'>): ArchivedTrail[] {
   const serving = members.filter(({ ledger }) => !ledger.hasEnded)
   const growing = new Set([root, ...serving].map(({ ledger }) => ledger.origin))
-  const rootGroup = root.ledger.origin.split('/').at(-2)
+  const rootGroup = splitOrigin(root.ledger.origin).group
   return localTrails.map(({ origin, store: trail }) => {
-    const [group, generation] = origin.split('/').slice(-2) as [string, string]
+    const { group, generation } = splitOrigin(origin)
     if (growing.has(origin)) return { folder: group, trail, laterLeaves: 0 }
-    const successors = serving.filter(({ olderTrails }) => olderTrails.get(Number(generation)) !== undefined)
+    const successors = serving.filter(({ olderTrails }) => olderTrails.get(generation) !== undefined)
     const laterLeaves = Math.max(0, ...successors.map(({ ledger }) => ledger.treeSize))
     // A group keeps its folder when it ends. All generations of the root log have the same group id.
     return { folder: group === rootGroup ? `${group}-${generation}` : group, trail, laterLeaves }

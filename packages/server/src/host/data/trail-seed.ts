@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { toHex } from '@cipherlog/core'
-import { group0 } from '@cipherlog/format'
+import { group0, splitOrigin } from '@cipherlog/format'
 import { diskSource, isMissingInArchive, type Disk, type TrailSource } from '@cipherlog/storage'
 import { groupTrailName, olderTrailName, rootTrailName } from '../backup/folder/layout.ts'
 import { diskOfTrail, foldersWithTrails, isThere } from '../backup/folder/source-folders.ts'
@@ -40,9 +40,9 @@ export class TrailSeed {
 }
 
 async function trailIn(folder: string, origin: string): Promise<string> {
-  const [group, generation] = origin.split('/').slice(-2)
-  if (group !== toHex(group0)) return join(folder, groupTrailName(group!))
-  const older = join(folder, olderTrailName(Number(generation)))
+  const { group, generation } = splitOrigin(origin)
+  if (group !== toHex(group0)) return join(folder, groupTrailName(group))
+  const older = join(folder, olderTrailName(generation))
   return (await isThere(older)) ? older : join(folder, rootTrailName)
 }
 

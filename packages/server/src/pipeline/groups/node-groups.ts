@@ -3,7 +3,7 @@
  * leaders do for each other, and the orders that operators give.
  */
 import { RefusedError, equalBytes, errorCode, toHex } from '@cipherlog/core'
-import type { OrderedChange } from '@cipherlog/format'
+import { type OrderedChange, splitOrigin } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
 import type { Readiness, TrailHealth } from '../../node-api.ts'
@@ -24,7 +24,7 @@ import type { PeerDisks, SpaceReport } from '../space/peer-disks.ts'
 import type { SpaceAdmission } from '../space/space-admission.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
-import { generationOf, lossProblems, reportLosses, type LossReport } from '../repair/trail-losses.ts'
+import { lossProblems, reportLosses, type LossReport } from '../repair/trail-losses.ts'
 import { timeAheadProblems } from './time-ahead.ts'
 
 /** The frames between nodes that are not addressed to a member of a group. */
@@ -105,7 +105,7 @@ export class NodeGroups {
       logger,
       // The repaired pack may have bodies again that retention had dropped.
       onChange: ({ origin }, tile) =>
-        sweepProgress.invalidate(generationOf(origin), tile * packLeaves, (tile + 1) * packLeaves),
+        sweepProgress.invalidate(splitOrigin(origin).generation, tile * packLeaves, (tile + 1) * packLeaves),
       onRepaired: (files, wasOpen, { origin, tile }) => {
         if (!wasOpen) onRepaired?.(files)
         this.members.find(({ ledger }) => ledger.origin === origin)?.ownSnapshots.repaired(tile)

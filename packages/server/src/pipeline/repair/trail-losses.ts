@@ -31,8 +31,6 @@ export interface LossReport {
   readonly losses: readonly TrailLoss[]
 }
 
-export const generationOf = (origin: string): number => Number(origin.split('/').at(-1))
-
 export const lostIn = ({ store }: Trail): ErasedBodies[] => [...store.marks.lost.values()].flat()
 
 const acceptedIn = ({ store }: Trail): ErasedBodies[] =>

@@ -6,7 +6,15 @@ import { rebuildInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { trailFiles } from '@cipherlog/audit'
 import { heldEntries, rescueLogs, type RescuePlan, type RescueSource, type TrailEnd } from '@cipherlog/audit/rescue'
 import { decode, equalBytes, errorCode, invariant, toHex } from '@cipherlog/core'
-import { commandBundle, group0, leafKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
+import {
+  commandBundle,
+  group0,
+  leafKinds,
+  leafRecord,
+  signedCommandBundle,
+  verdicts,
+  splitOrigin,
+} from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
 import {
@@ -243,7 +251,7 @@ async function checkLeaves(
   for (const [id, groups] of open)
     invariant(groups.every(isNamed), 'A rescue has torn a transaction without a word.', { id, groups })
   for (const origin of final.origins) {
-    const group = origin.split('/').at(-2)!
+    const { group } = splitOrigin(origin)
     const held = new Set(
       sources.flatMap(({ entries }) => entries?.get(group)?.refs.map(({ index, time }) => `${index} ${time}`) ?? []),
     )

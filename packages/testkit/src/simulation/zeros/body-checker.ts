@@ -4,6 +4,7 @@ import type { OperatorWorld } from '../actors/workload.ts'
 import { filesOf } from '../checkers/final-checks.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { trailsOn, type BodyRecord, type RecordedBody, type StoredBody, type Trails } from './body-record.ts'
+import { splitOrigin } from '@cipherlog/format'
 
 const blockBytes = 512
 
@@ -133,7 +134,7 @@ function wholeSizesOf({ running }: SimulatedReplica): ReadonlyMap<string, number
   const isWhole = trailHealth.missingLeaves + trailHealth.damagedTiles === 0
   return new Map(
     localTrails.map(({ origin, store }) => [
-      origin.split('/').at(-2)!,
+      splitOrigin(origin).group,
       isWhole && store.marks.uncheckedLeaves === 0 ? Number(store.checkpoint()?.split('\n')[1] ?? 0) : 0,
     ]),
   )

@@ -5,7 +5,7 @@
 import { CipherlogError, errorCode, fromHex, invariant, toHex } from '@cipherlog/core'
 import { inMemory, type Cipherlog, type Dial } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { group0 } from '@cipherlog/format'
+import { group0, splitOrigin } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { diskSource } from '@cipherlog/storage'
 import { Administrator } from '../actors/administrator.ts'
@@ -53,7 +53,7 @@ export class Zeros {
     this.#operator = spawn('operator')
     this.#groups = world.manyLogs ? new ManyLogs(this.#world, this.#operator) : undefined
     world.fleet.seed = (origin) =>
-      this.#seeds.flatMap((trails) => trails.get(origin.split('/').at(-2)!) ?? []).map(diskSource)
+      this.#seeds.flatMap((trails) => trails.get(splitOrigin(origin).group) ?? []).map(diskSource)
   }
 
   async run(): Promise<void> {

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { toHex } from '@cipherlog/core'
-import { group0 } from '@cipherlog/format'
+import { group0, splitOrigin } from '@cipherlog/format'
 
 export const backupFiles = {
   manifest: 'backup.json',
@@ -72,8 +72,10 @@ export async function envelopesIn(folder: string): Promise<string[]> {
 }
 
 /** The base of the log with this origin. */
-export const baseName = (origin: string, treeSize: number): string =>
-  `${backupFiles.bases}/${origin.split('/').slice(-2).join('-')}-${treeSize}`
+export function baseName(origin: string, treeSize: number): string {
+  const { group, generation } = splitOrigin(origin)
+  return `${backupFiles.bases}/${group}-${generation}-${treeSize}`
+}
 
 export const isBackup = (folder: string): boolean =>
   existsSync(join(folder, backupFiles.genesis)) || existsSync(join(folder, backupFiles.manifest))
