@@ -5,8 +5,8 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { CipherlogError } from '@cipherlog/core'
 import type * as Local from '@cipherlog/cluster/local/local-entry'
+import { CipherlogError } from '@cipherlog/core'
 
 /** @throws CipherlogError `ERR_NODE_START` if the package is not installed beside a bundled application. */
 export function loadLocal(): Promise<typeof Local> {

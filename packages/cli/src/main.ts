@@ -1,8 +1,8 @@
 /** The `cipherlog` process: passes its streams to the program and ends with its exit code. */
 import { env, exit, stderr, stdin, stdout } from 'node:process'
+import { exitCodes } from '@cipherlog/common/exit-codes'
 import { CipherlogError } from '@cipherlog/core'
 import type { ClosedPipeAction } from './session/context.ts'
-import { exitCodes } from '@cipherlog/common/exit-codes'
 import { run } from './program.ts'
 import { printError } from './terminal/output.ts'
 

@@ -1,4 +1,7 @@
 /** The command line: lists the commands, and turns every outcome into an exit code. */
+import { exitCodeOf, exitCodes, UsageError, type ExitCode } from '@cipherlog/common/exit-codes'
+import { withFileErrors } from '@cipherlog/common/files'
+import { version } from '@cipherlog/common/version'
 import { CommanderError } from 'commander'
 import { addAgent } from './commands/data/agent.ts'
 import { addApply } from './commands/data/apply.ts'
@@ -40,12 +43,9 @@ import { addValues } from './commands/data/values.ts'
 import { addWatch } from './commands/data/watch.ts'
 import { addWitness } from './commands/audit/witness.ts'
 import { addGlobalOptions, CliCommand, CommandEnded, type Io } from './session/context.ts'
-import { exitCodeOf, exitCodes, UsageError, type ExitCode } from '@cipherlog/common/exit-codes'
-import { withFileErrors } from '@cipherlog/common/files'
 import { addCompletion } from './help/completion.ts'
 import { addExamples, helpLayout } from './help/format-help.ts'
 import { printError } from './terminal/output.ts'
-import { version } from '@cipherlog/common/version'
 
 const dataCommands = [
   addValues,

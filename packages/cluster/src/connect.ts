@@ -1,5 +1,4 @@
 /** Connects the SDK to the cluster of a directory. */
-import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import {
   Cipherlog,
   CipherlogError,
@@ -14,6 +13,7 @@ import { openProfile } from '@cipherlog/client/cluster-folder'
 import { nodeDial } from '@cipherlog/client/dial'
 import { tlsOf, type Profile } from '@cipherlog/client/profile'
 import { readTrustPolicy } from '@cipherlog/common/files'
+import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import { tunnelOf } from './helm/tunnel.ts'
 
 export interface ConnectAsOptions {

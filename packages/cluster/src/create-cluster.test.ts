@@ -2,17 +2,17 @@ import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { openKeyringFile } from '@cipherlog/client'
+import type { Profile } from '@cipherlog/client/profile'
+import { readTrustPolicy } from '@cipherlog/common/files'
 import { toHex } from '@cipherlog/core'
 import { passphraseCostOf } from '@cipherlog/crypto/seal'
 import { openGenesis } from '@cipherlog/registry'
 import { loadConfig, readNodeKeys } from '@cipherlog/server'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createCluster } from './create-cluster.ts'
 import { listNodes } from './layout.ts'
-import type { Profile } from '@cipherlog/client/profile'
-import { privateMode } from '@cipherlog/testkit/skipping'
 import { hasNewZones, setNewZones } from './new-zones.ts'
-import { readTrustPolicy } from '@cipherlog/common/files'
 
 let root: string
 let profile: Profile

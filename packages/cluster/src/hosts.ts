@@ -6,9 +6,9 @@
  *     node2.example.org  zone=ams                     address=203.0.113.7
  */
 import { isIP, isIPv6 } from 'node:net'
-import { cosignersMax } from '@cipherlog/format'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText } from '@cipherlog/common/files'
+import { cosignersMax } from '@cipherlog/format'
 
 export interface Host {
   /** A name in lower case, or an IP address. */

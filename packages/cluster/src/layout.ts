@@ -19,8 +19,8 @@
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/common/files'
+import { CipherlogError } from '@cipherlog/core'
 
 export const clusterFiles = {
   profile: 'cipherlog.toml',

@@ -5,12 +5,12 @@
 import { hash as digestOf } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { unlessMissing } from '@cipherlog/common/files'
 import { toHex, errorCode } from '@cipherlog/core'
 import type { Circuit, KeyOperation, NamespaceDefinition } from '@cipherlog/format'
 import { namedFileBytesMax, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder } from '@cipherlog/server/backup-folder'
 import { setUnlessSet } from './node-files.ts'
-import { unlessMissing } from '@cipherlog/common/files'
 
 export interface NamedFile {
   readonly kind: 'ceremonies' | 'machines'

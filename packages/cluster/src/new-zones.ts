@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Operator } from '@cipherlog/client/operator'
-import { fromHex } from '@cipherlog/core'
 import { readText } from '@cipherlog/common/files'
+import { fromHex } from '@cipherlog/core'
 import { clusterFiles } from './layout.ts'
 
 const zonesFile = (directory: string): string => join(directory, clusterFiles.zones)

@@ -3,15 +3,15 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
+import { exists, renameDurably, replaceContent, syncDirectory } from '@cipherlog/common/files'
+import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { freePorts, portProblem, readNodeKeys, writeNodeKeys } from '@cipherlog/server/setup'
 import { syncFolder } from '@cipherlog/storage/copy-files'
 import { parse, stringify, type TomlTable } from 'smol-toml'
-import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
 import { witnessesIn, type WitnessSettings } from './witnesses.ts'
-import { exists, renameDurably, replaceContent, syncDirectory } from '@cipherlog/common/files'
 
 /** Addresses of a replica: `host:port` for the others, and the base URL of its API. */
 export interface NodeAddress {

@@ -3,8 +3,8 @@ import type { Cipherlog } from '@cipherlog/client'
 import { memberOf, Operator } from '@cipherlog/client/operator'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles } from '@cipherlog/format'
-import { possessionOf } from '@cipherlog/registry'
 import { everything } from '@cipherlog/format/grant-operations'
+import { possessionOf } from '@cipherlog/registry'
 
 /** Adds the log's own identity as a client, unless it is one already. @returns whether it was added now. */
 export async function registerOwnClient(log: Cipherlog): Promise<boolean> {

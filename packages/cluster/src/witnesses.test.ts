@@ -2,13 +2,13 @@
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readTrustPolicy } from '@cipherlog/common/files'
 import { group0, type TrustPolicy } from '@cipherlog/format'
 import { cosignatureKeyType, formatVkey } from '@cipherlog/merkle/verify'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse } from 'smol-toml'
 import { expect, onTestFinished, test } from 'vitest'
 import { clusterFiles } from './layout.ts'
-import { readTrustPolicy } from '@cipherlog/common/files'
 import { linesForHosts, parseWitnesses, useWitnesses } from './witnesses.ts'
 
 const witnessVkey = (name: string): string =>

@@ -4,10 +4,10 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { readText, readTrustPolicy, replaceContent, unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse, stringify } from 'smol-toml'
-import { readText, readTrustPolicy, replaceContent, unlessMissing } from '@cipherlog/common/files'
 import { parsePolicyLines } from './policy-lines.ts'
 import { clusterFiles } from './layout.ts'
 

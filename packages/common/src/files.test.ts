@@ -3,8 +3,8 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, vi } from 'vitest'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
+import { expect, onTestFinished, vi } from 'vitest'
 import { replaceContent, writeNew } from './files.ts'
 
 testUnless(needsUnix('the synced folders'))(

@@ -7,8 +7,8 @@
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import { UsageError } from './exit-codes.ts'
 import { splitOrigin } from '@cipherlog/format'
+import { UsageError } from './exit-codes.ts'
 
 const rootGroup = '0'.repeat(32)
 const groupDigits = 8

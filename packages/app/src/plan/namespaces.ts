@@ -2,9 +2,9 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
+import { minutesWarning } from '@cipherlog/common/retention'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
 import { indexesSince } from '@cipherlog/registry'
-import { minutesWarning } from '@cipherlog/common/retention'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
 

@@ -4,7 +4,7 @@
  * The list of groups is not verified here. It only says where to look, and the audit reports each log that is missing.
  */
 import { CipherlogError, decode, fromBase64, toHex, utf8ToString } from '@cipherlog/core'
-import { groupEntry, type TrustPolicy, splitOrigin } from '@cipherlog/format'
+import { groupEntry, splitOrigin, type TrustPolicy } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain } from '@cipherlog/registry'
 import type { TrailSource } from '../trail-source.ts'

@@ -8,10 +8,10 @@ import {
   signedCommandBundle,
   verifyLeaf,
   withBestBodies,
+  splitOrigin,
   type CommandBundle,
   type CommandHead,
   type VerifiedLeaf,
-  splitOrigin,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
 import { kindOf } from '../leaf-check.ts'

@@ -33,10 +33,10 @@ import {
   verdictName,
   verdicts,
   verifyLeaf,
+  splitOrigin,
   type CommandHead,
   type GroupEntry,
   type ListedErasures,
-  splitOrigin,
 } from '@cipherlog/format'
 import { envelopeOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
 import {
@@ -51,9 +51,9 @@ import {
 } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { remarksMax, type AuditReport } from '../report.ts'
-import { TableList, TableMap, type Tables } from './tables.ts'
 import type { TrailLeaf } from '../trail-leaves.ts'
 import type { AuditEnd, AuditObserver } from '../watch.ts'
+import { TableList, TableMap, type Tables } from './tables.ts'
 
 export interface AppendRange {
   readonly namespace: string

@@ -1,7 +1,7 @@
 /** Checks arguments of commands while they are read. A wrong one is a usage error that says what is expected. */
-import { fromHex } from '@cipherlog/core'
 import { parseExactJson, syntaxProblem, type TextPosition } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { fromHex } from '@cipherlog/core'
 
 /** @returns a parser for commander: a whole number from `min` to `max`. */
 export function integer(min: number, max: number): (text: string) => number {

@@ -1,7 +1,7 @@
 /** Finds the parts of a command line that its command would ignore, before the command runs. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Command, Option } from 'commander'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import type { Command, Option } from 'commander'
 import { argumentRules, draftingCommands, harmlessCommands, type ArgumentRule } from './argument-rules.ts'
 
 /** An option on the command line, with the text of each occurrence. */

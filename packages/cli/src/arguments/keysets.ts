@@ -1,11 +1,11 @@
 /** Finds a keyset, or one of its readers, by what a person types. */
-import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
-import type { KeysetEntry, Registry } from '@cipherlog/registry'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Cipherlog } from '@cipherlog/client'
 import { kitsOf, namespacesOf } from '@cipherlog/client/recovery-kit'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
+import type { KeysetEntry, Registry } from '@cipherlog/registry'
 
 /** A shorter beginning of an id could be a mistake. */
 const digitsMin = 4

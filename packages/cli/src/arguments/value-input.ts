@@ -3,11 +3,11 @@
  * would not come back as it was written is refused.
  */
 import type { Value } from '@cipherlog/client'
-import { CipherlogError, decodeFileText, plainBytes, type FileText } from '@cipherlog/core'
-import { beginsLikeJson, jsonOf } from './arguments.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes } from '@cipherlog/common/files'
+import { CipherlogError, decodeFileText, plainBytes, type FileText } from '@cipherlog/core'
 import type { Streams } from '../terminal/output.ts'
+import { beginsLikeJson, jsonOf } from './arguments.ts'
 
 export interface ValueForm {
   /** Text is not parsed, even if it looks like JSON. */

@@ -1,6 +1,6 @@
 /** Signs a checkpoint with the log and cosigner keys of a single replica, which is all that one host has. */
 import { toHex } from '@cipherlog/core'
-import { type NodeKeys, splitOrigin } from '@cipherlog/format'
+import { splitOrigin, type NodeKeys } from '@cipherlog/format'
 import { assembleNote, cosignCheckpoint, signCheckpoint } from '@cipherlog/merkle/tree'
 import { cosignerName, formatCheckpoint, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 

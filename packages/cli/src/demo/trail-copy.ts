@@ -5,10 +5,10 @@
 import { copyFile, mkdir, readdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openFileTrail } from '@cipherlog/storage'
-import { unlessMissing } from '@cipherlog/common/files'
 
 /** A copy succeeds if it falls between two publications, and a node publishes a few times a second. */
 const attemptsMax = 10

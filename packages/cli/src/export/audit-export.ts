@@ -1,11 +1,11 @@
 /** Verifies a file with an export against a trail in a folder or at a URL, with working tables on disk. */
-import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { AuditOptions, AuditReport } from '@cipherlog/audit'
 import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
+import { openStream } from '@cipherlog/common/files'
+import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
 import { auditTrails, openTrails, type TrailPlaces } from '@cipherlog/recovery/replay/trails'
-import { openStream } from '@cipherlog/common/files'
 
 export interface ExportAuditOptions extends ExportDemands {
   /**

@@ -15,9 +15,9 @@ import {
   type Attributes,
   type ExportedFields,
 } from '@cipherlog/client/fields/output'
-import { nearest } from '@cipherlog/core'
 import { parseExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { nearest } from '@cipherlog/core'
 
 /** These count in every file, whether an export has written it or not. */
 const attributeFields = [partitionField, tagsField, expiryField, subjectField]

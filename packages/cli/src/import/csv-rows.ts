@@ -5,9 +5,9 @@
  * Every field stays text, unless it stands for null. Spaces around a field are dropped unless it is in quotes.
  */
 import { nameAmong } from '@cipherlog/client/fields'
-import { CsvError, parse } from 'csv-parse'
 import { withFormulas } from '@cipherlog/client/fields/output'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { CsvError, parse } from 'csv-parse'
 import { headerRowsMax, separatorOf } from './csv-separator.ts'
 
 export interface CsvRow {

@@ -4,9 +4,9 @@
  *
  * It only finds where a record begins and ends. Whether that text is JSON is checked when it is parsed.
  */
-import { CipherlogError } from '@cipherlog/core'
 import type { TextPosition } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { CipherlogError } from '@cipherlog/core'
 
 export interface JsonText {
   readonly text: string

@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
-import { expect, test } from 'vitest'
 import { exportedFields } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
+import { expect, test } from 'vitest'
 import { plannedRecords, type ImportPlan, type PlannedRecord } from './planned-records.ts'
 
 async function planned(

@@ -1,8 +1,8 @@
 /** Converts the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import type { Attributes } from '@cipherlog/client/fields/output'
-import { utf8 } from '@cipherlog/core'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { utf8 } from '@cipherlog/core'
 import {
   checkReservedFields,
   importedAttributes,

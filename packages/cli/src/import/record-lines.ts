@@ -3,8 +3,8 @@
  * mixes both is refused, and so is JSON that continues on the next line.
  */
 import type { SubjectOptions, Value } from '@cipherlog/client'
-import { beginsLikeJson, jsonOf } from '../arguments/arguments.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { beginsLikeJson, jsonOf } from '../arguments/arguments.ts'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'
 import { readLines } from './lines.ts'

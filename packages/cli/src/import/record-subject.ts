@@ -1,7 +1,7 @@
 /** The subject under which an imported record is written, so that `cipherlog erase --subject` reaches it. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
-import { utf8 } from '@cipherlog/core'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { utf8 } from '@cipherlog/core'
 import { textOfField } from './fields.ts'
 import { nextChain } from './import-state.ts'
 

@@ -4,8 +4,7 @@ import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { listNodes, Operator } from '@cipherlog/client/operator'
 import { readProfile } from '@cipherlog/client/profile'
-import { CipherlogError, toHex } from '@cipherlog/core'
-import { cosignersMax } from '@cipherlog/format'
+import { apiPort, hostOf, peersOf, peersPort } from '@cipherlog/cluster/helm/release'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import type { ClusterAdmin } from '@cipherlog/cluster/members/admin'
 import {
@@ -14,21 +13,22 @@ import {
   requireReplaceable,
   type Progress,
 } from '@cipherlog/cluster/members/change-members'
-import { forcedWarning, requireGroupsWithout, settleGroups } from '@cipherlog/cluster/members/group-safety'
 import { comesUp } from '@cipherlog/cluster/members/greet'
+import { forcedWarning, requireGroupsWithout, settleGroups } from '@cipherlog/cluster/members/group-safety'
 import { addRemote, listedMembers, othersOf, replaceRemote } from '@cipherlog/cluster/members/local-members'
 import { parseMember } from '@cipherlog/cluster/members/member-file'
+import { copyModules } from '@cipherlog/cluster/members/restored-log'
 import { apiUrl, writeHostFolder } from '@cipherlog/cluster/node-files'
-import { changeCluster } from '../session/admin-session.ts'
-import type { Context } from '../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes } from '@cipherlog/common/files'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { cosignersMax } from '@cipherlog/format'
+import { changeCluster } from '../session/admin-session.ts'
+import type { Context } from '../session/context.ts'
 import { requireConsent, showRequests, type Consent } from './consent.ts'
 import { absentPods } from './bootstrap.ts'
 import { startLimits, type Pods } from './pods.ts'
-import { apiPort, hostOf, peersOf, peersPort } from '@cipherlog/cluster/helm/release'
 import { changesFor, type Change, type ClusterView, type ListedNode, type Request } from './requests.ts'
-import { copyModules } from '@cipherlog/cluster/members/restored-log'
 
 export interface ApproveOptions extends Consent {
   /** Neither checks nor waits for the groups. */

@@ -1,11 +1,11 @@
 /** Shows the operator what is about to be signed, and asks for confirmation. */
+import { hostOf, type Release } from '@cipherlog/cluster/helm/release'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { toHex } from '@cipherlog/core'
 import type { CosignerMember } from '@cipherlog/format'
 import type { Context } from '../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { confirm } from '../session/confirm.ts'
 import type { Pod } from './pods.ts'
-import { hostOf, type Release } from '@cipherlog/cluster/helm/release'
 
 export interface Consent {
   /** Do not ask. */

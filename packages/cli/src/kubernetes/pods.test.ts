@@ -2,8 +2,8 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
 import { describeUnless, needsLinux } from '@cipherlog/testkit/skipping'
+import { afterEach, beforeEach, expect, test } from 'vitest'
 import { Pods } from './pods.ts'
 
 const limits = { msMax: 50, pollMs: 1 }

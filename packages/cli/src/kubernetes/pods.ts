@@ -7,9 +7,9 @@
 import { execFile } from 'node:child_process'
 import { rm } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
+import { hostOf, podOf, scopeOf, volumeOf, type Release } from '@cipherlog/cluster/helm/release'
 import { CipherlogError, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { z } from 'zod'
-import { hostOf, podOf, scopeOf, volumeOf, type Release } from '@cipherlog/cluster/helm/release'
 
 /** Time for pods to get a volume and an image, and to start. */
 export const startLimits = { msMax: 180_000, pollMs: 1_000 }

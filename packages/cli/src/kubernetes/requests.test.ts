@@ -1,9 +1,9 @@
+import { ordinalAt, peersOf } from '@cipherlog/cluster/helm/release'
 import { toHex } from '@cipherlog/core'
 import { roles } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import { cosignerMemberOf, generateNodeKeys } from '@cipherlog/server'
 import { describe, expect, test } from 'vitest'
-import { ordinalAt, peersOf } from '@cipherlog/cluster/helm/release'
 import { changesFor, type ListedNode, type Request } from './requests.ts'
 
 const release = { context: 'test', namespace: 'data', name: 'ledger' }

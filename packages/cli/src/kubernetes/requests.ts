@@ -4,12 +4,12 @@
  * Invariant: a request changes nothing beyond what is shown for it. It cannot take over the id or the address of another
  * member, except that a pod with a new volume replaces the member at its own address.
  */
+import { peersOf, volumeOf, type Release } from '@cipherlog/cluster/helm/release'
+import type { DescribedMember } from '@cipherlog/cluster/members/member-file'
 import { CipherlogError, equalBytes, readU32, toHex } from '@cipherlog/core'
 import { roles, type CosignerMember } from '@cipherlog/format'
 import { provesPossession } from '@cipherlog/registry'
-import type { DescribedMember } from '@cipherlog/cluster/members/member-file'
 import type { Pod } from './pods.ts'
-import { peersOf, volumeOf, type Release } from '@cipherlog/cluster/helm/release'
 
 export interface Request extends DescribedMember {
   readonly pod: Pod

@@ -1,5 +1,5 @@
-import { expect, test } from 'vitest'
 import type { ClusterStatus } from '@cipherlog/cluster/members/admin'
+import { expect, test } from 'vitest'
 import { obstacleTo, unfinishedOf, type Shrinking } from './shrink.ts'
 
 const leaving = [{ peerId: 'd' }]

@@ -6,17 +6,17 @@
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { listNodes, Operator, type NodeInfo } from '@cipherlog/client/operator'
-import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { ordinalAt, podOf } from '@cipherlog/cluster/helm/release'
 import type { ClusterAdmin, PeerStatus } from '@cipherlog/cluster/members/admin'
 import { heldAt, type Held } from '@cipherlog/cluster/members/group-survey'
 import { removeReplica } from '@cipherlog/cluster/members/local-members'
 import { readStatus, type ReplicaRow } from '@cipherlog/cluster/members/replica-rows'
+import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { changeCluster } from '../session/admin-session.ts'
 import type { Context } from '../session/context.ts'
 import { table } from '../terminal/table.ts'
 import { requireConsent, type Consent } from './consent.ts'
 import type { Pods } from './pods.ts'
-import { ordinalAt, podOf } from '@cipherlog/cluster/helm/release'
 
 /** Groups move at the rate of snapshots. */
 const waitLimits = { msMax: 1_800_000, pollMs: 1_000 }

@@ -1,12 +1,12 @@
 /** Runs commands that administer the members of a cluster, and shows their progress. */
 import type { Cipherlog } from '@cipherlog/client'
+import { listNodes } from '@cipherlog/cluster/layout'
 import type { ClusterAdmin } from '@cipherlog/cluster/members/admin'
 import type { Progress } from '@cipherlog/cluster/members/change-members'
-import type { Context } from './context.ts'
-import { progressBar } from '../terminal/progress-bar.ts'
-import { bestEffort, withAnonymousClient, withLog, withReadOnlyLog } from './session.ts'
 import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
-import { listNodes } from '@cipherlog/cluster/layout'
+import { progressBar } from '../terminal/progress-bar.ts'
+import type { Context } from './context.ts'
+import { bestEffort, withAnonymousClient, withLog, withReadOnlyLog } from './session.ts'
 
 /**
  * Changes need the operators' signature on the log and the leader. Until a new cosigner has signed, there may be no new

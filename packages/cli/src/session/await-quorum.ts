@@ -1,10 +1,10 @@
 /** Waits until nodes that have just started can commit, and registers the client of the cluster folder. */
 import type { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
+import { hasNewZones, setNewZones } from '@cipherlog/cluster/new-zones'
 import { CipherlogError, errorCode, NotLeaderError, sleep, systemClock, toHex } from '@cipherlog/core'
 import type { Context } from './context.ts'
 import { bestEffort, withAnonymousClient, withLog } from './session.ts'
-import { hasNewZones, setNewZones } from '@cipherlog/cluster/new-zones'
 
 /** An election and a first checkpoint take seconds. Other replicas that start at the same time need a few more. */
 const quorumMsMax = 30_000

@@ -1,9 +1,9 @@
 import { PassThrough } from 'node:stream'
 import { expect, test } from 'vitest'
-import { confirm } from './confirm.ts'
-import type { Context } from './context.ts'
 import { createOutput } from '../terminal/output.ts'
 import { testIo } from '../streams.fixture.ts'
+import { confirm } from './confirm.ts'
+import type { Context } from './context.ts'
 
 const ask = (typed: string, { isTTY = true, json = false } = {}) => {
   const stdin = Object.assign(new PassThrough(), { isTTY })

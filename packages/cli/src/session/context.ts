@@ -1,10 +1,10 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
 import { join, resolve } from 'node:path'
 import { folderOf } from '@cipherlog/client/choose-cluster'
-import { Command, type Option, type ParseOptionsResult } from 'commander'
 import { clusterFiles } from '@cipherlog/cluster/layout'
-import { checkIgnored, checkMissingValues, type GivenOption } from '../arguments/ignored-arguments.ts'
 import { exitCodes, type ExitCode } from '@cipherlog/common/exit-codes'
+import { Command, type Option, type ParseOptionsResult } from 'commander'
+import { checkIgnored, checkMissingValues, type GivenOption } from '../arguments/ignored-arguments.ts'
 import { createOutput, type Output, type Streams } from '../terminal/output.ts'
 import { readPassphrase } from '../terminal/passphrase.ts'
 

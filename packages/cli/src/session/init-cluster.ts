@@ -1,12 +1,12 @@
 /** Creates a cluster for `init`, `up` and `kubernetes init`. It loads the SDK only when it is called. */
 import type { Profile } from '@cipherlog/client/profile'
-import { modes } from '@cipherlog/format'
-import { oneOf } from '../arguments/arguments.ts'
+import type { Founder } from '@cipherlog/cluster/create-cluster'
 import type { Host } from '@cipherlog/cluster/hosts'
-import type { Context } from './context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
-import type { Founder } from '@cipherlog/cluster/create-cluster'
+import { modes } from '@cipherlog/format'
+import { oneOf } from '../arguments/arguments.ts'
+import type { Context } from './context.ts'
 
 export interface InitOptions {
   readonly name: string

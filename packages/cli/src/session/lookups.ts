@@ -1,12 +1,12 @@
 /** Finds clients, namespaces, nodes and groups by what a person types: an id, a label or a node number. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
+import { nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
 import { id, integer } from '../arguments/arguments.ts'
 import type { Context } from './context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { withAnonymousClient } from './session.ts'
-import { nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
 
 /**
  * @param orRevoked - if no active client has the label, finds the one that was revoked last.

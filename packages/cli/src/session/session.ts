@@ -4,16 +4,16 @@
  */
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
-import type { Operator, Warning } from '@cipherlog/client/operator'
-import type { ConnectAsOptions, GuestOptions } from '@cipherlog/cluster/connect'
 import { withLock } from '@cipherlog/client/lock'
+import type { Operator, Warning } from '@cipherlog/client/operator'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { chosenCluster, type ClusterContext } from './chosen-cluster.ts'
-import { CommandEnded, type Context } from './context.ts'
+import type { ConnectAsOptions, GuestOptions } from '@cipherlog/cluster/connect'
+import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 import { asUsageError } from '@cipherlog/common/exit-codes'
 import { writeNew } from '@cipherlog/common/files'
 import { warnOnce } from '../terminal/output.ts'
-import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
+import { chosenCluster, type ClusterContext } from './chosen-cluster.ts'
+import { CommandEnded, type Context } from './context.ts'
 
 /** The command that writes the client's memory holds this lock. */
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')

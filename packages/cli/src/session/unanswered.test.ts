@@ -2,10 +2,10 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CommandOutcomeUnknownError } from '@cipherlog/client'
+import { exitCodeOf } from '@cipherlog/common/exit-codes'
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Context } from './context.ts'
-import { exitCodeOf } from '@cipherlog/common/exit-codes'
 import { keepUnanswered } from './unanswered.ts'
 
 let directory: string

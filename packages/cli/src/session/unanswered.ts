@@ -4,10 +4,10 @@
  */
 import { join } from 'node:path'
 import type { CommandOutcomeUnknownError } from '@cipherlog/client'
+import { exists, writeNew } from '@cipherlog/common/files'
 import { ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Context } from './context.ts'
-import { exists, writeNew } from '@cipherlog/common/files'
 
 /**
  * Returns the error to report. If the outcome is unknown, the command is saved and the error names the file.

@@ -1,7 +1,7 @@
 /** Values as people read them. */
 import type { Value } from '@cipherlog/client'
-import { toHex } from '@cipherlog/core'
 import { toExactJson } from '@cipherlog/common/exact-json'
+import { toHex } from '@cipherlog/core'
 
 /**
  * Text unchanged, bytes as hex, and all other values as JSON. NaN and the infinities, which JSON lacks, are printed as

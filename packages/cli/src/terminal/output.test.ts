@@ -1,7 +1,7 @@
 import { CipherlogError } from '@cipherlog/core'
 import { describe, expect, test } from 'vitest'
-import { createOutput, printError } from './output.ts'
 import { testIo } from '../streams.fixture.ts'
+import { createOutput, printError } from './output.ts'
 
 describe('createOutput()', () => {
   test('prints results for people on standard output and hints on standard error', () => {

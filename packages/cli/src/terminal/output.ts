@@ -3,9 +3,9 @@
  * standard output. Progress, hints and errors go to standard error, so a pipe carries results only.
  */
 import { styleText } from 'node:util'
-import { CipherlogError } from '@cipherlog/core'
 import { toJson } from '@cipherlog/common/printable-json'
 import type { Reporter } from '@cipherlog/common/reporter'
+import { CipherlogError } from '@cipherlog/core'
 
 /** The streams of a command: those of the process, or of a test. */
 export interface Streams {

@@ -2,10 +2,10 @@
 import { createInterface } from 'node:readline'
 import { Writable, type Readable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
-import { CipherlogError } from '@cipherlog/core'
 import { readBytes } from '@cipherlog/common/files'
-import type { Output, Streams } from './output.ts'
 import { passphraseFrom, notText, passphraseError } from '@cipherlog/common/passphrase-text'
+import { CipherlogError } from '@cipherlog/core'
+import type { Output, Streams } from './output.ts'
 
 export interface PassphraseSource extends Pick<Streams, 'stdin' | 'stderr'> {
   /** The first line of this file is the passphrase. `-` is standard input. */

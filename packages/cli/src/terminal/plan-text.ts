@@ -1,9 +1,9 @@
 /** Shows the plan of a rescue. */
 import type { RescuePlan } from '@cipherlog/audit/rescue'
 import { counted } from '@cipherlog/core'
+import { planSummary } from '@cipherlog/recovery/rescue/review-plan'
 import type { Output } from './output.ts'
 import { table } from './table.ts'
-import { planSummary } from '@cipherlog/recovery/rescue/review-plan'
 
 const timeText = (ms: number): string => new Date(ms).toISOString()
 

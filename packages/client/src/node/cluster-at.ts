@@ -1,7 +1,7 @@
 /** Asks a replica which cluster it belongs to, for somebody who has no trust policy yet. Node only. */
 import { DecodeError, fromHex } from '@cipherlog/core'
-import { nodeDial } from './node-connection.ts'
 import { splitOrigin } from '@cipherlog/format'
+import { nodeDial } from './node-connection.ts'
 
 /**
  * The cluster of the replica at an address: its id, 32 bytes, and its name. Nothing verifies the answer, so it may only

@@ -17,7 +17,7 @@ import {
   sleep,
   toHex,
 } from '@cipherlog/core'
-import { type GroupEntry, type SuccessorStart, splitOrigin } from '@cipherlog/format'
+import { splitOrigin, type GroupEntry, type SuccessorStart } from '@cipherlog/format'
 import { hasDirectory, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { logEnded, noResult } from '../model/errors.ts'
 import { keyBefore } from '../model/key-before.ts'

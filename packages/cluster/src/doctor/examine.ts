@@ -1,20 +1,20 @@
 /** Collects the findings about a cluster, its folder, and the nodes on this machine. */
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { judgeCircuits, judgeIndexes } from '@cipherlog/client/access'
+import { generatedPassphraseFile } from '@cipherlog/client/cluster-folder'
+import type { Profile } from '@cipherlog/client/profile'
+import { unlessMissing } from '@cipherlog/common/files'
+import type { Reporter } from '@cipherlog/common/reporter'
+import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { listNodes } from '../layout.ts'
-import type { Profile } from '@cipherlog/client/profile'
 import type { Finding } from './finding.ts'
-import { type Probe, findClosedPorts, probe } from './probe.ts'
-import { unlessMissing } from '@cipherlog/common/files'
-import { shown } from '@cipherlog/common/shown-path'
+import { findClosedPorts, probe, type Probe } from './probe.ts'
 import { judge, peerPorts, unasked } from './judge.ts'
 import { judgeKits } from './kit-findings.ts'
 import { judgeAccess } from './access-findings.ts'
-import { judgeCircuits, judgeIndexes } from '@cipherlog/client/access'
 import { connectWithMemory, judgeGroupHistories, judgeHistory } from './history-findings.ts'
-import { generatedPassphraseFile } from '@cipherlog/client/cluster-folder'
-import type { Reporter } from '@cipherlog/common/reporter'
 
 /** @param probes - receives the answers of the replicas. */
 export async function examineCluster(output: Reporter, profile: Profile, probes: Probe[]): Promise<Finding[]> {

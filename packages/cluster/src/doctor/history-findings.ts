@@ -1,8 +1,8 @@
 /** Reports a log that no longer has what the client of this directory has verified, as after a disk was set back to a snapshot. */
 import { Cipherlog, fileMemory } from '@cipherlog/client'
 import { tlsOf, type Profile } from '@cipherlog/client/profile'
-import { CipherlogError, toHex } from '@cipherlog/core'
 import { readTrustPolicy } from '@cipherlog/common/files'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { dialOf } from '../connect.ts'
 import type { Finding } from './finding.ts'
 

@@ -1,7 +1,7 @@
 /** Waits until every replica is ready and has its whole state and history, so that one of them can be stopped. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { CipherlogError } from '@cipherlog/core'
 import type { Reporter } from '@cipherlog/common/reporter'
+import { CipherlogError } from '@cipherlog/core'
 import { probeWhole } from './probe.ts'
 
 const pollMs = 250

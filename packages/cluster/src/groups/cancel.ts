@@ -6,11 +6,11 @@
  */
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
+import type { Reporter } from '@cipherlog/common/reporter'
 import { CipherlogError, fromHex, pollUntil, RefusedError, systemClock, toHex, type TimedClock } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import type { ClusterAdmin, MoveReports } from '../members/admin.ts'
 import { isCarriedOut, type Exchange } from './move.ts'
-import type { Reporter } from '@cipherlog/common/reporter'
 
 /** Time for an election, for the root log to record the answer, and for the new node to delete its copy. */
 const cancelMsMax = 120_000

@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
-import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { ClusterAdmin } from '../members/admin.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Reporter } from '@cipherlog/common/reporter'
+import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
+import type { ClusterAdmin } from '../members/admin.ts'
 
 const mergeMsMax = 60_000
 

@@ -1,14 +1,14 @@
 /** Exchanges a node of a group, and waits until the new members have its state and history. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
+import type { GroupInfo } from '@cipherlog/client/operator'
+import type { Reporter } from '@cipherlog/common/reporter'
+import { formatDuration, formatSize } from '@cipherlog/common/units'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import type { ClusterAdmin, MoveReports } from '../members/admin.ts'
-import { formatDuration, formatSize } from '@cipherlog/common/units'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { forcedWarning, requireMovable, settleGroups, type GroupSession } from '../members/group-safety.ts'
 import { listedMembers } from '../members/local-members.ts'
-import type { Reporter } from '@cipherlog/common/reporter'
 
 /**
  * The group's leader decides when a move has stalled, so the command gives up only after this long without a report of

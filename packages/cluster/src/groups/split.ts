@@ -1,11 +1,11 @@
 /** Splits a group in two, and waits until both halves have a leader. */
 import type { Cipherlog } from '@cipherlog/client'
-import { type GroupInfo, listGroups } from '@cipherlog/client/operator'
+import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
+import type { Reporter } from '@cipherlog/common/reporter'
 import { CipherlogError, fromHex, pollUntil, systemClock } from '@cipherlog/core'
+import { routingKeyOf } from '@cipherlog/registry'
 import type { ClusterAdmin } from '../members/admin.ts'
 import { groupNamed } from './group-named.ts'
-import { routingKeyOf } from '@cipherlog/registry'
-import type { Reporter } from '@cipherlog/common/reporter'
 
 /** Time for a group to hand its data over, and for its halves to begin. */
 const splitMsMax = 60_000

@@ -1,10 +1,10 @@
 /** A release of the Helm chart (deploy/helm/cipherlog), and the names that the chart gives to its parts. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
 import { z } from 'zod'
 import { clusterFiles } from '../layout.ts'
-import { unlessMissing } from '@cipherlog/common/files'
 
 export const apiPort = 7443
 export const peersPort = 7543

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { cosignerMemberOf, generateNodeKeys, loadConfig, readNodeKeys } from '@cipherlog/server'
 import { expect, test, vi } from 'vitest'
-import { ClusterAdmin } from './admin.ts'
 import { createCluster } from '../create-cluster.ts'
 import { listNodes } from '../layout.ts'
 import { peersAddress } from '../node-files.ts'
 import { startNodes, stopNodes } from '../processes/run-nodes.ts'
+import { ClusterAdmin } from './admin.ts'
 
 /** Starts one node, and an administration that has only a key which is not listed. */
 async function start(scope: AsyncDisposableStack) {

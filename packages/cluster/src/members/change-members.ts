@@ -10,8 +10,8 @@
  * A cluster with many logs can have more nodes than cosigners. The others are listed for groups, and follow the root log
  * as learners.
  */
-import { listNodes, Operator } from '@cipherlog/client/operator'
 import type { Cipherlog } from '@cipherlog/client'
+import { listNodes, Operator } from '@cipherlog/client/operator'
 import {
   CipherlogError,
   equalBytes,
@@ -25,8 +25,8 @@ import {
 } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import { majorityOf, type NodeEntry } from '@cipherlog/registry'
-import type { ClusterAdmin, ClusterStatus } from './admin.ts'
 import type { NodeAddress } from '../node-files.ts'
+import type { ClusterAdmin, ClusterStatus } from './admin.ts'
 import { ensureSnapshot } from './restored-log.ts'
 
 /** A replica in the form in which operators list it. */

@@ -2,8 +2,8 @@
  * Changes whether a node signs for the root log and votes in it, or only follows it. The node keeps running, and its groups
  * stay as they are. The same command continues an interrupted change.
  */
-import { Operator } from '@cipherlog/client/operator'
 import type { Cipherlog } from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
 import { cosignersMax } from '@cipherlog/format'
 import type { ClusterAdmin } from './admin.ts'

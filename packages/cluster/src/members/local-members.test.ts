@@ -7,11 +7,11 @@ import type { Cipherlog } from '@cipherlog/client'
 import { systemClock, toHex } from '@cipherlog/core'
 import { generateNodeKeys } from '@cipherlog/server'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { listNodes } from '../layout.ts'
+import { writeNodeFiles } from '../node-files.ts'
 import type { ClusterAdmin } from './admin.ts'
 import type { NewMember } from './change-members.ts'
-import { listNodes } from '../layout.ts'
 import { addLocal, addRemote, removeReplica, replaceRemote } from './local-members.ts'
-import { writeNodeFiles } from '../node-files.ts'
 
 test("removeReplica() moves the node's files aside so that commands ignore them, and refuses to remove the last replica", async () => {
   await using scope = new AsyncDisposableStack()

@@ -7,6 +7,8 @@ import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
+import { readProfile } from '@cipherlog/client/profile'
+import { renameDurably, replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import { cosignersMax, roles, type CosignerMember, type NodeKeys } from '@cipherlog/format'
@@ -22,6 +24,19 @@ import {
   readNodeKeys,
 } from '@cipherlog/server'
 import { tunnelOf } from '../helm/tunnel.ts'
+import { listNodes, nodeFiles, type NodeFiles } from '../layout.ts'
+import {
+  peerIdOf,
+  peersAddress,
+  takeNextFiles,
+  writeEndpoints,
+  writeNextFiles,
+  writeNodeFiles,
+  type NodeAddress,
+  type NodePlan,
+} from '../node-files.ts'
+import { runningPid, stopRunning } from '../processes/pid-file.ts'
+import { startNodes } from '../processes/run-nodes.ts'
 import { ClusterAdmin, type PeerStatus } from './admin.ts'
 import {
   bringIn,
@@ -40,21 +55,6 @@ import {
 } from './change-members.ts'
 import { comesUp } from './greet.ts'
 import { forcedWarning, requireGroupsWithout, settleGroups, type GroupSession } from './group-safety.ts'
-import { listNodes, nodeFiles, type NodeFiles } from '../layout.ts'
-import {
-  peerIdOf,
-  peersAddress,
-  takeNextFiles,
-  writeEndpoints,
-  writeNextFiles,
-  writeNodeFiles,
-  type NodeAddress,
-  type NodePlan,
-} from '../node-files.ts'
-import { runningPid, stopRunning } from '../processes/pid-file.ts'
-import { readProfile } from '@cipherlog/client/profile'
-import { startNodes } from '../processes/run-nodes.ts'
-import { renameDurably, replaceContent } from '@cipherlog/common/files'
 import { copyModules } from './restored-log.ts'
 
 /** Time to wait for a replica's answer. */

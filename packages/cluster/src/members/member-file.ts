@@ -1,10 +1,10 @@
 /** The output of `cipherlog-node member`: the public values with which operators list a replica. */
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText } from '@cipherlog/common/files'
 import { CipherlogError, fromHex } from '@cipherlog/core'
 import type { CosignerMember } from '@cipherlog/format'
 import { z } from 'zod'
-import { readText } from '@cipherlog/common/files'
 import type { NewMember } from './change-members.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 
 const hex = (bytes: number) =>
   z

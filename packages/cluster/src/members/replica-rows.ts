@@ -1,6 +1,6 @@
 /** The replicas of a running cluster, each with the leader's view of it and its own status. */
-import type { ClusterAdmin, ClusterStatus, PeerStatus } from './admin.ts'
 import { RefusedError } from '@cipherlog/core'
+import type { ClusterAdmin, ClusterStatus, PeerStatus } from './admin.ts'
 
 export interface ReplicaRow extends PeerStatus {
   /** The replica's own status; undefined if it does not answer. */

@@ -9,9 +9,9 @@ import { open, type FileHandle } from 'node:fs/promises'
 import { parse } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
-import { unlessMissing } from '@cipherlog/common/files'
 import { replacingInherited } from './inherited-descriptors.ts'
 
 /** Time limit for a node to serve. */

@@ -1,9 +1,9 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { generateIdentity } from 'age-encryption'
 import { expect, onTestFinished, test } from 'vitest'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { decrypterWith, encrypterTo } from './age-keys.ts'
 
 /** The error with all that a log or a terminal could show of it. */

@@ -2,9 +2,9 @@
  * Parses age keys (https://age-encryption.org). Errors here have no cause, because those of the library repeat the
  * key, which may be secret.
  */
-import type { Decrypter, Encrypter } from 'age-encryption'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText } from '@cipherlog/common/files'
+import type { Decrypter, Encrypter } from 'age-encryption'
 
 /** @throws UsageError unless all recipients are public keys. */
 export async function encrypterTo(recipients: readonly string[]): Promise<Encrypter> {

@@ -1,10 +1,10 @@
 import { mkdtemp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { writeNew } from '@cipherlog/common/files'
 import { utf8 } from '@cipherlog/core'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished, test } from 'vitest'
-import { writeNew } from '@cipherlog/common/files'
 import { encryptedFolder } from './encrypted-backup.ts'
 import { withDecrypted } from './decrypted-backup.ts'
 

@@ -5,8 +5,8 @@ import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode } from '@cipherlog/core'
 import { backupsIn } from '@cipherlog/server/backup-folder'
-import { afterEach, beforeEach, expect, test } from 'vitest'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
+import { afterEach, beforeEach, expect, test } from 'vitest'
 import { addBackupTo, backupAt, backupsAround, makeBackup, newerThan } from './kept-backups.ts'
 
 let folder: string

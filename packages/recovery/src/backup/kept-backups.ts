@@ -8,6 +8,8 @@ import { existsSync } from 'node:fs'
 import { lstat, mkdtemp, readdir, realpath, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { createFolder, renameDurably, requireAbsent, syncDirectory, unlessMissing } from '@cipherlog/common/files'
 import { errorCode } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import {
@@ -21,8 +23,6 @@ import {
   seriesPattern,
   type Manifest,
 } from '@cipherlog/server/backup-folder'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { createFolder, renameDurably, requireAbsent, syncDirectory, unlessMissing } from '@cipherlog/common/files'
 import { canBeSearched, mayHoldAny } from './losses/older-bodies.ts'
 
 const unfinished = '.unfinished-'

@@ -7,23 +7,23 @@
 import { hash as digestOf } from 'node:crypto'
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { equalBytes, errorCode, fromHex } from '@cipherlog/core'
-import type { StateMachine } from '@cipherlog/machine'
-import { checkEventSignatures, decodeKeyEvent, openGenesis, type OperatorSet } from '@cipherlog/registry'
-import { loadMachine, type Backup } from '@cipherlog/server'
-import { loggedChanges } from '@cipherlog/storage'
-import { unlessMissing } from '@cipherlog/common/files'
-import { ownMachines } from './own-machines.ts'
 import {
-  type NamedFile,
-  type FoundFile,
   filesOf,
   filesOfCircuit,
   folderSource,
   findFiles,
   writeFiles,
+  type NamedFile,
+  type FoundFile,
   type FileSource,
 } from '@cipherlog/cluster/named-files'
+import { unlessMissing } from '@cipherlog/common/files'
+import { equalBytes, errorCode, fromHex } from '@cipherlog/core'
+import type { StateMachine } from '@cipherlog/machine'
+import { checkEventSignatures, decodeKeyEvent, openGenesis, type OperatorSet } from '@cipherlog/registry'
+import { loadMachine, type Backup } from '@cipherlog/server'
+import { loggedChanges } from '@cipherlog/storage'
+import { ownMachines } from './own-machines.ts'
 
 type Trails = Pick<Backup, 'signedGenesis' | 'trail' | 'olderTrails'> & {
   /** The signed key events in order. They spare the search of the trails. */

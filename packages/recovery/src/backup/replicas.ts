@@ -1,5 +1,9 @@
 /** Connections to a running cluster for a backup, with the key of a node's own folder. No passphrase is needed. */
 import { Cipherlog, inMemory } from '@cipherlog/client'
+import { ClusterAdmin } from '@cipherlog/cluster/members/admin'
+import { listedMembers } from '@cipherlog/cluster/members/local-members'
+import { peersAddress } from '@cipherlog/cluster/node-files'
+import { readBytes } from '@cipherlog/common/files'
 import { errorCode, fromHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { openGenesis, clusterOfSigned } from '@cipherlog/registry'
@@ -13,10 +17,6 @@ import {
   type ClusterClient,
   type ClusterClientOptions,
 } from '@cipherlog/server'
-import { ClusterAdmin } from '@cipherlog/cluster/members/admin'
-import { listedMembers } from '@cipherlog/cluster/members/local-members'
-import { peersAddress } from '@cipherlog/cluster/node-files'
-import { readBytes } from '@cipherlog/common/files'
 import { policyOf } from './rebuild-backup.ts'
 
 /** The keys of a node's folder. */

@@ -1,14 +1,14 @@
 /** Checks that a new backup extends the previous one, which it will replace sooner or later. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, toHex } from '@cipherlog/core'
-import { rootFromTiles } from '@cipherlog/merkle/tree'
-import { rootTrailName, type Manifest, type ManifestLog } from '@cipherlog/server/backup-folder'
-import { tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { unlessMissing } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
-import { readableManifest } from './kept-backups.ts'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { splitOrigin } from '@cipherlog/format'
+import { rootFromTiles } from '@cipherlog/merkle/tree'
+import { tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { rootTrailName, type Manifest, type ManifestLog } from '@cipherlog/server/backup-folder'
+import { readableManifest } from './kept-backups.ts'
 
 const newSeries = 'No backup was removed. If the loss is accepted, begin a new series in a new folder.'
 

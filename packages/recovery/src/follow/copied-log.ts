@@ -1,4 +1,5 @@
 /** The trail of one log in a followed folder. It gets only verified leaves, and notes what their checkpoint must fulfil. */
+import { filesOf, type NamedFile } from '@cipherlog/cluster/named-files'
 import {
   CipherlogError,
   decode,
@@ -28,7 +29,6 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog
 import { changesPolicy, decodeKeyEvent, membersAfter, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { openFileTrail, openMendedTrail, type TileHash, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { z } from 'zod'
-import { filesOf, type NamedFile } from '@cipherlog/cluster/named-files'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
 import { unlessRejected } from './nodes.ts'
 

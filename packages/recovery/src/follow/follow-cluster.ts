@@ -1,6 +1,7 @@
 /** The loop of `cipherlog backup --follow` (docs/operating/continuous-backup.md). */
 import { join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
+import { createFolder } from '@cipherlog/common/files'
 import { BoundedCache, CipherlogError, equalBytes, errorCode, sleep, systemClock } from '@cipherlog/core'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { ClusterViewer, titleOf, type ClusterView } from './cluster-view.ts'
@@ -8,7 +9,6 @@ import { FollowedFolder, lockName } from './followed-folder.ts'
 import { Nodes, type FollowedNode } from './nodes.ts'
 import { Rounds } from './rounds.ts'
 import { Upkeep } from './upkeep/upkeep.ts'
-import { createFolder } from '@cipherlog/common/files'
 
 const roundMs = 1_000
 /** Busy groups take turns to publish, up to ten seconds apart. The follower asks all of them in every second round. */

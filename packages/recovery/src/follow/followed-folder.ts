@@ -5,6 +5,8 @@
  */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { filesBelow, syncDirectory, unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, decode, equalBytes, toBase64, toHex } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import {
@@ -17,13 +19,11 @@ import {
   type Manifest,
 } from '@cipherlog/server/backup-folder'
 import { z } from 'zod'
-import { filesBelow, syncDirectory, unlessMissing } from '@cipherlog/common/files'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { inParallel } from '../backup/fetch-backup.ts'
-import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
-import { CopiedLog, isCopyProgress, type CopyProgress } from './copied-log.ts'
 import { readableManifest } from '../backup/kept-backups.ts'
 import { findBody } from '../backup/losses/older-bodies.ts'
+import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
+import { CopiedLog, isCopyProgress, type CopyProgress } from './copied-log.ts'
 import type { Nodes } from './nodes.ts'
 import { trailsOnNodes } from './upkeep/node-files.ts'
 import { WrapFiles } from './wrap-files.ts'

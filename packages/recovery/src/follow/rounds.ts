@@ -6,9 +6,9 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { chainAsLogged } from '@cipherlog/audit/rescue'
+import { filesOfCircuit, findFiles, pathsOf } from '@cipherlog/cluster/named-files'
 import { equalBytes } from '@cipherlog/core'
 import { inParallel } from '../backup/fetch-backup.ts'
-import { filesOfCircuit, findFiles, pathsOf } from '@cipherlog/cluster/named-files'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import {
   headOf,

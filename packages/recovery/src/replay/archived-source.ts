@@ -4,10 +4,10 @@ import { lstat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { TrailSource } from '@cipherlog/audit'
 import { TileRuns } from '@cipherlog/audit/tile-runs'
+import { unlessMissing } from '@cipherlog/common/files'
 import { BoundedCache } from '@cipherlog/core'
 import { diskOfTrail } from '@cipherlog/server/backup-folder'
 import { archivedDisk, archiveMarkerPath, isMissingInArchive, type Disk } from '@cipherlog/storage'
-import { unlessMissing } from '@cipherlog/common/files'
 
 /** A file is read soon after it was found, and only a few tiles are open at a time. */
 const movedMax = 1024

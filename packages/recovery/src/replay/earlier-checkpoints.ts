@@ -1,8 +1,8 @@
 /** Reads the files of `--earlier`: the checkpoints that an audited trail must extend. */
 import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+import { readBytes } from '@cipherlog/common/files'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { readBytes } from '@cipherlog/common/files'
 
 export async function readEarlier(files: readonly string[], trustPolicy: TrustPolicy): Promise<EarlierCheckpoint[]> {
   return (await Promise.all(files.map((file) => readCheckpoints(file, trustPolicy)))).flat()

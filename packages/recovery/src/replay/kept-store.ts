@@ -17,11 +17,11 @@ import { join } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
 import { ReplayStore, type KeptLog } from '@cipherlog/audit/store'
 import { withLock } from '@cipherlog/client/lock'
+import { unlessMissing } from '@cipherlog/common/files'
+import { version } from '@cipherlog/common/version'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { LevelTables, withScratchTables } from '@cipherlog/storage'
-import { unlessMissing } from '@cipherlog/common/files'
-import { version } from '@cipherlog/common/version'
 
 export interface StoreOptions {
   readonly folder: string

@@ -5,9 +5,9 @@ import { fetchRange } from '@cipherlog/audit/fetch-file'
 import { httpTrail, type HttpTrailOptions } from '@cipherlog/audit/http-trail'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside } from '@cipherlog/audit/trails-beside'
+import { fetchWithAnyCertificate, fetchWithKnownCertificate } from '@cipherlog/common/trail-fetch'
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { fetchWithAnyCertificate, fetchWithKnownCertificate } from '@cipherlog/common/trail-fetch'
 
 /** The pauses between attempts double. The command gives up instead of a longer one. */
 const pauseMsMax = 4000

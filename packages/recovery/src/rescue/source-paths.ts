@@ -2,12 +2,12 @@
 import { existsSync } from 'node:fs'
 import { readdir, realpath } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
-import { loadConfig } from '@cipherlog/server'
-import { dataDirectoryIn, isBackup, nodesIn } from '@cipherlog/server/backup-folder'
+import { nodeNumbered } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
+import { loadConfig } from '@cipherlog/server'
+import { dataDirectoryIn, isBackup, nodesIn } from '@cipherlog/server/backup-folder'
 import { backupAt, backupsAround } from '../backup/kept-backups.ts'
-import { nodeNumbered } from '@cipherlog/cluster/layout'
 import type { SourceFolder } from './sources.ts'
 
 export interface NamedNode {

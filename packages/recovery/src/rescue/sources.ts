@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { trailFiles, type TrailSource } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
+import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, utf8 } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes, type State } from '@cipherlog/machine'
@@ -18,7 +19,6 @@ import {
   openFileSnapshots,
   readIdentity,
 } from '@cipherlog/storage'
-import { unlessMissing } from '@cipherlog/common/files'
 import { withArchive } from '../replay/archived-source.ts'
 import { manifestUnlessDamaged } from '../backup/kept-backups.ts'
 import { openCopiedWal } from './copied-wal.ts'

@@ -6,10 +6,10 @@
  * Invariant: every repeat gets a carrier, or the restore is refused.
  */
 import { targetOf, type Repeat } from '@cipherlog/audit/rescue'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { counted, encode, toHex } from '@cipherlog/core'
 import { listedErasures, type ListedErasures } from '@cipherlog/format'
 import { rescueRules } from '@cipherlog/registry'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { countListed, fitting } from './erasure-list.ts'
 
 /** A list of this size is not worth a tail. */

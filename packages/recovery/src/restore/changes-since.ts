@@ -7,6 +7,7 @@ import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { erasuresInList, type Erasure } from '@cipherlog/audit/rescue'
+import { readText, unlessMissing } from '@cipherlog/common/files'
 import { decode, errorCode, plainBytes } from '@cipherlog/core'
 import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
@@ -27,10 +28,9 @@ import {
   loggedChanges,
   unreadInAll,
 } from '@cipherlog/storage'
-import { readText, unlessMissing } from '@cipherlog/common/files'
-import { joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
+import { joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 
 /** Returns the number of leaves that a backup has of a log. A search of a trail begins there. */
 export type EndOf = (origin: string) => number

@@ -1,6 +1,6 @@
 import type { Erasure } from '@cipherlog/audit/rescue'
-import { listedErasuresBytesMax, listedErasures } from '@cipherlog/format'
 import { encode } from '@cipherlog/core'
+import { listedErasuresBytesMax, listedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { expect, test } from 'vitest'
 import { fitting, formatErasures, blindedOf, parseErasures, roomBeside } from './erasure-list.ts'

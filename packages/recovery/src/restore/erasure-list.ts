@@ -9,12 +9,12 @@
  */
 import { targetOf, type Erasure } from '@cipherlog/audit/rescue'
 import type { BlindedErasures } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { counted, encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
-import { listedErasures, listedErasuresBytesMax, type ListedErasures, splitOrigin } from '@cipherlog/format'
+import { listedErasures, listedErasuresBytesMax, splitOrigin, type ListedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import type { LeafRange } from '@cipherlog/storage'
-import { UsageError } from '@cipherlog/common/exit-codes'
 
 export interface ListedEvent {
   readonly signed: Uint8Array

@@ -1,10 +1,10 @@
 /** Writes the list of erasures and revocations that a later restore repeats. */
 import { tmpdir } from 'node:os'
 import { resolve } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
 import { listNodes } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { exists, readText, replaceContent } from '@cipherlog/common/files'
+import { CipherlogError } from '@cipherlog/core'
 import { changesInSource, findUnreadTrails, findUnverified } from './changes-since.ts'
 import { checkGroups, formatChanges, formatErasures, joinChanges, parseChanges } from './erasure-list.ts'
 import { mattersToRestore } from './revocations/lost-events.ts'

@@ -1,12 +1,12 @@
 /** Collects what a restore of a cluster must repeat, from the old nodes and the given sources, and says what stays unknown. */
 import { planRepeats, targetOf, type Copy, type Erasure, type Repeat } from '@cipherlog/audit/rescue'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { splitOrigin } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
 import { checkGroups, joinChanges, type Changes } from './erasure-list.ts'
 import { readRepeated } from './repeated-erasures.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 export interface SearchOptions {
   /** Exported lists, and folders of newer backups or nodes, that know later erasures and revocations. */

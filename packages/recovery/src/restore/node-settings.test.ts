@@ -1,9 +1,9 @@
 import { mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { stringify } from 'smol-toml'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { privateMode } from '@cipherlog/testkit/skipping'
 import { carrySettings } from './node-settings.ts'
 
 let directory: string

@@ -7,11 +7,11 @@ import { existsSync } from 'node:fs'
 import { cp, mkdir, readdir, readFile, realpath } from 'node:fs/promises'
 import { dirname, isAbsolute, join, resolve, sep } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { decodeFileText } from '@cipherlog/core'
-import { parse, type TomlTable } from 'smol-toml'
+import { formerArchiveWarning } from '@cipherlog/cluster/members/former-archives'
 import { unlessMissing } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
-import { formerArchiveWarning } from '@cipherlog/cluster/members/former-archives'
+import { decodeFileText } from '@cipherlog/core'
+import { parse, type TomlTable } from 'smol-toml'
 
 interface OldNode {
   readonly folder: string

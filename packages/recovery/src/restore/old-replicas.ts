@@ -1,8 +1,8 @@
 /** Finds the replicas that still run at a directory's endpoints. After a restore they would acknowledge writes that are lost. */
 import { nodeDial } from '@cipherlog/client/dial'
 import { tlsOf, type Profile } from '@cipherlog/client/profile'
-import { systemClock, toHex } from '@cipherlog/core'
 import { readTrustPolicy } from '@cipherlog/common/files'
+import { systemClock, toHex } from '@cipherlog/core'
 
 /** A lost host may drop packets without an answer. */
 const answerMsMax = 5_000

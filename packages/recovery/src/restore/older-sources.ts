@@ -1,10 +1,10 @@
 /** Fills the gaps of a restore from the older backups of its series. */
 import { realpath } from 'node:fs/promises'
-import { CipherlogError } from '@cipherlog/core'
-import { rootTrailName } from '@cipherlog/server/backup-folder'
 import { unlessMissing } from '@cipherlog/common/files'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { shown } from '@cipherlog/common/shown-path'
+import { CipherlogError } from '@cipherlog/core'
+import { rootTrailName } from '@cipherlog/server/backup-folder'
 import { olderThan, readableManifest } from '../backup/kept-backups.ts'
 import { canBeSearched, mayHoldAny, type ListedBackup } from '../backup/losses/older-bodies.ts'
 import type { SourceFolder } from '../rescue/sources.ts'

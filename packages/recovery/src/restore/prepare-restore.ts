@@ -4,13 +4,7 @@ import { describeCopy, isApplicable, type FoundInRescue, type Repeat } from '@ci
 import type { Tables } from '@cipherlog/audit/store'
 import { openKeyringFile, type Keyring } from '@cipherlog/client'
 import type { Profile } from '@cipherlog/client/profile'
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import type { KeyQuorum } from '@cipherlog/format'
-import { baseStream, digestOfStream, Ledger } from '@cipherlog/machine'
-import { openPolicyChain, originOfGroup, signersOf, type OperatorSigner, rulesAfterStart } from '@cipherlog/registry'
-import { readNamedFile } from '@cipherlog/server'
-import { readIdentity } from '@cipherlog/storage'
-import { readTrustPolicy } from '@cipherlog/common/files'
+import { listNodes } from '@cipherlog/cluster/layout'
 import {
   filesOfCircuit,
   filesOfNamespace,
@@ -19,8 +13,14 @@ import {
   type FileSource,
   type FoundFile,
 } from '@cipherlog/cluster/named-files'
+import { readTrustPolicy } from '@cipherlog/common/files'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import type { KeyQuorum } from '@cipherlog/format'
+import { baseStream, digestOfStream, Ledger } from '@cipherlog/machine'
+import { openPolicyChain, originOfGroup, signersOf, rulesAfterStart, type OperatorSigner } from '@cipherlog/registry'
+import { readNamedFile } from '@cipherlog/server'
+import { readIdentity } from '@cipherlog/storage'
 import { policyOf } from '../backup/rebuild-backup.ts'
-import { listNodes } from '@cipherlog/cluster/layout'
 import { chooseCarrier, type Carriers } from './carriers.ts'
 import { doubtWarnings, roomBeside } from './erasure-list.ts'
 import { withinScope } from './erasure-scope.ts'

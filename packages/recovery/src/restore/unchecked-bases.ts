@@ -5,9 +5,9 @@
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { RescuePlan } from '@cipherlog/audit/rescue'
+import { replaceContent, unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, decode, fromBase64 } from '@cipherlog/core'
 import { baseStatement, type BaseStatement } from '@cipherlog/format/base'
-import { replaceContent, unlessMissing } from '@cipherlog/common/files'
 import { unlessRejected } from '../follow/nodes.ts'
 
 /** Each line has the generation that rests on a base, and the base's statement in base64. */

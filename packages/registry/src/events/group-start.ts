@@ -12,6 +12,7 @@ import {
   groupStart as groupStartCodec,
   groupStartBytesMax,
   signedGroupStart,
+  splitOrigin,
   type CosignerSet,
   type GroupStart,
   type KeyQuorum,
@@ -19,9 +20,7 @@ import {
   type RegistryHead,
   type Seen,
   type SignedGroupStart,
-  splitOrigin,
 } from '@cipherlog/format'
-import { checkNewCosigners } from './check-cosigner-set.ts'
 import {
   checkSignedByOperators,
   signAsOperator,
@@ -31,6 +30,7 @@ import {
 import { usesOfCosignerSet } from '../model/key-uses.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import type { RegistryState } from '../registry-state.ts'
+import { checkNewCosigners } from './check-cosigner-set.ts'
 
 /** Bytes of a signed group start. */
 const signedGroupStartBytesMax = groupStartBytesMax + 4096

@@ -1,6 +1,6 @@
 /** The errors of the agent as HTTP answers (docs/reference/agent.md "Errors"). */
-import { CipherlogError } from '@cipherlog/core'
 import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { CipherlogError } from '@cipherlog/core'
 import { OutOfRoom } from './memory-guard.ts'
 
 /** The agent cannot use a request, and has sent nothing to the cluster. */

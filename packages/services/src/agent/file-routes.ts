@@ -1,8 +1,8 @@
 /** The agent's calls on files. Their bytes pass through as streams, so the limit on bodies does not apply. */
 import type { FilePutOptions } from '@cipherlog/client'
+import { parseExactJson } from '@cipherlog/common/exact-json'
 import { CipherlogError } from '@cipherlog/core'
 import { z } from 'zod'
-import { parseExactJson } from '@cipherlog/common/exact-json'
 import { bytesIn, rangeOf } from './byte-range.ts'
 import { RequestError } from './errors.ts'
 import { anyValue, callQuery, fileAnswer, fileBody, present, route, storedFile } from './route.ts'

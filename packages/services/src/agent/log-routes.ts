@@ -1,9 +1,9 @@
 /** The agent's calls that append and read records, add to sums, follow the log and disclose a record. */
 import type { CaughtUp, Value, WatchEntry } from '@cipherlog/client'
-import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
-import { z } from 'zod'
 import { parseExactJson } from '@cipherlog/common/exact-json'
 import { parseMoment, parsePeriod } from '@cipherlog/common/units'
+import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
+import { z } from 'zod'
 import { RequestError } from './errors.ts'
 import { checked } from './request.ts'
 import {

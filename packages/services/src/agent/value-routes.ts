@@ -1,9 +1,9 @@
 /** The agent's calls on `kv` namespaces. */
 import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value, Warning } from '@cipherlog/client'
-import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
-import { z } from 'zod'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { parseLookupValue, type LookupType } from '@cipherlog/common/lookup-values'
+import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
+import { z } from 'zod'
 import { RequestError } from './errors.ts'
 import {
   answerTo,

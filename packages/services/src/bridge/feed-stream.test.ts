@@ -1,7 +1,7 @@
+import { testWorld } from '@cipherlog/client/test-world'
 import { utf8ToString } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { expect, onTestFinished, test } from 'vitest'
-import { testWorld } from '@cipherlog/client/test-world'
 import { feedStream } from './feed-stream.ts'
 
 test('a feed retries the entry that failed, skips rejected entries, and announces one that is too large', async () => {

@@ -5,8 +5,8 @@
  * an entry that the stream lacks.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import { utf8 } from '@cipherlog/core'
 import { toJson } from '@cipherlog/common/printable-json'
+import { utf8 } from '@cipherlog/core'
 
 export interface Publisher {
   readonly subject: string

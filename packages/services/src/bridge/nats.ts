@@ -5,11 +5,11 @@
  * recover. Reading uses a temporary consumer without acknowledgements, because the log holds the only offset.
  */
 import { hash } from 'node:crypto'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes, readText } from '@cipherlog/common/files'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import * as js from '@nats-io/jetstream'
 import * as nats from '@nats-io/transport-node'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { readBytes, readText } from '@cipherlog/common/files'
 import type { Publisher } from './feed-stream.ts'
 import { batchMessagesMax, type Message, type Stream } from './seal-stream.ts'
 

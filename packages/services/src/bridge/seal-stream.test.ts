@@ -1,6 +1,6 @@
 import type { Cipherlog } from '@cipherlog/client'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { testWorld, type TestWorld } from '@cipherlog/client/test-world'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { sealStream, type Message, type SealOptions, type Stream } from './seal-stream.ts'
 
 class MemoryStream implements Stream {

@@ -16,7 +16,7 @@ import {
   toHex,
   utf8ToString,
 } from '@cipherlog/core'
-import { entryProof, type GroupEntry, type TrustPolicy, splitOrigin } from '@cipherlog/format'
+import { entryProof, splitOrigin, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
 import { CompactRange, inclusionProof, tileHeight } from '@cipherlog/merkle/tree'
 import {
   formatTlogProof,

@@ -5,10 +5,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fetchWhole, isAbsent, type HttpTrailOptions } from '@cipherlog/audit/fetch-file'
 import { mirrorIndex } from '@cipherlog/audit/mirror'
+import { fetchWithAnyCertificate, fetchWithKnownCertificate } from '@cipherlog/common/trail-fetch'
 import { CipherlogError, fromBase64 } from '@cipherlog/core'
 import { tileBytes, type ReadTile } from '@cipherlog/merkle/tree'
 import { entriesPath, entryBytesMax, parseEntryBundle, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { fetchWithAnyCertificate, fetchWithKnownCertificate } from '@cipherlog/common/trail-fetch'
 
 const answerMsMax = 10_000
 const retryMs = 100

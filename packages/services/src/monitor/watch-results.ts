@@ -1,10 +1,10 @@
 /** Judges the reports of a watch, and keeps its state and its evidence in files. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { replaceContent } from '@cipherlog/common/files'
-import type { WatchReport, WatchState } from './log-watch.ts'
+import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
+import type { WatchReport, WatchState } from './log-watch.ts'
 
 /** Replicas sign an unchanged checkpoint every 20 s. */
 const silentMsMax = 600_000

@@ -2,6 +2,8 @@
 import { once } from 'node:events'
 import type { Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { withLock } from '@cipherlog/client/lock'
 import { CipherlogError, type Clock } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { cosignatureKeyType, formatVkey } from '@cipherlog/merkle/verify'
@@ -9,8 +11,6 @@ import { formatSplitView } from '@cipherlog/registry'
 import { createWitnessServer } from './serve.ts'
 import { keepEvidence, KnownLogs, readWitnessKey, signedNotes } from './witness-folder.ts'
 import { Witness } from './witness.ts'
-import { join } from 'node:path'
-import { withLock } from '@cipherlog/client/lock'
 
 export interface WitnessHost {
   readonly clock: Pick<Clock, 'now'>

@@ -10,13 +10,13 @@
  */
 import { mkdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { parsePolicyLines } from '@cipherlog/cluster/policy-lines'
+import { readText, replaceContent, unlessMissing, writeNew } from '@cipherlog/common/files'
+import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { CipherlogError, fromBase64, toBase64, toHex, utf8, type Random } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { generateSigningKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import { cosignatureKeyType, formatVkey, openNote, type VerifierKey } from '@cipherlog/merkle/verify'
-import { readText, replaceContent, unlessMissing, writeNew } from '@cipherlog/common/files'
-import { makeSecretFolder } from '@cipherlog/common/git-ignore'
-import { parsePolicyLines } from '@cipherlog/cluster/policy-lines'
 import type { WitnessStore } from './witness.ts'
 
 const files = { key: 'witness.key', logs: 'logs', signed: 'signed', splitViews: 'split-views' } as const

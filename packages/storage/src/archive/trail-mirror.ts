@@ -14,9 +14,9 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
+import { splitOrigin } from '@cipherlog/format'
 import type { TrailStore } from '../trail/trail-store.ts'
 import type { Archive } from './archive.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 /** A log with its notes, as of one moment. */
 export interface MirroredLog {

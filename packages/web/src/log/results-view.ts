@@ -2,11 +2,11 @@
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { repeat } from 'lit-html/directives/repeat.js'
 import { CipherlogError } from '@cipherlog/core'
+import { splitOrigin } from '@cipherlog/format'
 import { momentText } from '../audit/moment.ts'
 import { classOf, wordsOf } from '../audit/records-view.ts'
 import { countOfText, countText } from '../shell/text.ts'
 import type { FoundRow, LogSearch } from './log-search.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 /** @param restart - searches again from the newest checkpoints. */
 export function resultsView(search: LogSearch, restart: () => void): TemplateResult {

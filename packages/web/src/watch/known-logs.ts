@@ -1,6 +1,6 @@
 /** The logs of a cluster, each with the largest tree that this browser has verified. */
 import { toHex } from '@cipherlog/core'
-import { type GroupEntry, splitOrigin } from '@cipherlog/format'
+import { splitOrigin, type GroupEntry } from '@cipherlog/format'
 import { originOfGroup } from '@cipherlog/registry'
 import type { WatchedGroup } from './groups.ts'
 import type { Proven } from './root-proof.ts'

@@ -1,14 +1,14 @@
 /** `cipherlog audit export`: verifies that an export with proofs is complete. */
 import { join } from 'node:path'
-import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
 import { clusterFiles } from '@cipherlog/cluster/layout'
-import { collect } from '../../arguments/arguments.ts'
-import { shortPosition } from '@cipherlog/common/positions'
-import { parseMoment } from '@cipherlog/common/units'
-import type { CliCommand } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readTrustPolicy } from '@cipherlog/common/files'
+import { shortPosition } from '@cipherlog/common/positions'
+import { parseMoment } from '@cipherlog/common/units'
+import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
 import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
+import { collect } from '../../arguments/arguments.ts'
+import type { CliCommand } from '../../session/context.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 
 interface ExportOptions {

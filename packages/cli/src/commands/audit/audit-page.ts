@@ -1,8 +1,8 @@
 /** `cipherlog audit page`: writes the page as one file. It comes from this installation, so no node can have altered it. */
 import { fileURLToPath } from 'node:url'
-import type { CliCommand } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, writeNew } from '@cipherlog/common/files'
+import type { CliCommand } from '../../session/context.ts'
 
 export function addAuditPage(audit: CliCommand): void {
   audit

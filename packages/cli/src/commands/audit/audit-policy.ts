@@ -1,12 +1,12 @@
 /** `cipherlog audit policy`: prints the keys with which other tools can verify the log, in C2SP's formats. */
 import { join } from 'node:path'
+import { readProfile } from '@cipherlog/client/profile'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import { readBytes, readTrustPolicy } from '@cipherlog/common/files'
 import { encode, errorCode, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { PolicyView } from '@cipherlog/registry'
-import { clusterFiles } from '@cipherlog/cluster/layout'
-import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { readBytes, readTrustPolicy } from '@cipherlog/common/files'
 import { bestEffort, withAnonymousClient } from '../../session/session.ts'
 
 export function addAuditPolicy(audit: CliCommand): void {

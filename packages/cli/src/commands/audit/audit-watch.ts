@@ -1,15 +1,15 @@
 /** `cipherlog audit watch` follows a log as a service, and `cipherlog audit evidence` checks what that has found. */
 import { dirname, join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { toHex } from '@cipherlog/core'
-import { Option } from 'commander'
-import { oneOf } from '../../arguments/arguments.ts'
 import { clusterFiles } from '@cipherlog/cluster/layout'
-import type { CliCommand } from '../../session/context.ts'
-import { parseDuration } from '@cipherlog/common/units'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, replaceContent, readTrustPolicy } from '@cipherlog/common/files'
+import { parseDuration } from '@cipherlog/common/units'
+import { toHex } from '@cipherlog/core'
 import type { GroupReport, ReplicaReport, WatchReport } from '@cipherlog/services/monitor/log-watch'
+import { Option } from 'commander'
+import { oneOf } from '../../arguments/arguments.ts'
+import type { CliCommand } from '../../session/context.ts'
 import { liveProfile } from '../../session/session.ts'
 
 interface WatchOptions {

@@ -1,13 +1,13 @@
 /** `cipherlog demo tamper`: a host tries to change its stored data, and each attempt is refused. */
 import { join } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
-import { clusterFiles } from '@cipherlog/cluster/layout'
 import { withLock } from '@cipherlog/client/lock'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import { exists } from '@cipherlog/common/files'
+import { CipherlogError } from '@cipherlog/core'
 import type { CliCommand, Context } from '../../session/context.ts'
 import type { AttackResult, StageOptions } from '../../demo/index.ts'
 import { liveProfile, lockFile } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
-import { exists } from '@cipherlog/common/files'
 
 export function addDemo(program: CliCommand): void {
   const demo = program.command('demo').description('demonstrate that tampering is detected')

@@ -1,9 +1,9 @@
 /** `cipherlog disclose`: writes a file that proves one record to an outsider. */
-import { integer } from '../../arguments/arguments.ts'
-import { longPosition, shortPosition } from '@cipherlog/common/positions'
-import type { CliCommand } from '../../session/context.ts'
 import { asUsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable, writeNew } from '@cipherlog/common/files'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
+import { integer } from '../../arguments/arguments.ts'
+import type { CliCommand } from '../../session/context.ts'
 import { withLog } from '../../session/session.ts'
 
 interface DiscloseOptions {

@@ -1,5 +1,8 @@
 /** `cipherlog receipt verify`: verifies offline that a leaf is in the log, or what a disclosed record says. */
 import { join } from 'node:path'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes, readTrustPolicy, writeNew } from '@cipherlog/common/files'
 import { CipherlogError, decode, DecodeError, PolicyError, toHex } from '@cipherlog/core'
 import {
   appendOperation,
@@ -10,10 +13,7 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
-import { clusterFiles } from '@cipherlog/cluster/layout'
 import type { CliCommand } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { readBytes, readTrustPolicy, writeNew } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
 
 interface VerifyOptions {

@@ -1,9 +1,9 @@
 /** `cipherlog witness`: runs a witness for other logs, and lets the log of this folder ask witnesses. */
 import { once } from 'node:events'
-import { systemClock, systemRandom } from '@cipherlog/core'
-import type { CliCommand } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { systemClock, systemRandom } from '@cipherlog/core'
 import type { WitnessHost } from '@cipherlog/services/witness/run-witness'
+import type { CliCommand } from '../../session/context.ts'
 
 const listenDefault = '127.0.0.1:7300'
 

@@ -1,10 +1,10 @@
 /** `cipherlog circuits test`: tries a circuit on a file of examples, without a cluster. */
-import { bytesToBigint, CipherlogError, errorCode, systemRandom } from '@cipherlog/core'
-import { commitmentSaltBytes, commitTo, type CircuitFile } from '@cipherlog/format/own-circuit'
 import { parseExactJson, syntaxProblem } from '@cipherlog/common/exact-json'
-import { CommandEnded, type Context } from '../../session/context.ts'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { readText } from '@cipherlog/common/files'
+import { bytesToBigint, CipherlogError, errorCode, systemRandom } from '@cipherlog/core'
+import { commitmentSaltBytes, commitTo, type CircuitFile } from '@cipherlog/format/own-circuit'
+import { CommandEnded, type Context } from '../../session/context.ts'
 import { table } from '../../terminal/table.ts'
 import { loadProver, readCircuit } from './circuit-files.ts'
 

@@ -1,8 +1,8 @@
 /** Loads the optional prover, and the files that `cipherlog circuits build` writes. */
-import type * as Prover from '@cipherlog/prover'
+import { readBytes } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
 import { circuitFileBytesMax, decodeCircuitFile, type CircuitFile } from '@cipherlog/format/own-circuit'
-import { readBytes } from '@cipherlog/common/files'
+import type * as Prover from '@cipherlog/prover'
 
 export const circuitEnding = '.circuit'
 

@@ -1,5 +1,7 @@
 /** `cipherlog circuits`: builds, tests and registers an application's own circuit. Only `register` and `list` need a cluster. */
 import { basename } from 'node:path'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText, replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, encode, RefusedError, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { modes } from '@cipherlog/format'
@@ -11,8 +13,6 @@ import {
   type ProvenField,
 } from '@cipherlog/format/own-circuit'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { readText, replaceContent } from '@cipherlog/common/files'
 import { withAnonymousClient, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { readCeremony, withTrust, type TrustOptions } from '../keys/ceremony.ts'

@@ -1,6 +1,6 @@
 /** The proven fields of a circuit, as the command line writes them: `inStock:u32,sold:u32`. */
-import { provenFieldsMax, type ProvenField } from '@cipherlog/format/own-circuit'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { provenFieldsMax, type ProvenField } from '@cipherlog/format/own-circuit'
 
 export function parseFields(text: string): ProvenField[] {
   const fields = text.split(',').map((field) => {

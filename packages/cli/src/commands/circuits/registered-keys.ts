@@ -1,10 +1,10 @@
 /** Compares a verified ceremony with what operators have registered. The log takes any key beside a ceremony's hash. */
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, equalBytes, utf8, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Circuit } from '@cipherlog/format'
 import type { CircuitFile } from '@cipherlog/format/own-circuit'
 import type { Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { withAnonymousClient } from '../../session/session.ts'
 import { readCircuit } from './circuit-files.ts'
 import { formatFields } from './fields.ts'

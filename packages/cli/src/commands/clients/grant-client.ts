@@ -1,13 +1,13 @@
 /** `cipherlog clients grant`: sets the grants of a client, and lets its keys follow them. */
+import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { equalBytes } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
-import { checkGrants, collectGrants } from './grants.ts'
 import { clientNamed } from '../../session/lookups.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
-import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { changeAccess } from '../../session/session.ts'
 import { confirm } from '../../session/confirm.ts'
+import { checkGrants, collectGrants } from './grants.ts'
 
 interface GrantOptions {
   readonly grant: readonly Grant[]

@@ -3,10 +3,10 @@
  * `orders` itself.
  */
 import type { Cipherlog } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Grant } from '@cipherlog/format'
 import { builtInOperations, pollOperations, usualOperations } from '@cipherlog/format/grant-operations'
 import type { Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { withAnonymousClient } from '../../session/session.ts'
 
 const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'transact', 'erase', ...pollOperations]

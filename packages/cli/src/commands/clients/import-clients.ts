@@ -1,18 +1,18 @@
 /** `cipherlog clients import`: registers the clients of a list, such as the voters of a poll. */
 import { resolve } from 'node:path'
 import type { Readable } from 'node:stream'
-import { foldLabel } from '@cipherlog/core'
-import type { Grant } from '@cipherlog/format'
-import { checkGrants, collectGrants } from './grants.ts'
-import type { CliCommand, Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
+import { shown } from '@cipherlog/common/shown-path'
+import { foldLabel } from '@cipherlog/core'
+import type { Grant } from '@cipherlog/format'
+import type { CliCommand, Context } from '../../session/context.ts'
 import { textOfField } from '../../import/fields.ts'
 import { formatOption, separatorOption } from '../../import/source-options.ts'
 import { sourceValues, type SourceFormat } from '../../import/source-values.ts'
 import { changeAccess } from '../../session/session.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
-import { shown } from '@cipherlog/common/shown-path'
+import { checkGrants, collectGrants } from './grants.ts'
 
 interface ImportOptions {
   readonly labelField: string

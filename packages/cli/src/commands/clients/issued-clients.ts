@@ -7,11 +7,11 @@ import { Keyring, type Cipherlog, type Identity } from '@cipherlog/client'
 import { decodeSecret, encodeSecret } from '@cipherlog/client/client-secret'
 import type { AddClientsOptions, Operator, RegisteredClient } from '@cipherlog/client/operator'
 import { readProfile, tlsOf } from '@cipherlog/client/profile'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { exists, readText, replaceContent } from '@cipherlog/common/files'
 import { counted, equalBytes, foldLabel, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { z } from 'zod'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { exists, readText, replaceContent } from '@cipherlog/common/files'
 import type { Output } from '../../terminal/output.ts'
 
 interface Issuer {

@@ -5,16 +5,16 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
-import { equalBytes, toHex } from '@cipherlog/core'
-import { clusterFiles } from '@cipherlog/cluster/layout'
 import { withLock } from '@cipherlog/client/lock'
 import { formatProfile, readProfile } from '@cipherlog/client/profile'
-import type { CliCommand, Context } from '../../session/context.ts'
+import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, readTrustPolicy, replaceContent } from '@cipherlog/common/files'
 import { makeSecretFolder } from '@cipherlog/common/git-ignore'
-import { lockFile } from '../../session/session.ts'
 import { shown } from '@cipherlog/common/shown-path'
+import { equalBytes, toHex } from '@cipherlog/core'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { lockFile } from '../../session/session.ts'
 
 const aboutJoining = `
 Joining takes three steps:

@@ -1,9 +1,9 @@
 /** `cipherlog clients list`: the clients with their grants, and who can open new values. */
 import { logTimeOf } from '@cipherlog/client/access'
+import { accessWarnings } from '@cipherlog/cluster/doctor/access-findings'
 import { toHex } from '@cipherlog/core'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { accessOf, describeReason, differencesOf, type Opener } from '@cipherlog/registry/access'
-import { accessWarnings } from '@cipherlog/cluster/doctor/access-findings'
 import type { Context } from '../../session/context.ts'
 import { withAnonymousClient } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'

@@ -1,11 +1,11 @@
 /** `cipherlog backup --follow`: keeps a folder within seconds of the running cluster. */
-import { connectAsNode } from '@cipherlog/recovery/backup/replicas'
 import { openAdmin } from '@cipherlog/cluster/members/local-members'
+import { shown } from '@cipherlog/common/shown-path'
+import { connectAsNode } from '@cipherlog/recovery/backup/replicas'
+import { clusterOf, type ChosenNode } from '@cipherlog/recovery/backup/run/session'
 import { followCluster } from '@cipherlog/recovery/follow/follow-cluster'
 import type { Context } from '../../session/context.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
-import { shown } from '@cipherlog/common/shown-path'
-import { clusterOf, type ChosenNode } from '@cipherlog/recovery/backup/run/session'
 
 interface FollowArguments {
   /** The node whose key and addresses are used; default: those of the cluster directory. */

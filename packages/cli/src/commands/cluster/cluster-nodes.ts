@@ -1,10 +1,10 @@
 /** `cipherlog cluster nodes`: the nodes of a cluster with their zones, and those that retire. */
 import type { NodeInfo } from '@cipherlog/client/operator'
+import { zoneArgument } from '@cipherlog/cluster/hosts'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { fromHex } from '@cipherlog/core'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { zoneArgument } from '@cipherlog/cluster/hosts'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { changeCluster } from '../../session/admin-session.ts'

@@ -1,10 +1,10 @@
 /** `cipherlog doctor`: diagnoses a cluster or one node, and suggests a remedy for each finding. */
-import { errorCode } from '@cipherlog/core'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { merged, type Finding } from '@cipherlog/cluster/doctor/finding'
 import type { Probe } from '@cipherlog/cluster/doctor/probe'
 import { exitCodes } from '@cipherlog/common/exit-codes'
+import { errorCode } from '@cipherlog/core'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { style } from '../../terminal/output.ts'
 import { trailHealthText } from '../../terminal/trail-health.ts'
 import { liveProfile } from '../../session/session.ts'

@@ -1,9 +1,9 @@
 import { execFileSync } from 'node:child_process'
 import { join, resolve } from 'node:path'
-import { expect, vi } from 'vitest'
-import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
-import { movingSteps } from './init.ts'
 import { shown } from '@cipherlog/common/shown-path'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
+import { expect, vi } from 'vitest'
+import { movingSteps } from './init.ts'
 
 testUnless(needsUnix('the paths'))('paths are shown as absolute if the working directory is /, as in a service', () => {
   const cwd = vi.spyOn(process, 'cwd').mockReturnValue('/')

@@ -1,13 +1,13 @@
 /** `cipherlog init`: creates the keys and the genesis of a new cluster. */
 import { isIP } from 'node:net'
+import { hostArgument, parseHosts, requireHosts, type Host } from '@cipherlog/cluster/hosts'
+import { hostDirectory } from '@cipherlog/cluster/layout'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { shown } from '@cipherlog/common/shown-path'
 import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { initCluster, initDefaults, modeNames, type InitOptions } from '../../session/init-cluster.ts'
-import { hostDirectory } from '@cipherlog/cluster/layout'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { hostArgument, parseHosts, requireHosts, type Host } from '@cipherlog/cluster/hosts'
-import { shown } from '@cipherlog/common/shown-path'
 import { table } from '../../terminal/table.ts'
 
 interface InitArguments extends InitOptions {

@@ -1,10 +1,10 @@
 /** `cipherlog kubernetes`: creates, grows and shrinks a cluster that runs from the Helm chart. */
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { initDefaults, modeNames } from '../../session/init-cluster.ts'
-import { shown } from '@cipherlog/common/shown-path'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import type { ApproveOptions } from '../../kubernetes/approve.ts'
 import type { Consent } from '../../kubernetes/consent.ts'
 import type { Pods } from '../../kubernetes/pods.ts'

@@ -1,7 +1,7 @@
 /** `cipherlog cluster losses` and `accept-loss`: values that the log requires, and of which no node has a copy. */
+import type { ClusterLosses } from '@cipherlog/cluster/losses'
 import { CipherlogError } from '@cipherlog/core'
 import { costOfCut } from '@cipherlog/format'
-import type { ClusterLosses } from '@cipherlog/cluster/losses'
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 

@@ -1,9 +1,9 @@
 /** `cipherlog node`: checks the files of one node. */
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { nodeNumbered } from '@cipherlog/cluster/layout'
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import type { FsckReport } from '@cipherlog/storage'
-import { nodeNumbered } from '@cipherlog/cluster/layout'
 import type { CliCommand } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'

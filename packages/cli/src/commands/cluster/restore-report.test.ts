@@ -1,5 +1,5 @@
-import { expect, test } from 'vitest'
 import type { Restored } from '@cipherlog/recovery/restore/restore-cluster'
+import { expect, test } from 'vitest'
 import type { Context } from '../../session/context.ts'
 import { showRestored } from './restore-report.ts'
 

@@ -1,12 +1,12 @@
 /** The final output of `cipherlog restore`. */
 import { join } from 'node:path'
 import { applicationMemory } from '@cipherlog/client/cluster-folder'
-import { counted } from '@cipherlog/core'
 import { clusterFiles } from '@cipherlog/cluster/layout'
+import { shown } from '@cipherlog/common/shown-path'
+import { counted } from '@cipherlog/core'
 import type { PlanSummary } from '@cipherlog/recovery/rescue/review-plan'
 import type { DryRun, Planned, Restored } from '@cipherlog/recovery/restore/restore-cluster'
 import type { Context } from '../../session/context.ts'
-import { shown } from '@cipherlog/common/shown-path'
 import { table } from '../../terminal/table.ts'
 
 interface Circumstances {

@@ -1,5 +1,5 @@
-import { expect, test } from 'vitest'
 import { exitCodes } from '@cipherlog/common/exit-codes'
+import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
 

@@ -1,17 +1,17 @@
 /** `cipherlog restore`: starts the next generation of a cluster from backups and stopped nodes. */
 import { tmpdir } from 'node:os'
-import { integer } from '../../arguments/arguments.ts'
-import { isOnDemand } from '@cipherlog/cluster/local/on-demand'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
-import { generationMax } from '@cipherlog/recovery/restore/generation'
+import { hostList, requireHosts } from '@cipherlog/cluster/hosts'
+import { isOnDemand } from '@cipherlog/cluster/local/on-demand'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { parseMoment } from '@cipherlog/common/units'
+import { generationMax } from '@cipherlog/recovery/restore/generation'
+import type { RestoreRequest } from '@cipherlog/recovery/restore/restore-from'
+import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { hostList, requireHosts } from '@cipherlog/cluster/hosts'
-import { hostAlias } from './init.ts'
 import { displayOn } from '../../terminal/recovery-display.ts'
-import type { RestoreRequest } from '@cipherlog/recovery/restore/restore-from'
+import { hostAlias } from './init.ts'
 
 export function addRestore(program: CliCommand): void {
   program

@@ -1,11 +1,11 @@
 /** `cipherlog cluster rules`: shows or raises the version of the rules that the log follows. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { AppliedEvent, Operator } from '@cipherlog/client/operator'
-import { integer } from '../../arguments/arguments.ts'
 import { readStatus, requireKnown } from '@cipherlog/cluster/members/replica-rows'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { integer } from '../../arguments/arguments.ts'
 import { withAdmin } from '../../session/admin-session.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { withAnonymousClient, withOperator } from '../../session/session.ts'
 import { confirm } from '../../session/confirm.ts'
 import { table } from '../../terminal/table.ts'

@@ -1,8 +1,8 @@
 /** `cipherlog status`: shows the proven state, and each replica's own unverified status. */
 import type { LogStatus, ReplicaStatus } from '@cipherlog/client'
+import { formatSize } from '@cipherlog/common/units'
 import type { CliCommand } from '../../session/context.ts'
 import { bestEffort, withAnonymousClient } from '../../session/session.ts'
-import { formatSize } from '@cipherlog/common/units'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
 

@@ -1,8 +1,6 @@
 /** `cipherlog up | down`: starts and stops the local nodes of a cluster, each in its own process. */
 import { join } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
-import { integer } from '../../arguments/arguments.ts'
-import { aborted, problemOf, registerIfNew } from '../../session/await-quorum.ts'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
 import {
   clusterFiles,
   isRestoreUnfinished,
@@ -14,15 +12,17 @@ import {
 import { stopForUsers, stopIfOnDemand, withStartLock } from '@cipherlog/cluster/local/on-demand'
 import { logTail, type NodeProcess } from '@cipherlog/cluster/processes/node-process'
 import { runningPid } from '@cipherlog/cluster/processes/pid-file'
-import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { startWhatCan, stopNodes } from '@cipherlog/cluster/processes/run-nodes'
-import type { CliCommand, Context } from '../../session/context.ts'
-import { ignoreInGit } from '@cipherlog/common/git-ignore'
-import { table } from '../../terminal/table.ts'
-import { countOf } from './init.ts'
-import { initCluster, initDefaults } from '../../session/init-cluster.ts'
-import { shown } from '@cipherlog/common/shown-path'
 import { exists } from '@cipherlog/common/files'
+import { ignoreInGit } from '@cipherlog/common/git-ignore'
+import { shown } from '@cipherlog/common/shown-path'
+import { CipherlogError } from '@cipherlog/core'
+import { integer } from '../../arguments/arguments.ts'
+import { aborted, problemOf, registerIfNew } from '../../session/await-quorum.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { table } from '../../terminal/table.ts'
+import { initCluster, initDefaults } from '../../session/init-cluster.ts'
+import { countOf } from './init.ts'
 
 interface UpOptions {
   readonly nodes?: number

@@ -1,11 +1,11 @@
 /** `cipherlog agent`: offers the log to programs in other languages. */
 import { once } from 'node:events'
 import { join, resolve } from 'node:path'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { readText } from '@cipherlog/common/files'
 import type { Credentials } from '@cipherlog/services/agent/credentials'
 import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { readText } from '@cipherlog/common/files'
 import { liveProfile, sidecarSecret } from '../../session/session.ts'
 import { printError } from '../../terminal/output.ts'
 import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-columns.ts'

@@ -1,10 +1,10 @@
 /** `cipherlog bridge`: seals a NATS JetStream stream into a namespace, or feeds a namespace to a stream. */
 import type { Cipherlog } from '@cipherlog/client'
-import { formatDuration, parseDuration, parseMoment } from '@cipherlog/common/units'
-import type { CliCommand, Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { withSidecarLog } from '../../session/session.ts'
+import { formatDuration, parseDuration, parseMoment } from '@cipherlog/common/units'
 import type { Broker } from '@cipherlog/services/bridge/nats'
+import type { CliCommand, Context } from '../../session/context.ts'
+import { withSidecarLog } from '../../session/session.ts'
 
 /** A busy bridge prints its progress at most this often. */
 const reportMs = 5000

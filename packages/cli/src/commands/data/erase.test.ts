@@ -1,7 +1,7 @@
 import type { ReplicaStatus } from '@cipherlog/client'
+import { exitCodes } from '@cipherlog/common/exit-codes'
 import { expect, test } from 'vitest'
 import type { CommandEnded } from '../../session/context.ts'
-import { exitCodes } from '@cipherlog/common/exit-codes'
 import { createOutput } from '../../terminal/output.ts'
 import { testIo } from '../../streams.fixture.ts'
 import { aboutEarlierLogs, showErased } from './erase.ts'

@@ -1,10 +1,10 @@
 /** `cipherlog find`: looks records up by their fields. */
 import type { Kv } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { lookupTypes, parseLookupValue, possibleTypesOf, type LookupType } from '@cipherlog/common/lookup-values'
 import { Option } from 'commander'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
-import { lookupTypes, parseLookupValue, possibleTypesOf, type LookupType } from '@cipherlog/common/lookup-values'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'

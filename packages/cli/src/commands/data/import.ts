@@ -1,10 +1,10 @@
 /** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
 import type { Cipherlog } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { shortPosition } from '@cipherlog/common/positions'
 import { counted, toHex } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
-import { shortPosition } from '@cipherlog/common/positions'
 import type { CliCommand } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { dateOrders, parseTimeZone } from '../../import/date-text.ts'
 import { checkTypePlan, typeOptionsOf } from '../../import/field-types.ts'
 import { runImport } from '../../import/import-run.ts'

@@ -1,9 +1,9 @@
 /** `cipherlog indexes`: creates and checks the indexes by which records are found. */
 import type { Duplicate, IndexReport, IndexWorkOptions, Operator } from '@cipherlog/client/operator'
+import { exitCodes } from '@cipherlog/common/exit-codes'
 import { CipherlogError, counted, errorCode, toHex } from '@cipherlog/core'
 import { collect } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
-import { exitCodes } from '@cipherlog/common/exit-codes'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 import { table } from '../../terminal/table.ts'

@@ -9,15 +9,15 @@ import type {
   Version,
   Warning,
 } from '@cipherlog/client'
+import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { counted, toHex } from '@cipherlog/core'
 import { Option } from 'commander'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 import { integer } from '../../arguments/arguments.ts'
-import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
-import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
+import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
 interface ListOptions extends PartitionOptions {
   readonly prefix?: string

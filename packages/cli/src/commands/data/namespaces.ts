@@ -1,6 +1,9 @@
 /** `cipherlog namespaces`: creates and lists namespaces, and sets their retention. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator, WantedNamespace } from '@cipherlog/client/operator'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { minutesWarning } from '@cipherlog/common/retention'
+import { formatDuration, parseDuration } from '@cipherlog/common/units'
 import { CipherlogError, RefusedError, encode, errorCode, toHex } from '@cipherlog/core'
 import {
   namespaceName,
@@ -15,9 +18,6 @@ import {
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
-import { minutesWarning } from '@cipherlog/common/retention'
-import { formatDuration, parseDuration } from '@cipherlog/common/units'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { changeAccess, withAnonymousClient, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 

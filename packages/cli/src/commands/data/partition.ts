@@ -1,8 +1,8 @@
 /** The options `--partition` and `--tag`, and the handles that they select. */
 import type { AppendLog, CaughtUp, Cipherlog, Kv, ReadOptions, WatchEntry, WatchOptions } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireMachine } from '../../session/lookups.ts'
 import type { CliCommand } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 
 export interface PartitionOptions {
   readonly partition?: string

@@ -1,7 +1,7 @@
 /** `cipherlog resume`: resolves a write whose outcome is unknown. */
+import { readBytes } from '@cipherlog/common/files'
 import { shortPosition } from '@cipherlog/common/positions'
 import type { CliCommand } from '../../session/context.ts'
-import { readBytes } from '@cipherlog/common/files'
 import { withLog } from '../../session/session.ts'
 import { write, type WriteOptions } from './write-receipt.ts'
 

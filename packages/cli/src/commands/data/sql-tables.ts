@@ -1,10 +1,10 @@
 /** The tables of `cipherlog sql` without `--namespace`. */
+import { opensNewValues } from '@cipherlog/app/plan/needs'
 import type { Cipherlog } from '@cipherlog/client'
 import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { canBeTable, mayRead } from '@cipherlog/client/sql/source'
-import { opensNewValues } from '@cipherlog/app/plan/needs'
-import type { Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import type { Context } from '../../session/context.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 
 /** Each may be a part of a file, of half a megabyte. */

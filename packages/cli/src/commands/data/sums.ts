@@ -1,11 +1,11 @@
 /** `cipherlog add | read`: sums that only readers can open. */
 import type { Cipherlog } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { CipherlogError } from '@cipherlog/core'
 import { amount, numbers } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../session/lookups.ts'
-import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import type { CliCommand } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { withLog } from '../../session/session.ts'

@@ -1,17 +1,20 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
 import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
-import { CipherlogError, counted, toHex } from '@cipherlog/core'
-import { collect, integer, oneOf } from '../../arguments/arguments.ts'
-import { longPosition, shortPosition } from '@cipherlog/common/positions'
-import type { CliCommand, Context } from '../../session/context.ts'
 import { toExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable, writeNew } from '@cipherlog/common/files'
+import { longPosition, shortPosition } from '@cipherlog/common/positions'
+import { CipherlogError, counted, toHex } from '@cipherlog/core'
+import { collect, integer, oneOf } from '../../arguments/arguments.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
 import { formatValue } from '../../terminal/format-value.ts'
 import { warnOnce } from '../../terminal/output.ts'
 import { hasAttributes } from '../../export/exported-fields.ts'
 import { withLog } from '../../session/session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
+import { runImport } from '../../import/import-run.ts'
+import { readRecords } from '../../import/record-lines.ts'
+import { checkSubjectPlan } from '../../import/record-subject.ts'
 import { addLists } from './list.ts'
 import {
   appendLogOf,
@@ -30,9 +33,6 @@ import {
   write,
   type WriteOptions,
 } from './write-receipt.ts'
-import { runImport } from '../../import/import-run.ts'
-import { readRecords } from '../../import/record-lines.ts'
-import { checkSubjectPlan } from '../../import/record-subject.ts'
 
 interface ValueOptions extends WriteOptions, ValueForm {
   readonly subject?: string

@@ -1,9 +1,9 @@
 /** Shared by all commands that write: prints the position, and saves the receipt if one was requested. */
 import type { Cipherlog, Done, Receipt } from '@cipherlog/client'
-import { CipherlogError, errorCode } from '@cipherlog/core'
-import { shortPosition } from '@cipherlog/common/positions'
-import type { CliCommand, Context } from '../../session/context.ts'
 import { requireWritable, writeNew } from '@cipherlog/common/files'
+import { shortPosition } from '@cipherlog/common/positions'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import type { CliCommand, Context } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog } from '../../session/session.ts'
 import { keepUnanswered } from '../../session/unanswered.ts'

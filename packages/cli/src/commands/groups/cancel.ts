@@ -1,7 +1,7 @@
 /** `cipherlog cluster groups cancel`: rolls back a move that is still copying. */
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
 import { listGroups } from '../../session/lookups.ts'
-import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 import type { CliCommand } from '../../session/context.ts'
 
 const aboutCancel = `

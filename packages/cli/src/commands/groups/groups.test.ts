@@ -1,8 +1,8 @@
 import type { GroupInfo } from '@cipherlog/client/operator'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
-import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 test.each([
   [['--members-min', '8'], '"8" is not'],

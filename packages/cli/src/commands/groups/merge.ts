@@ -1,8 +1,8 @@
 /** `cipherlog cluster groups merge`: makes one group of two neighbours. */
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 import type { CliCommand } from '../../session/context.ts'
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
 import { listGroups } from '../../session/lookups.ts'
-import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 export function addGroupsMerge(groups: CliCommand): void {
   groups

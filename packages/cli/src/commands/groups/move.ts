@@ -1,9 +1,9 @@
 /** `cipherlog cluster groups move`: exchanges a node of a group. */
-import type { CliCommand } from '../../session/context.ts'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import type { CliCommand } from '../../session/context.ts'
 import { withAnonymousAdmin, showProgress } from '../../session/admin-session.ts'
 import { listGroups, peerIdNamed } from '../../session/lookups.ts'
-import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 interface MoveOptions {
   readonly from?: string

@@ -1,14 +1,14 @@
 /** `cipherlog cluster groups pause`, `resume`, `limits` and `explain`: the placement driver of a cluster with many logs. */
 import type { GetPlacementResponse, PlacementStep } from '@cipherlog/api'
+import { groupNamed } from '@cipherlog/cluster/groups/group-named'
+import { formatDuration, parseDuration } from '@cipherlog/common/units'
 import type { PlacementLimits } from '@cipherlog/format'
 import { integer } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { formatDuration, parseDuration } from '@cipherlog/common/units'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
 import { listGroups } from '../../session/lookups.ts'
-import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 
 const aboutLimits = `
 Without options, the command shows the current limits. They are recorded on the

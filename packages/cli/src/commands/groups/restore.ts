@@ -5,16 +5,16 @@
 import { access } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { toHex } from '@cipherlog/core'
 import type { NodeFiles } from '@cipherlog/cluster/layout'
-import { confirm } from '../../session/confirm.ts'
-import type { CliCommand, Context } from '../../session/context.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { exists, requireWritable } from '@cipherlog/common/files'
+import { toHex } from '@cipherlog/core'
+import type { GroupRestoreSession } from '@cipherlog/recovery/restore/group/restore-group'
+import { confirm } from '../../session/confirm.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
 import { withAnonymousAdmin, showProgress } from '../../session/admin-session.ts'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
 import { nodeHere } from '../../session/lookups.ts'
-import type { GroupRestoreSession } from '@cipherlog/recovery/restore/group/restore-group'
 
 const aboutHosts = `
 On a node's own host, stop the node, and give its folder and --request FILE.

@@ -3,10 +3,10 @@
  * record is never passed on, so it reveals a contribution that somebody else has replaced under the same name.
  */
 import { existsSync } from 'node:fs'
+import { readText, replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { requireContributions } from '@cipherlog/format/own-circuit'
 import type { CeremonyState } from '@cipherlog/prover'
-import { readText, replaceContent } from '@cipherlog/common/files'
 
 export interface RecordedContribution {
   readonly hash: string

@@ -2,17 +2,17 @@
  * `cipherlog ceremony`: people make proving keys together that none of them can forge proofs with, and a production cluster
  * accepts them. Only `register` needs a cluster.
  */
-import type { CeremonyCircuit, CeremonyState } from '@cipherlog/prover'
-import { equalBytes, toHex } from '@cipherlog/core'
-import { hexBytes, integer } from '../../arguments/arguments.ts'
-import { loadProver, readCircuit } from '../circuits/circuit-files.ts'
-import { CeremonyRecord, contributionsOf } from './ceremony-record.ts'
-import type { CliCommand, Context } from '../../session/context.ts'
 import { asUsageError, UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, replaceContent, requireWritable } from '@cipherlog/common/files'
+import { equalBytes, toHex } from '@cipherlog/core'
+import type { CeremonyCircuit, CeremonyState } from '@cipherlog/prover'
+import { hexBytes, integer } from '../../arguments/arguments.ts'
+import { loadProver, readCircuit } from '../circuits/circuit-files.ts'
+import type { CliCommand, Context } from '../../session/context.ts'
 import { withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { compareWithCluster } from '../circuits/registered-keys.ts'
+import { CeremonyRecord, contributionsOf } from './ceremony-record.ts'
 
 const aboutCeremony = `
 Several people contribute in turn, each on their own machine. No network is

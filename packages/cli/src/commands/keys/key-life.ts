@@ -2,13 +2,13 @@
  * `cipherlog keys rotation-policy | rotate-due | retire | destroy`: when keys are rotated, and how old versions end.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
+import { formatDuration, formatSize, parseDuration, parseSize } from '@cipherlog/common/units'
 import { toHex } from '@cipherlog/core'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
-import { formatDuration, formatSize, parseDuration, parseSize } from '@cipherlog/common/units'
-import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { changeAccess, withReadOnlyLog } from '../../session/session.ts'
 import { changeKeyset, keysetHelp } from './named-keyset.ts'
 import { asStillActive, asUnknownVersion } from './version-errors.ts'

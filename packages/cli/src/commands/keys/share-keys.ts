@@ -1,10 +1,10 @@
 /** `cipherlog keys share`: a client of this cluster can open what is sealed for a keyset. */
 import { resolve } from 'node:path'
-import { readProfile } from '@cipherlog/client/profile'
 import { withLock } from '@cipherlog/client/lock'
+import { readProfile } from '@cipherlog/client/profile'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { toHex } from '@cipherlog/core'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { lockFile } from '../../session/session.ts'
 import { keysetHelp, withKeyset } from './named-keyset.ts'

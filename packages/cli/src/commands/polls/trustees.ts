@@ -1,10 +1,10 @@
 /** `cipherlog trustees`: several people make a key for polls, which none of them holds. */
 import type { TrusteesProgress } from '@cipherlog/client/operator'
+import { readText, replaceContent, requireAbsent, writeNew } from '@cipherlog/common/files'
 import { RefusedError, toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { clientNamed } from '../../session/lookups.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { readText, replaceContent, requireAbsent, writeNew } from '@cipherlog/common/files'
 import { withAnonymousClient, withLog, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 

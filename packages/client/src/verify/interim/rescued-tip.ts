@@ -5,11 +5,11 @@
 import { equalBytes, errorCode } from '@cipherlog/core'
 import { leafHash, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { isLostTree, rescuedNote, tailOf, type PolicyView } from '@cipherlog/registry'
+import { splitOrigin } from '@cipherlog/format'
 import type { Connection } from '../../transport/connection.ts'
 import { rootUpTo } from '../lasting-checkpoint.ts'
 import { proofIn } from '../stored-command.ts'
 import type { TrustedState } from '../trusted-state.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 /**
  * Advances the trusted state of an ended log to its rescued end, if that end is proven to extend it.

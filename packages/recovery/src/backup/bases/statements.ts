@@ -1,7 +1,7 @@
 /** Collects the digests that replicas have signed at their snapshots, and finds those that a quorum has confirmed. */
 import { signersOfBase } from '@cipherlog/audit/rescue'
 import { decode, toHex } from '@cipherlog/core'
-import { type CosignerSet, splitOrigin } from '@cipherlog/format'
+import { splitOrigin, type CosignerSet } from '@cipherlog/format'
 import { baseStatement, baseStatements, type SignedBase } from '@cipherlog/format/base'
 import { unlessRejected, type Nodes } from '../../follow/nodes.ts'
 

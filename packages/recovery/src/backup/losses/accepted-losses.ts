@@ -1,7 +1,7 @@
 /** Finds out which losses operators have accepted. The log does not record that, so one replica's claim is not enough. */
+import { lossReportIn } from '@cipherlog/cluster/losses'
 import { equalBytes } from '@cipherlog/core'
 import { parsePosition, type CosignerSet } from '@cipherlog/format'
-import { lossReportIn } from '@cipherlog/cluster/losses'
 import type { Nodes } from '../../follow/nodes.ts'
 
 /** The verified members of a log that serves. */

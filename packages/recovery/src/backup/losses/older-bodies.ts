@@ -3,11 +3,11 @@ import { createReadStream } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleIn } from '@cipherlog/audit/rescue'
+import { unlessMissing } from '@cipherlog/common/files'
 import { bodyStates, parsePosition, trailBodyBytes, verdicts } from '@cipherlog/format'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { BackupFolder, type Manifest } from '@cipherlog/server/backup-folder'
 import { readSlot } from '@cipherlog/storage'
-import { unlessMissing } from '@cipherlog/common/files'
 
 export interface ListedBackup {
   readonly path: string

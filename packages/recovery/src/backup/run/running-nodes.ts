@@ -1,12 +1,12 @@
 /** Connects a backup to the running replicas, and sets the moment at which many logs are copied. */
-import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
+import { openAdmin } from '@cipherlog/cluster/members/local-members'
+import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import type { ClusterClient } from '@cipherlog/server'
 import type { FetchOptions } from '../fetch-backup.ts'
-import { type BackupPoint, requireEarlierPoint, submitBackupBarrier } from '../backup-barrier.ts'
-import { Operator } from '@cipherlog/client/operator'
+import { requireEarlierPoint, submitBackupBarrier, type BackupPoint } from '../backup-barrier.ts'
 import { keysOf, listedIn, logOf, othersOf, replicaOf } from '../replicas.ts'
-import { openAdmin } from '@cipherlog/cluster/members/local-members'
 import type { BackupSession, ChosenNode } from './session.ts'
 
 /** Connections to the running replicas. */

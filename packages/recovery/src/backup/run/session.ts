@@ -1,13 +1,13 @@
 /** The input and the result of a backup. */
 import type { Cipherlog } from '@cipherlog/client'
+import type { Operator } from '@cipherlog/client/operator'
+import { readProfile } from '@cipherlog/client/profile'
+import type { NodeFiles } from '@cipherlog/cluster/layout'
+import { readTrustPolicy } from '@cipherlog/common/files'
 import type { BackupContents } from '@cipherlog/server'
 import type { Completed } from '../checked-backup.ts'
 import type { FetchedBackup } from '../fetch-backup.ts'
 import type { Spared } from '../kept-backups.ts'
-import type { NodeFiles } from '@cipherlog/cluster/layout'
-import { readProfile } from '@cipherlog/client/profile'
-import { readTrustPolicy } from '@cipherlog/common/files'
-import type { Operator } from '@cipherlog/client/operator'
 import type { Display } from '../../display.ts'
 import { dataOf } from '../replicas.ts'
 

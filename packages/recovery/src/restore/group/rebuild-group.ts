@@ -4,26 +4,26 @@
  */
 import { describeCopy, isApplicable, planRepeats, type Copy } from '@cipherlog/audit/rescue'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import {
   parsePosition,
   successorStart,
+  splitOrigin,
   type GroupEntry,
   type KeyOperation,
   type TrustPolicy,
-  splitOrigin,
 } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
 import { openPolicyChain, originOfGroup, type PolicyView } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { checkpointOfTrail } from '../changes-since.ts'
-import type { GroupCopy, GroupErasures } from './group-erasures.ts'
 import { countListed, doubtWarnings, inLists } from '../erasure-list.ts'
 import { withinScope, type ScopedErasures } from '../erasure-scope.ts'
 import { ledgerOptions } from '../ledger-options.ts'
 import { machinesOf } from '../../backup/named-files.ts'
 import { replayBackup } from '../../backup/rebuild-backup.ts'
+import type { GroupCopy, GroupErasures } from './group-erasures.ts'
 
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
 const listsMax = 7

@@ -3,7 +3,7 @@
  * signs their operations again, so it accepts only what the operators of this cluster have signed.
  */
 import { equalBytes, RefusedError, toHex } from '@cipherlog/core'
-import { type KeyOperation, splitOrigin } from '@cipherlog/format'
+import { splitOrigin, type KeyOperation } from '@cipherlog/format'
 import {
   checkEventSignatures,
   decodeKeyEvent,

@@ -4,10 +4,10 @@
  * Invariant: no repeated setting drops data that the backup's settings would keep.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { formatDuration } from '@cipherlog/common/units'
 import { toHex } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
-import { formatDuration } from '@cipherlog/common/units'
 import type { LostEvent } from './lost-events.ts'
 import { Draft, keysetName, type RevocationPlan } from './plan.ts'
 

@@ -4,11 +4,11 @@
  */
 import { Semaphore } from '@cipherlog/core'
 import type { TrailReader } from '@cipherlog/storage'
+import { splitOrigin } from '@cipherlog/format'
 import type { NodeApi } from '../../node-api.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { GroupMember } from '../../pipeline/group-member.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 /** Reads of older trails at one time, over all clients. Each may hold a piece of a file in memory. */
 const readsAtOnceMax = 4

@@ -6,11 +6,11 @@ import { mkdir } from 'node:fs/promises'
 import { isAbsolute, join } from 'node:path'
 import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
 import type { TrailStore } from '@cipherlog/storage'
+import { splitOrigin } from '@cipherlog/format'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { Problem } from '../../problem.ts'
 import type { NodeContext } from '../node-context.ts'
 import { FormerArchives, formerNodes } from './former-archives.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 /** The pause after all old files have moved, or after an error. */
 const pauseMs = 60_000

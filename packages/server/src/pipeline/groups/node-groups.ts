@@ -3,13 +3,12 @@
  * leaders do for each other, and the orders that operators give.
  */
 import { RefusedError, equalBytes, errorCode, toHex } from '@cipherlog/core'
-import { type OrderedChange, splitOrigin } from '@cipherlog/format'
+import { splitOrigin, type OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
 import type { Readiness, TrailHealth } from '../../node-api.ts'
 import { readinessOf, type Problem, type ProblemCode } from '../../problem.ts'
 import type { GroupMember } from '../group-member.ts'
-import type { GroupHeader, GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
 import { packLeaves } from '../erase/erased-leaves.ts'
 import { NodeRetention } from '../erase/node-retention.ts'
@@ -23,8 +22,9 @@ import { keptShares, type DiskReserve } from '../space/disk-reserve.ts'
 import type { PeerDisks, SpaceReport } from '../space/peer-disks.ts'
 import type { SpaceAdmission } from '../space/space-admission.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
-import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
 import { lossProblems, reportLosses, type LossReport } from '../repair/trail-losses.ts'
+import type { GroupHeader, GroupRouter } from './group-router.ts'
+import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
 import { timeAheadProblems } from './time-ahead.ts'
 
 /** The frames between nodes that are not addressed to a member of a group. */

@@ -1,9 +1,9 @@
 /** The program that holds the agent's SQL view. It ends when the agent closes their channel. */
 import { Worker } from 'node:worker_threads'
 import type { Cipherlog, SqlView } from '@cipherlog/client'
-import { CipherlogError, type Warning } from '@cipherlog/core'
 import { toStrictJson } from '@cipherlog/common/exact-json'
 import { longLosses } from '@cipherlog/common/positions'
+import { CipherlogError, type Warning } from '@cipherlog/core'
 import { connectorOf } from '../credentials.ts'
 import { failureOf } from '../errors.ts'
 import { queryMiBMax, type ViewQuery, type ViewReply, type ViewResult, type ViewSettings } from './messages.ts'

@@ -1,10 +1,10 @@
 /** Zeroes bodies, and holds the files of all nodes against the workload's record (test/simulation/README.md). */
 import { invariant, toHex } from '@cipherlog/core'
+import { splitOrigin } from '@cipherlog/format'
 import type { OperatorWorld } from '../actors/workload.ts'
 import { filesOf } from '../checkers/final-checks.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { trailsOn, type BodyRecord, type RecordedBody, type StoredBody, type Trails } from './body-record.ts'
-import { splitOrigin } from '@cipherlog/format'
 
 const blockBytes = 512
 
