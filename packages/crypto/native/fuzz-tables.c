@@ -1,5 +1,5 @@
 /*
- * Fuzzes ed25519-tables.h: `fuzz-tables SEED KEYS`. src/signature/tables/fuzz.test.ts builds it with AddressSanitizer and
+ * Fuzzes ed25519-tables.h: `fuzz-tables SEED KEYS`. test/promises/packages/crypto/fuzz.test.ts builds it with AddressSanitizer and
  * UndefinedBehaviorSanitizer, and runs it. It aborts at the first difference.
  *
  * Verdicts are compared with those of OpenSSL. Random signatures almost never reach a rare carry or digit, so each layer
