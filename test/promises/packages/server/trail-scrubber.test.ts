@@ -98,3 +98,18 @@ it('repairs what a reader has met although scrubbing is off', async () => {
   await run(86_400_000, 3_600_000)
   expect([repairs, scrubber.health.scrubbedBytes]).toEqual([['a/0 2'], 0])
 })
+
+it('reports no damage of a trail that has left the node, and reports it again if that trail returns', async () => {
+  const own = await trailNamed('a/0')
+  own.rot(5)
+  const trails = [own.trail]
+  const { scrubber, run } = nodeWith(trails, undefined, 0)
+  own.trail.store.damaged(5, new Error('wrong digest'))
+  await run(5000)
+  const reported = () => [scrubber.health.damagedTiles, scrubber.unrepaired.length]
+  expect(reported()).toEqual([1, 1])
+  trails.pop()
+  expect(reported()).toEqual([0, 0])
+  trails.push(own.trail)
+  expect(reported()).toEqual([1, 1])
+})

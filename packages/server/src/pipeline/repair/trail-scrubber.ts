@@ -96,7 +96,14 @@ export class TrailScrubber {
 
   /** The damaged tiles that no source could supply. */
   get unrepaired(): readonly DamagedTile[] {
-    return this.#repairs.failed
+    return this.#present(this.#repairs.failed)
+  }
+
+  /** A group that has left this node takes its damage along. The record stays until the pass ends, because a trail may only be reopening. */
+  #present(tiles: readonly DamagedTile[]): readonly DamagedTile[] {
+    const trails = tiles.length === 0 ? undefined : this.#options.trails()
+    const origins = new Set(trails?.map(({ origin }) => origin))
+    return trails === undefined ? tiles : tiles.filter(({ origin }) => origins.has(origin))
   }
 
   /** As {@link TrailRepairs.searching}. */
@@ -117,7 +124,7 @@ export class TrailScrubber {
       leaves += size
       scrubbedLeaves += trail.origin < origin ? size : trail.origin === origin ? Math.min(size, tile * tileWidthMax) : 0
     }
-    const damagedTiles = this.#repairs.pending.length
+    const damagedTiles = this.#present(this.#repairs.pending).length
     return { ...this.#counts, leaves, scrubbedLeaves, scrubbedAt: passedAt || undefined, damagedTiles }
   }
 
