@@ -62,19 +62,22 @@ describe('the manual', () => {
     expect(commands.filter((command) => !command.includes('--mode production'))).toEqual([])
   })
 
-  test.for(['client', 'server', 'cli'])('lists the folders of %s on the architecture page', (name) => {
-    const table = read('docs/internals/architecture.md').split(`| folder of [${name}/src]`)[1]!.split('\n\n')[0]!
-    const listed = [...termsOf(table)].flatMap((cell) => /^`(.+)\/`$/.exec(cell)?.[1] ?? [])
-    // A table that names one subfolder of a folder must name all of them.
-    const parents = new Set(['.', ...listed.map((folder) => dirname(folder))])
-    const folders = [...parents].flatMap((parent) =>
-      readdirSync(join(root, 'packages', name, 'src', parent), { withFileTypes: true })
-        .filter((entry) => entry.isDirectory())
-        .map((entry) => join(parent, entry.name)),
-    )
-    const expected = folders.filter((folder) => !parents.has(folder) && !/\b(fixtures|long)$/.test(folder))
-    expect(listed.toSorted()).toEqual(expected.toSorted())
-  })
+  test.for(['client', 'server', 'cluster', 'recovery', 'cli'])(
+    'lists the folders of %s on the architecture page',
+    (name) => {
+      const table = read('docs/internals/architecture.md').split(`| folder of [${name}/src]`)[1]!.split('\n\n')[0]!
+      const listed = [...termsOf(table)].flatMap((cell) => /^`(.+)\/`$/.exec(cell)?.[1] ?? [])
+      // A table that names one subfolder of a folder must name all of them.
+      const parents = new Set(['.', ...listed.map((folder) => dirname(folder))])
+      const folders = [...parents].flatMap((parent) =>
+        readdirSync(join(root, 'packages', name, 'src', parent), { withFileTypes: true })
+          .filter((entry) => entry.isDirectory())
+          .map((entry) => join(parent, entry.name)),
+      )
+      const expected = folders.filter((folder) => !parents.has(folder) && !/\b(fixtures|long)$/.test(folder))
+      expect(listed.toSorted()).toEqual(expected.toSorted())
+    },
+  )
 
   test('defines in its glossary each term that it sets in italics', () => {
     const terms = termsOf(read(glossary))

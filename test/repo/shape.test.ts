@@ -32,6 +32,22 @@ const sdkFolders = [
   'polls',
 ]
 
+/** A folder of the command imports only from the folders before it. The files beside them come last. */
+const commandFolders = [
+  'terminal',
+  'arguments',
+  'session',
+  'export',
+  'import',
+  'demo',
+  'kubernetes',
+  'commands',
+  'help',
+  'entries',
+]
+const commandLinesMax = 19_000
+const belowCommand = /^packages\/(?:common|cluster|recovery|services|app)\//
+
 const parse = (path: string, text: string) => ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true)
 const lineOf = (source: ts.SourceFile, at: number) => source.getLineAndCharacterOfPosition(at).line + 1
 
@@ -69,14 +85,35 @@ const importAgainstOrder: Rule = (node, { fileName }) => {
   return isAgainst ? `imports a value from ${other}/` : undefined
 }
 
-/** Commands parse and print. What another folder needs of them belongs below them. */
-const importOfCommand: Rule = (node, { fileName }) => {
-  const commands = 'packages/cli/src/commands/'
-  if (fileName.startsWith(commands) || fileName === 'packages/cli/src/program.ts') return undefined
-  // Every relative path counts, so that `import()` and `export … from` do too.
-  const isPath = ts.isStringLiteralLike(node) && node.text.startsWith('.')
-  return isPath && join(dirname(fileName), node.text).startsWith(commands) ? 'imports a command' : undefined
+/** Every relative path counts, so that types, `import()` and `export … from` do too. */
+const importAgainstCommandOrder: Rule = (node, { fileName }) => {
+  if (!fileName.startsWith('packages/cli/') || !ts.isStringLiteralLike(node) || !/^\..*\.ts$/.test(node.text))
+    return undefined
+  const [own, other] = [fileName, join(dirname(fileName), node.text)].map((path) => {
+    const folder = /^packages\/cli\/src\/([\w-]+)\//.exec(path.replaceAll('\\', '/'))?.[1]
+    return folder === undefined ? commandFolders.length : commandFolders.indexOf(folder)
+  })
+  if (own! < 0) return 'is in a folder that has no place in the order'
+  return other! > own! ? `imports ${node.text}` : undefined
 }
+
+/** The packages below the command report through callbacks, so that any program can use them. */
+const useOfTerminal: Rule = (node, { fileName }) => {
+  if (!belowCommand.test(fileName)) return undefined
+  const isNamed = ts.isIdentifier(node) || ts.isStringLiteralLike(node) || ts.isPropertyAccessExpression(node)
+  const text = isNamed ? node.getText().replaceAll("'", '') : ''
+  // An application that passes no `onWarning` must still learn where `open` has created a cluster.
+  if (text === 'console' && fileName === 'packages/app/src/open.ts') return undefined
+  const terminal = /^(?:process\.std(?:in|out|err)|isTTY|styleText|console|commander|node:(?:tty|readline.*))$/
+  return terminal.test(text) ? `uses ${text}` : undefined
+}
+
+const splitOfOrigin: Rule = (node, { fileName }) =>
+  ts.isCallExpression(node) &&
+  /origin[!?]?\.split\('\/'\)$/i.test(node.getText()) &&
+  fileName !== 'packages/format/src/position.ts'
+    ? 'takes an origin apart; use splitOrigin'
+    : undefined
 
 function crowdedFolders(paths: readonly string[]): string[] {
   return [...Map.groupBy(paths, (path) => dirname(path))]
@@ -134,11 +171,24 @@ describe.each([
     good: `import type { A } from '../values/kv.ts'\nimport { b } from '../model/errors.ts'`,
   },
   {
-    claim: 'only program.ts imports the commands',
-    rule: importOfCommand,
-    path: 'packages/cli/src/admin/a.ts',
+    claim: "the command's folders import in one direction",
+    rule: importAgainstCommandOrder,
+    path: 'packages/cli/src/session/a.ts',
     bad: `await import('../commands/cluster/up.ts')`,
-    good: `import { a } from '../services/agent/agent.ts'`,
+    good: `import { a } from '../terminal/output.ts'`,
+  },
+  {
+    claim: 'only the command knows the terminal',
+    rule: useOfTerminal,
+    path: 'packages/recovery/src/a.ts',
+    bad: `process.stderr.write('Copying')`,
+    good: `output.progress('Copying')`,
+  },
+  {
+    claim: 'one function takes origins apart',
+    rule: splitOfOrigin,
+    bad: `log.origin.split('/').at(-2)`,
+    good: `path.split('/')`,
   },
 ])('$claim', ({ rule, bad, good, path = 'packages/client/src/write/a.ts' }) => {
   test('in the sources', () => {
@@ -157,6 +207,12 @@ test(`no folder has more than ${sourcesPerFolderMax} sources`, () => {
   const files = (count: number) => Array.from({ length: count }, (_, i) => `packages/a/src/${i}.ts`)
   expect(crowdedFolders(files(sourcesPerFolderMax))).toEqual([])
   expect(crowdedFolders(files(sourcesPerFolderMax + 1))).toHaveLength(1)
+})
+
+test(`the command has at most ${commandLinesMax} lines of source`, () => {
+  const own = sources.filter(({ fileName }) => fileName.startsWith('packages/cli/'))
+  expect(own.length).toBeGreaterThan(50)
+  expect(own.reduce((sum, { text }) => sum + text.split('\n').length - 1, 0)).toBeLessThanOrEqual(commandLinesMax)
 })
 
 test('only one source opens LevelDB, so that no store forgets to verify its files', () => {

@@ -21,10 +21,10 @@ const root = join(import.meta.dirname, '../..')
 type Arrow = string | { readonly types: string } | { readonly dynamic: string }
 
 /**
- * Which package's sources may import which. Tests may import anything; `any` marks what nothing else imports. The table
+ * Which package's sources may import which. Tests may import anything. A package may name only those above it. The table
  * in docs/internals/architecture.md "Packages" says the same.
  */
-const arrows: Readonly<Record<string, readonly Arrow[] | 'any'>> = {
+const arrows: Readonly<Record<string, readonly Arrow[]>> = {
   core: [],
   crypto: ['core'],
   raft: ['core'],
@@ -107,8 +107,86 @@ const arrows: Readonly<Record<string, readonly Arrow[] | 'any'>> = {
     'client/fields',
     'client/verify',
   ],
-  cli: 'any',
-  testkit: 'any',
+  common: ['core', 'format', 'registry', 'client', { dynamic: 'storage' }],
+  cluster: [
+    'core',
+    'crypto/signature',
+    'format',
+    'merkle/verify',
+    'registry',
+    'proof',
+    'storage',
+    'api',
+    'client',
+    'server',
+    'common',
+  ],
+  recovery: [
+    'core',
+    'crypto',
+    'format',
+    'merkle',
+    'registry',
+    'proof',
+    'machine',
+    'storage',
+    'audit',
+    'client',
+    'server',
+    'common',
+    'cluster',
+  ],
+  services: [
+    'core',
+    'crypto/hash',
+    'crypto/signature',
+    'format',
+    'merkle/verify',
+    'merkle/tree',
+    'registry',
+    'api',
+    'audit',
+    'client',
+    'common',
+    'cluster',
+  ],
+  // A program that connects with a secret must load no code of nodes.
+  app: ['core', 'crypto/hash', 'format', 'registry', 'client', 'common', { dynamic: 'cluster' }],
+  cli: [
+    'core',
+    'crypto',
+    'format',
+    'merkle',
+    'registry',
+    'proof',
+    'machine',
+    'storage',
+    'api',
+    'audit',
+    'client',
+    'server',
+    'common',
+    'cluster',
+    'recovery',
+    'services',
+    'app',
+    { dynamic: 'prover' },
+  ],
+  testkit: [
+    'core',
+    'crypto',
+    'raft',
+    'api',
+    'format',
+    'merkle',
+    'registry',
+    'proof',
+    'machine',
+    'storage',
+    'audit',
+    'client',
+    'server',
+  ],
 }
 
 /** Libraries with one home: a second instance, a licence or a decryptor elsewhere would break a promise. */
@@ -204,7 +282,7 @@ const rules: Readonly<Record<string, Rule>> = {
     if (allowed === undefined) return [{ at: source.path, says: `package ${own} is not in the import table` }]
     return importsOf(source).flatMap(({ from, kind, line }) => {
       const target = /^@cipherlog\/(.*)$/.exec(from)?.[1]
-      if (target === undefined || allowed === 'any') return []
+      if (target === undefined) return []
       const arrow = allowed.find((to) => covers(to, target))
       const at = `${source.path}:${line}`
       if (arrow === undefined) return [{ at, says: `${own} may not import ${from}` }]
@@ -368,6 +446,16 @@ describe('tidy', () => {
     if (report.length > 0) expect.fail(['the repository is not tidy.', '', ...report].join('\n'))
   })
 
+  test('each package imports only packages that the table lists before it, and none imports the command', () => {
+    const names = Object.keys(arrows)
+    const against = Object.entries(arrows).flatMap(([name, allowed], i) =>
+      ['cli', ...names.slice(i)]
+        .filter((later) => allowed.some((arrow) => targetOf(arrow).split('/')[0] === later))
+        .map((later) => `${name} → ${later}`),
+    )
+    expect(against).toEqual([])
+  })
+
   // What each rule must find, and what it must let pass.
   const bad: [keyof typeof rules, string, string][] = [
     ['imports flow along the table', 'packages/core/src/a.ts', `import { x } from '@cipherlog/raft'`],
@@ -380,6 +468,9 @@ describe('tidy', () => {
     ['imports flow along the table', 'packages/client/src/a.ts', `import '@cipherlog/merkle/batch'`],
     ['imports flow along the table', 'packages/format/src/a.ts', `import { type X } from '@cipherlog/raft'`],
     ['imports flow along the table', 'packages/client/src/a.ts', `import { x } from '@cipherlog/prover'`],
+    ['imports flow along the table', 'packages/testkit/src/a.ts', `import { run } from '@cipherlog/cli'`],
+    ['imports flow along the table', 'packages/cluster/src/a.ts', `await import('@cipherlog/recovery/display')`],
+    ['imports flow along the table', 'packages/app/src/a.ts', `import { x } from '@cipherlog/cluster/layout'`],
     ['imports flow along the table', 'packages/new/src/a.ts', `export const x = 1`],
     ['no import leaves its package by a relative path', 'packages/a/src/b.ts', `import '../../c/src/d.ts'`],
     ['fixtures stay with tests', 'packages/a/src/b.ts', `import { x } from './c.fixture.ts'`],
@@ -500,7 +591,8 @@ function incompletePackage(name: string): Violation[] {
   if (targets.length === 0) found.push({ at, says: 'has neither exports nor bin' })
   for (const target of targets) {
     // A subpath pattern (`./src/*.ts`) stands for at least one file.
-    if (globSync(target, { cwd: join(root, folder) }).length === 0) found.push({ at, says: `${target} does not exist` })
+    if (globSync(target.replace('*', '**/*'), { cwd: join(root, folder) }).length === 0)
+      found.push({ at, says: `${target} does not exist` })
   }
   return found
 }
@@ -589,8 +681,7 @@ function differencesInDocument(page: string): Violation[] {
 }
 
 /** Arrows as a reader wants them: subpaths of one package in braces. */
-function textOf(allowed: readonly Arrow[] | 'any'): string {
-  if (allowed === 'any') return 'what it needs'
+function textOf(allowed: readonly Arrow[]): string {
   if (allowed.length === 0) return 'nothing'
   const subpaths = new Map<string, string[]>()
   for (const arrow of allowed) {
@@ -650,8 +741,11 @@ function libraryOf(from: string): string | undefined {
   return /^(?![.#/]|node:)(?:@[^/]+\/)?[^/]+/.exec(from)?.[0]
 }
 
+const targetOf = (arrow: Arrow): string =>
+  typeof arrow === 'string' ? arrow : 'types' in arrow ? arrow.types : arrow.dynamic
+
 function covers(arrow: Arrow, target: string): boolean {
-  const to = typeof arrow === 'string' ? arrow : 'types' in arrow ? arrow.types : arrow.dynamic
+  const to = targetOf(arrow)
   return target === to || target.startsWith(`${to}/`)
 }
 

@@ -51,7 +51,7 @@ describe('cipherlog', () => {
     const shared =
       /\/packages\/(?:client\/src\/(?:node\/(?:profile|lock|choose-cluster)|fields\/[\w-]+|model\/realm)|audit\/src\/checkpoint-age)\.ts/g
     const packages = [...stderr.replace(shared, '').matchAll(/\/packages\/([a-z]+)\//g)].map(([, name]) => name)
-    expect(new Set(packages)).toEqual(new Set(['cli', 'core', 'crypto', 'format']))
+    expect(new Set(packages)).toEqual(new Set(['cli', 'common', 'cluster', 'recovery', 'core', 'crypto', 'format']))
   })
 
   test('`witness` requires a name and an existing folder', async () => {

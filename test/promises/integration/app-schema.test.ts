@@ -1,4 +1,5 @@
 /** One application's way from its first `open` to a cluster with two operators. The tests build on each other. */
+import { execFile } from 'node:child_process'
 import {
   cpSync,
   existsSync,
@@ -12,6 +13,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { Keyring, type Cipherlog, type Warning } from '@cipherlog/client'
 import { encodeSecret, Operator, requestToOperate, signRequest, type NewIndex } from '@cipherlog/client/operator'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -170,6 +172,28 @@ test('with a secret, open changes nothing and names all that is lacking', async 
   )
   await opened(changed({ pay: { machine: 'kv', keep: '1d' } }))
   expect([await head(), existsSync(unused), warnings]).toEqual([before, false, ['schema-step-left']])
+})
+
+test('a program that connects with a secret loads no code of nodes', async () => {
+  const listing = `import { registerHooks } from 'node:module'
+    registerHooks({ load: (url, context, next) => (console.error(url), next(url, context)) })`
+  const program = `import { open } from '${new URL('../../../packages/app/src/index.ts', import.meta.url).href}'
+    const app = await open(${JSON.stringify(schema)})
+    const people = app.kv('people', ${JSON.stringify(acme)})
+    await people.put('ada', (await people.get('ada')).value)
+    await app.close()`
+  const words = [
+    '--import',
+    `data:text/javascript,${encodeURIComponent(listing)}`,
+    '--input-type=module',
+    '-e',
+    program,
+  ]
+  const env = { ...process.env, CIPHERLOG_SECRET: (await apply(schema, '--secret', 'api')).out }
+  const { stderr } = await promisify(execFile)(process.execPath, words, { env })
+  const loaded = new Set(Array.from(stderr.matchAll(/\/packages\/(\w+)\/src\//g), ([, name]) => name))
+  const ofClients = ['app', 'client', 'api', 'common', 'registry', 'merkle', 'format', 'crypto', 'core']
+  expect([...loaded].toSorted()).toEqual(ofClients.toSorted())
 })
 
 test('an older deployment is warned against applying its schema', async () => {
