@@ -1,6 +1,6 @@
 /**
  * The CPU of all processes from an empty folder to the first put, and in later runs. The packed checkout is compared with the
- * commands that 0.4.0 needs, and with PGlite, which the bench installs from npm.
+ * commands that 0.4.0 needs, and with PGlite, which the bench installs from npm. `--release` adds a release that has `open`.
  */
 import { execFile } from 'node:child_process'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
@@ -36,18 +36,26 @@ const situations = ['first run', 'later run, node running', 'later run, node sto
 export const firstPut: Bench = {
   name: 'first-put',
   about: 'CPU of all processes until the first put, against 0.4.0 and PGlite',
-  async run({ folder, rounds, scope, say }) {
+  takes: ['release'],
+  async run({ choices, folder, rounds, scope, say }) {
+    const withOpen = releases.slice(releases.findIndex(({ name }) => name === '88f56cd7'))
+    const chosen = withOpen.find(({ name }) => name === choices.release)
+    if (chosen === undefined && choices.release !== undefined)
+      throw new RangeError(`--release takes ${withOpen.map(({ name }) => name).join(' or ')}`)
     say('installing the packages')
     await packCheckout(folder)
     const release = releases.find(({ name }) => name === '153edda4')!
     const { command } = await unpackSoftware(release, join(folder, 'release'))
+    if (chosen !== undefined) await unpackSoftware(chosen, join(folder, chosen.name))
     await run('npm', ['install', '--no-audit', '--prefix', join(folder, 'pglite'), pglite])
     await writeFile(join(folder, 'meter.cjs'), meter)
-    const sides = Object.entries(programs).map(([name, code]) => ({
-      name,
-      code,
-      times: situations.map((): number[] => []),
-    }))
+    const sides = Object.entries({ ...programs, ...(chosen && { [chosen.name]: programs.packed }) }).map(
+      ([name, code]) => ({
+        name,
+        code,
+        times: situations.map((): number[] => []),
+      }),
+    )
 
     async function measure({ name, code, times }: (typeof sides)[number], round: number): Promise<void> {
       const cwd = join(folder, name, `round-${round}`)
@@ -88,7 +96,15 @@ export const firstPut: Bench = {
     return [
       {
         title: 'Seconds of CPU until the first put',
-        columns: ['', '`open`', '0.4.0', 'ratio to 0.4.0', 'PGlite', 'ratio to PGlite'],
+        columns: [
+          '',
+          '`open`',
+          '0.4.0',
+          'ratio to 0.4.0',
+          'PGlite',
+          'ratio to PGlite',
+          ...(chosen === undefined ? [] : [chosen.version, `ratio to ${chosen.version}`]),
+        ],
         rows,
         notes: [
           '`open` generates its passphrase. 0.4.0 needs a chosen one, at the default cost of scrypt. PGlite has no node.',
