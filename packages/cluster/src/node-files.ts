@@ -1,5 +1,5 @@
 /** Creates the files of one node: for a new cluster, for a node that joins one, and for one that lost its disk. */
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
@@ -151,6 +151,18 @@ export async function setUnlessSet(configFile: string, added: TomlTable): Promis
     settings[key] = isTable(value) && isTable(own) ? { ...value, ...own } : (own ?? value)
   }
   await replaceContent(configFile, stringify(settings))
+}
+
+/** Adds an absolute path to the folders in `storage.seed` of a stopped node. @throws CipherlogError `ERR_FILE` */
+export async function addSeed(configFile: string, folder: string): Promise<void> {
+  const settings = parse(decodeFileText(await readFile(configFile)).text)
+  const storage = (settings['storage'] ?? {}) as TomlTable
+  const before = storage['seed'] as string | undefined
+  if (`:${before}:`.includes(`:${folder}:`)) return
+  // The operator may have restricted who reads the file.
+  const { mode } = await stat(configFile)
+  const seed = before === undefined ? folder : `${before}:${folder}`
+  await replaceContent(configFile, stringify({ ...settings, storage: { ...storage, seed } }), mode & 0o777)
 }
 
 /** Replaces each taken loopback port of a stopped node by a free one. @returns whether a port was replaced. */

@@ -24,6 +24,18 @@ export const faultsOfRecovery = {
     backUp,
     recover({ oldNodes: 'lost' }),
   ),
+  'the restore of a group brings back a value from before the groups that a retention has dropped since': {
+    ...history(
+      put('prices', 'ada'),
+      split('prices'),
+      backUp,
+      put('prices', 'ada'),
+      put('prices', 'ada'),
+      { op: 'wait', hours: 50 },
+      { op: 'recoverGroup', namespace: 'prices' },
+    ),
+    nodes: 3,
+  },
   'the history of a name lacks the writes that the restore of its group has lost': {
     ...history(put('people', 'ada'), ...lostWrites, { op: 'exportErasures' }, recoverPeople, put('people', 'ada')),
     nodes: 3,

@@ -6,10 +6,12 @@ import { readProfile } from '@cipherlog/client/profile'
 import { groupNamed } from '@cipherlog/cluster/groups/group-named'
 import type { NodeFiles } from '@cipherlog/cluster/layout'
 import { settleGroups, type GroupSession } from '@cipherlog/cluster/members/group-safety'
+import { addSeed } from '@cipherlog/cluster/node-files'
 import { whileStopped } from '@cipherlog/cluster/processes/while-stopped'
 import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { exists, readTrustPolicy, writeNew } from '@cipherlog/common/files'
+import type { Reporter } from '@cipherlog/common/reporter'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, counted, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
@@ -50,9 +52,10 @@ export async function restoreOntoLocal(
   node: NodeFiles,
   options: GroupSources,
 ): Promise<RestorableGroup> {
+  const { configFile } = node
   const found = await session.withLog((log) => findLost(log, name))
   const trustPolicy = await readTrustPolicy((await readProfile(session.directory)).trustPolicyFile)
-  const target = { ...found, trustPolicy, data: await dataOf(node.configFile), backup: await backupOf(options) }
+  const target = { ...found, trustPolicy, configFile, data: await dataOf(configFile), backup: await backupOf(options) }
   const rebuilt = await whileStopped(node, () => rebuildOnNode(session, target, options))
   await session.withOperator((operator, log) => submitRestore(session, operator, log, rebuilt.operations))
   return rebuilt
@@ -93,7 +96,7 @@ export async function prepareRequest(
     const found = await findLost(log, name)
     const isCopyHere = await exists(join(data.dataDir, 'groups', toHex(found.lost.group), 'state'))
     if (isCopyHere) await requireNoMajority(log, found.lost, data.peerId)
-    const target = { ...found, trustPolicy: log.trustPolicy, data, backup: await backupOf(options) }
+    const target = { ...found, trustPolicy: log.trustPolicy, configFile, data, backup: await backupOf(options) }
     const rebuilt = await rebuildOnNode(session, target, options)
     const operator = new Operator(log, { signers: [] })
     await writeNew(requestFile, await operator.draft((draft) => submitRestore(session, draft, log, rebuilt.operations)))
@@ -166,6 +169,7 @@ async function backupOf({ backup }: GroupSources): Promise<string | undefined> {
 
 interface Target extends LostGroup {
   readonly trustPolicy: TrustPolicy
+  readonly configFile: string
   readonly data: Awaited<ReturnType<typeof dataOf>>
   /** Undefined: the node's own copy is used. */
   readonly backup: string | undefined
@@ -174,7 +178,7 @@ interface Target extends LostGroup {
 /** Rebuilds the group, asks for confirmation, and writes it into the data of a stopped node. */
 async function rebuildOnNode(
   session: GroupRestoreSession,
-  { lost, entries, registry, trustPolicy, data, backup }: Target,
+  { lost, entries, registry, trustPolicy, configFile, data, backup }: Target,
   { erasures = [] }: GroupSources,
 ): Promise<RestorableGroup> {
   const { directory, output } = session
@@ -209,10 +213,25 @@ async function rebuildOnNode(
     ]
     for (const warning of warnings) output.warn(warning)
     await session.confirm()
-    await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails, rebuilt.holes)
+    await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails, rebuilt.holes, backup !== undefined)
+    if (backup !== undefined) await seedFrom(output, configFile, backup)
     return rebuilt
   }
   return withScratchTables(rebuild)
+}
+
+/** The group shares its oldest trails with other groups, so the backup's copies cannot simply replace them. */
+async function seedFrom(output: Reporter, configFile: string, backup: string): Promise<void> {
+  const why = 'It may have the only copy of older values that the lost group has dropped since'
+  try {
+    await addSeed(configFile, backup)
+    output.note(
+      `The node now has ${shown(backup)} in \`storage.seed\`. ${why}, so keep it until \`cipherlog cluster losses\` ends with 0.`,
+    )
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_FILE') throw error
+    output.warn(`${(error as Error).message} Name ${shown(backup)} in \`storage.seed\` of that node yourself. ${why}.`)
+  }
 }
 
 /** Submits or drafts the events, and names the indexes that they make unready, and the rewraps that they may undo. */

@@ -193,4 +193,13 @@ export class OpenTiles implements TileMarks {
   }
 }
 
+/** Has the first `treeSize` leaves of a closed trail checked again, and keeps its accepted losses. */
+export async function recheckTrail(disk: Disk, treeSize: number): Promise<void> {
+  const tiles = await OpenTiles.read(new Copy(diskSource(disk)))
+  if (tiles === undefined) return
+  tiles.unchecked = Math.max(tiles.unchecked, Math.ceil(treeSize / packSlots))
+  tiles.isStored = false
+  await tiles.store(disk)
+}
+
 const digestOf = (content: Uint8Array): Uint8Array => hash('sha256', content, 'buffer')
