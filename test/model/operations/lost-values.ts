@@ -73,13 +73,15 @@ export async function checkLosses({ cluster, model, shelf }: Scene): Promise<voi
 }
 
 /**
- * A new member may get a lost value from the write-ahead log of its leader. The manual says that the other nodes take such a copy
- * when they start, so the value must then be back everywhere.
+ * A new member may get a lost value from the write-ahead log of its leader, and the node of a restored group from the backup. The
+ * manual says that the other nodes take such a copy when they start, so the value must then be back everywhere.
  */
 export async function takeReturnedValues(scene: Scene): Promise<void> {
-  const { cluster, model } = scene
+  const { cluster, model, shelf } = scene
   const folders = runningNodes().map(({ dataDirectory }) => dataDirectory)
-  const returned = model.stored.commands.filter(({ isLost, position }) => isLost && hasBodyIn(folders, position))
+  const returned = model.stored.commands.filter(
+    ({ isLost, position }) => (isLost || shelf.formerLosses.has(position)) && hasBodyIn(folders, position),
+  )
   if (returned.length === 0) return
   await cluster.stop()
   await cluster.start()
