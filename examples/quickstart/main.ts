@@ -27,7 +27,7 @@ import {
   type NodeFiles,
   type NodeProcess,
   type Profile,
-} from '@cipherlog/cli/cluster'
+} from '@cipherlog/cluster'
 import { runTamperDemo } from '@cipherlog/cli/demo'
 import { progressBar } from '@cipherlog/cli/progress-bar'
 import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'

@@ -104,13 +104,14 @@ const useOfTerminal: Rule = (node, { fileName }) => {
   const text = isNamed ? node.getText().replaceAll("'", '') : ''
   // An application that passes no `onWarning` must still learn where `open` has created a cluster.
   if (text === 'console' && fileName === 'packages/app/src/open.ts') return undefined
-  const terminal = /^(?:process\.std(?:in|out|err)|isTTY|styleText|console|commander|node:(?:tty|readline.*))$/
+  const terminal = /^(?:process\.std(?:in|out|err)|isTTY|styleText|console|commander|node:(?:tty|process|readline.*))$/
+  if (ts.isVariableDeclaration(node) && node.initializer?.getText() === 'process') return 'takes process apart'
   return terminal.test(text) ? `uses ${text}` : undefined
 }
 
 const splitOfOrigin: Rule = (node, { fileName }) =>
   ts.isCallExpression(node) &&
-  /origin[!?]?\.split\('\/'\)$/i.test(node.getText()) &&
+  /(?:origin|log)[!?]?\.split\('\/'\)$/i.test(node.getText()) &&
   fileName !== 'packages/format/src/position.ts'
     ? 'takes an origin apart; use splitOrigin'
     : undefined

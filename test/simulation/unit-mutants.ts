@@ -360,6 +360,12 @@ const recoveryMutants: readonly UnitMutant[] = [
     ],
     test: { file: model, title: 'that the cluster has repeated' },
   },
+  server(
+    'restored-group-trusts-old-verdicts',
+    ['pipeline/repair/restored-lineage', 'store.uncheck()', 'store.storeMarks()'],
+    model,
+    'on a surviving member',
+  ),
   audit('fast-restore-erases-again', [planner, 'this.#roots.has(log) || ', ''], model, 'came before the groups'),
 ]
 

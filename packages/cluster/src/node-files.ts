@@ -1,5 +1,5 @@
 /** Creates the files of one node: for a new cluster, for a node that joins one, and for one that lost its disk. */
-import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
@@ -159,10 +159,13 @@ export async function addSeed(configFile: string, folder: string): Promise<void>
   const storage = (settings['storage'] ?? {}) as TomlTable
   const before = storage['seed'] as string | undefined
   if (`:${before}:`.includes(`:${folder}:`)) return
-  // The operator may have restricted who reads the file.
-  const { mode } = await stat(configFile)
+  const file = await realpath(configFile)
+  const { mode, uid } = await stat(file)
+  // A new file would belong to this user, and the node might not be allowed to read it.
+  if (uid !== (process.getuid?.() ?? uid))
+    throw new CipherlogError('ERR_FILE', `${configFile} belongs to another user.`)
   const seed = before === undefined ? folder : `${before}:${folder}`
-  await replaceContent(configFile, stringify({ ...settings, storage: { ...storage, seed } }), mode & 0o777)
+  await replaceContent(file, stringify({ ...settings, storage: { ...storage, seed } }), mode & 0o777)
 }
 
 /** Replaces each taken loopback port of a stopped node by a free one. @returns whether a port was replaced. */

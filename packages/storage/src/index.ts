@@ -114,4 +114,4 @@ export {
   WalReadOnlyError,
   WalRepairMismatchError,
 } from './errors.ts'
-export { openTilesPath, recheckTrail } from './trail/fill/open-tiles.ts'
+export { openTilesPath } from './trail/fill/open-tiles.ts'

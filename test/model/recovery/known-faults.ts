@@ -16,6 +16,19 @@ const eraseAda: Step = { op: 'eraseSubject', by: 'admin', subject: 'ada' }
 const lostWrites = [split('people'), backUp, put('people', 'ada'), put('people', 'ada', 'ada')]
 const recoverPeople: Step = { op: 'recoverGroup', namespace: 'people' }
 const names = ['bob', 'cy', 'dan', 'eve', 'fay']
+const price = put('prices', 'ada')
+const afterRetention = (more: object): Scenario => ({
+  ...history(
+    price,
+    split('prices'),
+    backUp,
+    price,
+    price,
+    { op: 'wait', hours: 50 },
+    { op: 'recoverGroup', namespace: 'prices', ...more },
+  ),
+  nodes: 3,
+})
 
 export const faultsOfRecovery = {
   'a restore keeps the writes after a lost append': history(
@@ -24,18 +37,8 @@ export const faultsOfRecovery = {
     backUp,
     recover({ oldNodes: 'lost' }),
   ),
-  'the restore of a group brings back a value from before the groups that a retention has dropped since': {
-    ...history(
-      put('prices', 'ada'),
-      split('prices'),
-      backUp,
-      put('prices', 'ada'),
-      put('prices', 'ada'),
-      { op: 'wait', hours: 50 },
-      { op: 'recoverGroup', namespace: 'prices' },
-    ),
-    nodes: 3,
-  },
+  'the restore of a group brings back an older value that its retention has dropped since': afterRetention({}),
+  'the same on a surviving member, whose old replica calls that value expired': afterRetention({ hasSurvivor: true }),
   'the history of a name lacks the writes that the restore of its group has lost': {
     ...history(put('people', 'ada'), ...lostWrites, { op: 'exportErasures' }, recoverPeople, put('people', 'ada')),
     nodes: 3,

@@ -1,5 +1,6 @@
 /** The restores of a history. The model says beforehand what each one loses, and no warning excuses any other loss. */
 import assert from 'node:assert/strict'
+import { renameSync } from 'node:fs'
 import { peerIdOf } from '@cipherlog/cli/cluster'
 import type { Erasure } from '../model.ts'
 import { eraseAgain, forgetGeneration, loseAllNodes, stopAll } from '../operations/backups.ts'
@@ -36,6 +37,8 @@ export interface GroupRestore {
   /** The group that has this namespace is lost. */
   readonly namespace: string
   readonly lists?: Lists
+  /** The group has two members, and the backup goes to the one that is left. The lost node is replaced only after the reads. */
+  readonly hasSurvivor?: boolean | undefined
 }
 
 /** A group start has room for at most this many names if the lists are small. */
@@ -106,7 +109,7 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
   const groupOf = (namespace: string) =>
     before.findLast(({ from }) => Buffer.from(`${namespace}\0`).compare(from) >= 0)!
   const { group, members } = groupOf(step.namespace)
-  const [lost] = await keepOnly(scene, group, members, 1)
+  const [lost, survivor] = await keepOnly(scene, group, members, step.hasSurvivor === true ? 2 : 1)
   const lostId = await peerIdOf(lost!)
   const affected = (await serving(scene)).filter((each) => each.members.length < 3 && each.members.includes(lostId))
   const namespaces = [...kvNamespaces, ...logNamespaces].filter((namespace) =>
@@ -127,7 +130,7 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
 
   for (const position of model.acceptedLosses()) shelf.formerLosses.add(position)
   const { lost: missing } = loseMissing(model, [backup], model.restoreNamespaces(backup.state, namespaces))
-  const to = String(all.find(({ number }) => number !== lost!.number)!.number)
+  const to = String((survivor ?? all.find(({ number }) => number !== lost!.number)!).number)
   let output = ''
   for (const each of affected) {
     await eventually(async () => {
@@ -137,6 +140,8 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
     const words = ['cluster', 'groups', 'restore', each.group, '--backup', backup.path, '--to', to, '--yes']
     output += (await cluster.run({}, ...words, ...lists.options)).text
   }
+  // A new node fetches what it lacks from any copy, which could hide that the others do not.
+  if (survivor !== undefined) await checkRestoredAlone(scene, backup.path)
   await cluster.command('cluster', 'replace', String(lost!.number)).catch(async (cause: unknown) => {
     const [findings, { text }] = [await cluster.findings(), await cluster.attempt('cluster', 'losses')]
     throw new Error(`The lost node cannot be replaced. ${text} ${JSON.stringify(findings)}`, { cause })
@@ -148,6 +153,22 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
   shelf.count('restores of a group')
   shelf.count("restores of a group after a cluster's", shelf.reached['restores of the cluster'] !== undefined)
   await continueAfter(scene, output, missing, unknown)
+}
+
+/** The manual lets the operator remove the backup as soon as the running nodes have checked their trails. */
+async function checkRestoredAlone(scene: Scene, backup: string): Promise<void> {
+  await eventually(async () => {
+    const { text } = await scene.cluster.attempt('cluster', 'losses')
+    assert.doesNotMatch(
+      text,
+      /could not check|"isAccepted":false/,
+      'the check of the trails after the restore of a group',
+    )
+  })
+  renameSync(backup, `${backup}.away`)
+  await scene.close()
+  await checkValues(scene, await scene.handle('fresh'))
+  renameSync(`${backup}.away`, backup)
 }
 
 /** Runs a restore as an operator does, who adds an option only after a refusal has named it. @returns the output. */

@@ -71,7 +71,7 @@ export async function requireExtends(
 
 const rootOf = ({ logs }: Pick<Manifest, 'logs'>): Pick<ManifestLog, 'origin'> =>
   logs.find(({ folder }) => folder === rootTrailName) ?? { origin: '' }
-const clusterOf = ({ origin }: Pick<ManifestLog, 'origin'>): string => origin.slice(0, origin.lastIndexOf('/'))
+const clusterOf = ({ origin }: Pick<ManifestLog, 'origin'>): string => splitOrigin(origin).prefix
 
 /** In hex. Undefined if the files are encrypted or missing, and the manifest does not have it. */
 async function rootAt(backup: string, log: ManifestLog, size: number): Promise<string | undefined> {

@@ -82,9 +82,9 @@ export async function lostChanges(
   }
   const local = await changesOnNodes(directory, endOf, registry)
   const { erasures, events, ends } = joinChanges([...found, local].map((each) => checkGroups(each).changes))
-  const rootPrefix = origin.slice(0, origin.lastIndexOf('/') + 1)
+  const { prefix, group } = splitOrigin(origin)
   const unverified = findUnverified({ ends })
-  const isRoot = (log: string): boolean => log.startsWith(rootPrefix)
+  const isRoot = (log: string): boolean => log.startsWith(`${prefix}/${group}/`)
   const hasAllEvents = local.hasAllEvents && !unverified.some((each) => isRoot(each.origin))
   const hasAllErasures = local.hasAllErasures && unverified.length === 0
   // A crash can tear the leaves after the checkpoint, which is worth a warning and no question.

@@ -175,6 +175,8 @@ export interface TrailRepair {
   readonly marks: TileMarks
   /** Writes the marker file. @param accepted - bodies whose loss an operator accepts. The next repair closes their tiles. */
   storeMarks(accepted?: readonly ErasedBodies[]): Promise<void>
+  /** Counts all tiles as unchecked again, durably. Accepted losses stay. */
+  uncheck(): Promise<void>
   /** By tile, a file in which a read or {@link scrub} has met damage since the last call. */
   takeDamage(): ReadonlyMap<number, string>
   /** Verifies a tile, up to the one that the next leaf would be in. It skips tiles that are missing or in the archive. */

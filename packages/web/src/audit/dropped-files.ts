@@ -95,7 +95,7 @@ function inRoles(trails: readonly FoundTrail[]): FoundTrails | undefined {
   }
   const logs = [...known.values()].map((trail) => {
     const { group, generation } = splitOrigin(trail.origin ?? '')
-    return { trail, isRoot: /^0*$/.test(group) && trail.origin !== undefined, generation }
+    return { trail, isRoot: /^0+$/.test(group), generation }
   })
   const roots = logs.filter(({ isRoot }) => isRoot).sort((a, b) => a.generation - b.generation)
   // Without a checkpoint that can be read, the outermost folder is the best guess.

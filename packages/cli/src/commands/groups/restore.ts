@@ -71,8 +71,10 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
   const restored = await withGroupSession(context, options, (session) => restoreOntoLocal(session, name, node, options))
   const { group, treeSize, erased, logTime, holes } = restored
   const next = toHex(group.started.ledger.group)
-  const warnings = await withAnonymousAdmin(context, (admin, log) =>
-    settleRestored({ log, admin, progress: showProgress(context) }, next, node),
+  const warnings = await settleRestored(
+    (use) => withAnonymousAdmin(context, (admin, log) => use({ log, admin, progress: showProgress(context) })),
+    next,
+    node,
   )
   context.output.result(
     {

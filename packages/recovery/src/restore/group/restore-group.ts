@@ -62,13 +62,19 @@ export async function restoreOntoLocal(
 }
 
 /** Adds members to a group that has just been restored on `node`. @returns warnings. */
-export async function settleRestored(session: GroupSession, group: string, node: NodeFiles): Promise<string[]> {
+export async function settleRestored(
+  withSession: (use: (session: GroupSession) => Promise<string[]>) => Promise<string[]>,
+  group: string,
+  node: NodeFiles,
+): Promise<string[]> {
   try {
-    // The replica that answers may not have published the new directory yet.
-    await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
-      (await session.log.view.logs.servingGroups()).some((entry) => toHex(entry.group) === group),
-    )
-    return await settleGroups(session, { group })
+    return await withSession(async (session) => {
+      // The replica that answers may not have published the new directory yet.
+      await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
+        (await session.log.view.logs.servingGroups()).some((entry) => toHex(entry.group) === group),
+      )
+      return settleGroups(session, { group })
+    })
   } catch (cause) {
     if (errorCode(cause) !== 'ERR_TIMEOUT') throw cause
     const message = `Group ${group} is restored on node ${node.number}, but lacks members. Add them with \`cipherlog cluster groups move ${group.slice(0, 8)} --to NODE\`.`
@@ -213,7 +219,7 @@ async function rebuildOnNode(
     ]
     for (const warning of warnings) output.warn(warning)
     await session.confirm()
-    await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails, rebuilt.holes, backup !== undefined)
+    await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails, rebuilt.holes)
     if (backup !== undefined) await seedFrom(output, configFile, backup)
     return rebuilt
   }
@@ -226,7 +232,7 @@ async function seedFrom(output: Reporter, configFile: string, backup: string): P
   try {
     await addSeed(configFile, backup)
     output.note(
-      `The node now has ${shown(backup)} in \`storage.seed\`. ${why}, so keep it until \`cipherlog cluster losses\` ends with 0.`,
+      `The node now has ${shown(backup)} in \`storage.seed\`. ${why}, so keep it until \`cipherlog cluster losses\` ends with 0. Then remove it from ${shown(configFile)}.`,
     )
   } catch (error) {
     if (errorCode(error) !== 'ERR_FILE') throw error

@@ -8,7 +8,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
-import { group0, parsePosition } from '@cipherlog/format'
+import { parsePosition } from '@cipherlog/format'
 import type { BegunLedger, ClosedBatch, Leaf, State } from '@cipherlog/machine'
 import {
   copyFolderWithHoles,
@@ -18,13 +18,12 @@ import {
   openDataDirectory,
   openFileTrail,
   openTilesPath,
-  recheckTrail,
   type DataDirectory,
   type DataIdentity,
 } from '@cipherlog/storage'
 import { beginWal, writeFirstLeaves } from '../../pipeline/groups/begin-log.ts'
 import { isPartial } from './group-backups.ts'
-import { olderTrailName, trailsIn } from './folder/layout.ts'
+import { olderTrailName } from './folder/layout.ts'
 import { openOlderTrail, publishedSizeOf } from '../data/older-trails.ts'
 import { openSignedHead } from '../data/signed-head.ts'
 
@@ -96,8 +95,6 @@ export async function writeRestoredData(options: {
  * Adds groups to the data directory of a stopped replica.
  * @param trails - the trails of their predecessors, which prove their values. A trail that is already here is not
  *   copied.
- * @param isFromBackup - the lost group may have removed values from this node's trails since the backup, which its successor needs.
- *   So the node checks those trails again, and takes such values from its seed.
  * @throws CipherlogError `ERR_DATA_DIR_*`
  */
 export async function addRestoredGroups(
@@ -106,16 +103,10 @@ export async function addRestoredGroups(
   groups: readonly RestoredGroup[],
   trails: readonly GroupTrail[],
   holes: readonly string[] = [],
-  isFromBackup = false,
 ): Promise<void> {
   const directory = await openDataDirectory(dataDir, identity)
   try {
     for (const trail of trails) await addTrail(directory, trail, holes)
-    const inherited = new Set([toHex(group0), ...trails.map(({ group }) => group)])
-    for (const { name, group } of isFromBackup ? await trailsIn(dataDir) : []) {
-      const path = join(dataDir, name)
-      if (inherited.has(group)) await recheckTrail(createFileDisk(path), (await publishedSizeOf(path)) ?? 0)
-    }
     await writeGroups(directory, identity, groups)
   } finally {
     await directory.close()

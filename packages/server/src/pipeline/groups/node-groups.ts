@@ -98,6 +98,7 @@ export class NodeGroups {
     })
     this.#scrubber = new TrailScrubber({
       trails: () => this.#running.trails?.all(),
+      groups: { entries: () => root.ledger.directory?.entries, runs: (group) => find(group) !== undefined },
       bytesPerSecond,
       marker,
       canErase: (head) => this.root.ledger.erasures.canErase(head),
@@ -179,7 +180,8 @@ export class NodeGroups {
     const trails = this.#running.trails?.all()
     // A trail that has not begun here has no gap to count.
     const absent = this.#missingCopies(false).filter(({ code }) => code !== 'member-gone').length * packLeaves
-    return trails && reportLosses(trails, this.#scrubber, this.trailHealth.missingLeaves + absent)
+    const due = this.#scrubber.isRecheckDue ? packLeaves : 0
+    return trails && reportLosses(trails, this.#scrubber, this.trailHealth.missingLeaves + absent + due)
   }
 
   /** As {@link TrailScrubber.searchAgain}. */

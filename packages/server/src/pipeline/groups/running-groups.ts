@@ -34,6 +34,7 @@ import { RangeCleanup } from './range-cleanup.ts'
 import type { IsReceiving } from '../repair/waiting-ticks.ts'
 import type { BodyFrame } from '../bodies/body-questions.ts'
 import { lackingLeavesOf } from '../repair/trail-holders.ts'
+import { isLostGroup } from '../repair/restored-lineage.ts'
 
 /** The time between two checks whether the node is still a member of each group. */
 const lookMs = 1_000
@@ -425,8 +426,7 @@ export class RunningGroups {
       const group = fromHex(name)
       const entry = view.entries.find((each) => equalBytes(each.group, group))
       if (entry === undefined) continue
-      // No order has ended the group, so operators have replaced it after its loss.
-      const isLost = entry.successors !== undefined && entry.order === undefined
+      const isLost = isLostGroup(entry)
       const member = this.#members.get(name)
       if (member !== undefined && this.#mayLeave(view, member, entry)) {
         await this.#leave(group, member)

@@ -10,6 +10,7 @@ import type { TrailScrubbing } from '@cipherlog/storage'
 import type { TrailHealth } from '../../node-api.ts'
 import type { Marker } from '../marker.ts'
 import { CuttingLosses } from './cutting-losses.ts'
+import { RestoredLineage, type RestoredLineageOptions } from './restored-lineage.ts'
 import { TrailChecker } from './trail-checker.ts'
 import { lossOf, lostIn } from './trail-losses.ts'
 import {
@@ -43,6 +44,8 @@ export interface ScrubPosition {
 const firstPosition: ScrubPosition = { origin: '', tile: 0, passedAt: 0, damaged: [] }
 
 export interface TrailScrubberOptions extends TrailRepairsOptions {
+  /** For a cluster that can have groups. */
+  readonly groups?: Pick<RestoredLineageOptions, 'entries' | 'runs'>
   /** Undefined while the node has not opened all its logs, or a ledger does not yet know what its trail has erased. */
   readonly trails: () => readonly LocalTrail[] | undefined
   /** 0 turns scrubbing off. Damage that reads meet is still repaired. */
@@ -57,8 +60,9 @@ export class TrailScrubber {
   readonly cuts: CuttingLosses
   readonly #repairs: TrailRepairs
   readonly #checker: TrailChecker
-  /** Digests of the questions about bodies that were all gone. That is final, so later passes need not ask. */
-  readonly #explained = new BoundedCache<string, true>(explainedMax)
+  readonly #restored: RestoredLineage
+  /** Digests of the questions about bodies that were all gone. Only the restore of a group changes that, so later passes need not ask. */
+  #explained = new BoundedCache<string, true>(explainedMax)
   #position: Omit<ScrubPosition, 'damaged'>
   #dueAt: number
   #lookAt = -Infinity
@@ -84,6 +88,9 @@ export class TrailScrubber {
     }
     this.#repairs = new TrailRepairs({ clock, logger, onChange, onRepaired: counted, onFatal }, damaged)
     this.#checker = new TrailChecker({ repairs: this.#repairs, clock, onFatal })
+    const { entries = () => undefined, runs = () => false } = options.groups ?? {}
+    const forgetVerdicts = (): void => void (this.#explained = new BoundedCache(explainedMax))
+    this.#restored = new RestoredLineage({ entries, runs, trails: options.trails, forgetVerdicts, onFatal })
     this.cuts = new CuttingLosses(options.canErase)
     this.#position = position
     this.#marked = { at: clock.monotonic(), damaged: namesOf(damaged) }
@@ -104,6 +111,11 @@ export class TrailScrubber {
     const trails = tiles.length === 0 ? undefined : this.#options.trails()
     const origins = new Set(trails?.map(({ origin }) => origin))
     return trails === undefined ? tiles : tiles.filter(({ origin }) => origins.has(origin))
+  }
+
+  /** As {@link RestoredLineage.isDue}. */
+  get isRecheckDue(): boolean {
+    return this.#restored.isDue
   }
 
   /** As {@link TrailRepairs.searching}. */
@@ -174,6 +186,7 @@ export class TrailScrubber {
     if (now >= this.#lookAt) {
       this.#lookAt = now + lookMs
       this.#repairs.look(() => trails() ?? [])
+      this.#restored.look()
       this.#checker.look(trails() ?? [])
       this.#mark(now)
       this.#readingLosses ??= this.cuts

@@ -172,6 +172,11 @@ export class OpenTiles implements TileMarks {
     this.#lacking.delete(tile)
   }
 
+  uncheck(treeSize: number): void {
+    this.unchecked = Math.ceil(treeSize / packSlots)
+    this.isStored = false
+  }
+
   /** The first check runs from the newest tile to the oldest. */
   passed(tile: number): void {
     if (tile !== this.unchecked - 1) return
@@ -191,15 +196,6 @@ export class OpenTiles implements TileMarks {
     await replaceFile(disk, openTilesPath, concatBytes(digestOf(content), content))
     this.isStored = true
   }
-}
-
-/** Has the first `treeSize` leaves of a closed trail checked again, and keeps its accepted losses. */
-export async function recheckTrail(disk: Disk, treeSize: number): Promise<void> {
-  const tiles = await OpenTiles.read(new Copy(diskSource(disk)))
-  if (tiles === undefined) return
-  tiles.unchecked = Math.max(tiles.unchecked, Math.ceil(treeSize / packSlots))
-  tiles.isStored = false
-  await tiles.store(disk)
 }
 
 const digestOf = (content: Uint8Array): Uint8Array => hash('sha256', content, 'buffer')
