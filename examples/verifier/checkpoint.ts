@@ -78,15 +78,31 @@ export function countSigners({ text, lines }: Note, keys: readonly NoteKey[]): n
 
 export function verifyCosigned(note: Note, origin: string, clusterName: string, sets: readonly CosignerSet[]): void {
   check(note.origin === origin, 'The checkpoint is of another log.')
-  for (const { members, quorum } of sets) {
-    const logs = members.map(({ logKey }): NoteKey => ({ name: origin, type: 1, key: logKey }))
-    const cosigners = members.map(({ peerId, cosignerKey }): NoteKey => ({
-      name: `${clusterName}/replica/${hex(peerId)}`,
-      type: 4,
-      key: cosignerKey,
-    }))
-    check(new Set(cosigners.map(({ key }) => hex(key))).size === members.length, 'Two cosigners have one key.')
-    check(countSigners(note, logs) > 0, 'The checkpoint lacks a log signature.')
-    check(countSigners(note, cosigners) >= quorum, 'The checkpoint lacks a quorum.')
+  for (const set of sets) {
+    const [logs, cosigners] = signersOf(note, origin, clusterName, set)
+    check(logs > 0, 'The checkpoint lacks a log signature.')
+    check(cosigners >= set.quorum, 'The checkpoint lacks a quorum.')
   }
+}
+
+/** A wrong signature of a member is still refused. */
+export function hasQuorum(note: Note, origin: string, clusterName: string, set: CosignerSet): boolean {
+  const [logs, cosigners] = signersOf(note, origin, clusterName, set)
+  return logs > 0 && cosigners >= set.quorum
+}
+
+function signersOf(
+  note: Note,
+  origin: string,
+  clusterName: string,
+  { members }: CosignerSet,
+): [logs: number, cosigners: number] {
+  const logs = members.map(({ logKey }): NoteKey => ({ name: origin, type: 1, key: logKey }))
+  const cosigners = members.map(({ peerId, cosignerKey }): NoteKey => ({
+    name: `${clusterName}/replica/${hex(peerId)}`,
+    type: 4,
+    key: cosignerKey,
+  }))
+  check(new Set(cosigners.map(({ key }) => hex(key))).size === members.length, 'Two cosigners have one key.')
+  return [countSigners(note, logs), countSigners(note, cosigners)]
 }

@@ -1,6 +1,6 @@
 /** Receipts of the root log and of groups (docs/reference/verification.md "Receipts"). */
 import { decode } from './cbor.ts'
-import { countSigners, type Note, parseTlogProof, verifyCosigned } from './checkpoint.ts'
+import { countSigners, hasQuorum, type Note, parseTlogProof, verifyCosigned } from './checkpoint.ts'
 import * as format from './formats.ts'
 import { PolicyChain } from './policy-chain.ts'
 import { type Check, checksOf, isFork, isSameTree, verifyInclusion } from './primitives.ts'
@@ -10,7 +10,7 @@ const check: Check = checksOf('receipts')
 export interface Receipt {
   readonly position: string
   readonly leaf: format.LeafRecord
-  /** Operators have signed the tree in a rescue, in place of the replicas. */
+  /** Operators have signed the tree in a rescue or in the restore of a group, in place of the replicas. */
   readonly rescued: boolean
   /** The receipt's own. */
   readonly chain: PolicyChain
@@ -32,7 +32,8 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: 
   const entry = ofGroup && verifyEntry(chain, ofGroup)
   const end = entry ? entry.successors && entry.recorded : endOf(chain, note)
   const tail = tailOf(chain, note.origin)
-  const isRescued: boolean = isSameTree(note, end) && isSameTree(note, tail?.end) && hasRescueLine(note)
+  const isEndOfRescue: boolean = isSameTree(note, end) && isSameTree(note, tail?.end) && hasRescueLine(note)
+  const isRescued = isEndOfRescue || (entry !== undefined && isLostEnd(chain, entry, note))
   const needsWitnesses = chain.trust.witnessesRequired > 0
   check(!isRescued || !needsWitnesses, 'No witness has seen the end of a rescue.')
   if (entry) {
@@ -93,6 +94,14 @@ const endOf = ({ starts }: PolicyChain, { origin }: Note) => starts.find(({ oldO
 
 export const tailOf = ({ starts }: PolicyChain, origin: string) =>
   starts.flatMap(({ rescue }) => rescue?.logs ?? []).find((log) => log.origin === origin)
+
+/** Operators have signed this end when they restored the group alone, and its last members have not. */
+const isLostEnd = ({ starts, name }: PolicyChain, entry: format.GroupEntry, note: Note): boolean =>
+  isSameTree(note, entry.successors && entry.recorded) &&
+  entry.order === undefined &&
+  entry.endedAt !== undefined &&
+  !starts.some(({ groups = [] }) => groups.some(({ group }) => group.equals(entry.group))) &&
+  !hasQuorum(note, note.origin, name, entry.members)
 
 const hasRescueLine = ({ lines: [line, ...more] }: Note): boolean =>
   line?.name === 'rescue' && line.payload.equals(Buffer.alloc(68)) && more.length === 0

@@ -28,6 +28,7 @@ export {
   rangeContains,
   successorId,
   verifyCheckpointOrEnd,
+  verifyCheckpointOrLostEnd,
   verifyGroupCheckpoint,
   type KeyRange,
   type RootAttestation,

@@ -119,6 +119,23 @@ test('a group that operators have restored is recomputed from the point that the
     [true, { applied: 2 }],
   ])
 
+  // The members may have changed since the backup, so the end that operators have signed needs no quorum of the last ones.
+  const auditWith = async (lost: Files) =>
+    (await auditTrail(trailFiles(await published(root)), { ...options([lost, trails[1]!], []), trustPolicy: policy }))
+      .problems
+  const unsigned = await published(group, ['r1'])
+  expect(await auditWith(unsigned)).toEqual([])
+  const note = new TextDecoder().decode(unsigned.get('checkpoint'))
+  const withNote = (text: string): Files => new Map(unsigned).set('checkpoint', new TextEncoder().encode(text))
+  const wrongSignature = note.replace(/.(?=.{8}\n$)/, (letter) => (letter === 'A' ? 'B' : 'A'))
+  expect(await auditWith(withNote(wrongSignature))).toMatchObject([{ code: 'ERR_VERIFY_NOTE_SIGNATURE' }])
+  const [origin, size, rootHash] = note.split('\n')
+  const ofStranger = (hash: string) => `${origin}\n${size}\n${hash}\n\n— stranger ${'A'.repeat(91)}=\n`
+  expect(await auditWith(withNote(ofStranger(rootHash!)))).toEqual([])
+  expect(await auditWith(withNote(ofStranger(`${'A'.repeat(43)}=`)))).toMatchObject([
+    { code: 'ERR_VERIFY_NOTE_UNSIGNED' },
+  ])
+
   // A surviving member has later leaves, which the operators have given up.
   await group.apply(writer.bundle([writer.put('given up', envelope), writer.add('x')]))
   await group.mark()
@@ -126,6 +143,7 @@ test('a group that operators have restored is recomputed from the point that the
   const again = await auditTrail(trailFiles(await published(root)), longer)
   expect(again).toMatchObject({ problems: [], complete: true })
   expect(again.groups![0]!.leavesReplayed).toBe(report.groups![0]!.leavesReplayed)
+  expect(await auditWith(await published(group, ['r1']))).toMatchObject([{ code: 'ERR_POLICY_QUORUM' }])
 })
 
 test('a restored group holds nothing that was erased since, even if that needs several key events', async () => {

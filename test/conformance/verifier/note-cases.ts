@@ -16,7 +16,7 @@ import {
   toNina,
   witnessed,
 } from './cases.ts'
-import { eventOf, group, linkOf, originOf, otherTree, rescueOf, signText } from './paper-proofs.ts'
+import { eventOf, group, linkOf, originOf, otherTree, rescueOf, signText, startOf } from './paper-proofs.ts'
 
 const withLines = (lines: string): Case => ({ proof: (text) => text + lines })
 const lineOf = (name: string, bytes: number) => `— ${name} ${toBase64(new Uint8Array(bytes))}\n`
@@ -38,16 +38,22 @@ const transition = linkOf(toNina)
 const [g1, g2] = paper.cosignerSetOf(['g1', 'g2']).members
 const ofGroup = originOf(2, group)
 const endedGroup = (tree: ReturnType<typeof otherTree>) => ({ recorded: tree, successors: [paper.idOf('next')] })
+const lostGroup = (tree: ReturnType<typeof otherTree>) => ({ ...endedGroup(tree), endedAt: 1_800_000_000_000 })
+const byFormerMembers = { entry: lostGroup, note: { replicas: ['r8', 'r9'] } }
 const duringTransition = [linkOf(eventOf(newSet), bothSets, { size: 9 })]
 
 export const noteCases: Cases = {
   valid: {
     'sixteen-lines': withLines(lineOf('stranger', 5).repeat(13)),
     'both-sets-below-a-transition': { links: () => duringTransition, note: bothSets },
+    'witnessed-end-of-a-lost-group': { entry: lostGroup, trust: witnessed, root: { note: { witnesses: ['w1'] } } },
+    'end-of-a-lost-group-by-former-members': byFormerMembers,
+    'end-of-a-lost-group-by-one-member': { entry: lostGroup, note: { replicas: ['g1'] } },
   },
   'checkpoints ERR_VERIFY_NOTE_SIGNATURE': {
     'wrong-cosignature': withLastLine(flipLast),
     'wrong-cosignature-of-a-group': { entry, ...withLastLine(flipLast) },
+    'wrong-cosignature-of-a-lost-group': { entry: lostGroup, ...withLastLine(flipLast) },
     'wrong-cosignature-of-a-witness': { trust: witnessed, note: { witnesses: ['w1'] }, ...withLastLine(flipLast) },
     'byte-inside-a-cosignature': withLastLine((bytes) =>
       Uint8Array.of(...bytes.subarray(0, 12), 0, ...bytes.subarray(12)),
@@ -106,6 +112,17 @@ export const noteCases: Cases = {
   },
   'checkpoints ERR_VERIFY_NOTE_UNSIGNED': {
     'rescued-end-signed-by-strangers': { ...rescued, note: { replicas: ['r8', 'r9'] } },
+    'former-members-for-another-tree': { ...byFormerMembers, entry: () => lostGroup(otherTree(9)) },
+    'former-members-of-a-group-without-an-end-time': { ...byFormerMembers, entry: endedGroup },
+    'former-members-of-a-split-group': {
+      ...byFormerMembers,
+      entry: (tree) => ({ ...lostGroup(tree), order: { number: 1, change: { type: 'split', at: Uint8Array.of(1) } } }),
+    },
+    'former-members-of-a-group-in-a-group-start': {
+      ...byFormerMembers,
+      links: (end) => [startOf({ groups: [{ group, end }] })],
+      root: { note: restored },
+    },
     'rescue-line-with-another-name': { ...rescued, proof: (text) => text.replace('— rescue', '— other') },
     'rescue-line-with-a-payload': { ...rescued, ...withLastLine(flipLast) },
     'rescue-line-beside-another': { ...rescued, ...withLines(lineOf('stranger', 5)) },
@@ -117,6 +134,7 @@ export const noteCases: Cases = {
     },
   },
   'receipts ERR_POLICY_WITNESSES': {
+    'former-members-under-witnesses': { ...byFormerMembers, trust: witnessed, root: { note: { witnesses: ['w1'] } } },
     'rescued-group-under-witnesses': {
       ...rescuedGroup,
       entry: endedGroup,

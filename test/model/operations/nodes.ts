@@ -114,18 +114,18 @@ export const nodes = {
       await loseDisk(scene, lost!)
       let output = ''
       for (const each of affected) {
-        const to = String(all.find(({ number }) => number !== lost!.number)!.number)
-        const source =
-          each.group === group && survivor !== undefined
-            ? ['--from', String(survivor.number)]
-            : ['--backup', kept.backups.at(-1)!.path, '--to', to, ...(step.hasList ? ['--erasures', list] : [])]
+        const words = ['cluster', 'groups', 'restore', each.group, '--yes']
+        const fromBackup = ['--backup', kept.backups.at(-1)!.path, ...(step.hasList ? ['--erasures', list] : [])]
+        const others = all.filter(({ number }) => number !== lost!.number)
         await eventually(async () => {
           const { leaderId } = (await serving(scene)).find(({ group }) => group === each.group)!
           assert.equal(leaderId, undefined, 'the leader of a group without a majority')
         })
         if (survivor !== undefined && step.hasList && affected.length === 1)
           output += await restoreOnHost(scene, group, survivor, list)
-        else output += (await cluster.run({}, 'cluster', 'groups', 'restore', each.group, ...source, '--yes')).text
+        else if (each.group === group && survivor !== undefined)
+          output += (await cluster.run({}, ...words, '--from', String(survivor.number))).text
+        else output += await restoreOntoAny(scene, others, ...words, ...fromBackup)
       }
       scene.history.restores++
       forgetGeneration(scene)
@@ -142,6 +142,19 @@ export const nodes = {
       await checkValues(scene, await scene.handle('fresh'))
     },
   ),
+}
+
+/** The manual says to choose another node if placement was moving the lost group to the first. @returns the output. */
+export async function restoreOntoAny(
+  { cluster }: Scene,
+  targets: readonly NodeFiles[],
+  ...words: string[]
+): Promise<string> {
+  const onto = async ({ number }: NodeFiles) => (await cluster.run({}, ...words, '--to', String(number))).text
+  return onto(targets[0]!).catch((error: unknown) => {
+    if (targets.length === 1 || !String(error).includes('was being moved to this node')) throw error
+    return onto(targets[1]!)
+  })
 }
 
 /** The steps for a node on its own host, which has no cluster directory. @returns the output of the first. */

@@ -16,6 +16,8 @@ const eraseAda: Step = { op: 'eraseSubject', by: 'admin', subject: 'ada' }
 const lostWrites = [split('people'), backUp, put('people', 'ada'), put('people', 'ada', 'ada')]
 const recoverPeople: Step = { op: 'recoverGroup', namespace: 'people' }
 const names = ['bob', 'cy', 'dan', 'eve', 'fay']
+/** The node leaves the only group, or joins it. */
+const move = (node: number): Step => ({ op: 'move', group: 0, node })
 const price = put('prices', 'ada')
 const afterRetention = (more: object): Scenario => ({
   ...history(
@@ -39,6 +41,37 @@ export const faultsOfRecovery = {
   ),
   'the restore of a group brings back an older value that its retention has dropped since': afterRetention({}),
   'the same on a surviving member, whose old replica calls that value expired': afterRetention({ hasSurvivor: true }),
+  'a group is restored from a backup that none of its last members has signed': {
+    ...history(
+      { op: 'groupsOn' },
+      move(0),
+      put('people', 'ada'),
+      backUp,
+      move(0),
+      move(1),
+      move(2),
+      { op: 'idle' },
+      { op: 'idle' },
+      recoverPeople,
+      put('people', 'bob'),
+      backUp,
+      recover({ oldNodes: 'lost' }),
+    ),
+    nodes: 3,
+  },
+  'a restore that needs an older backup and a tail asks for --settle': {
+    ...history(
+      ...names.map((name) => put('people', name)),
+      backUp,
+      put('people', 'ada'),
+      backUp,
+      ...names.map((name) => ({ op: 'erase', by: 'admin', namespace: 'people', name })),
+      { op: 'rotBackup', written: 1 },
+      recover({ oldNodes: 'left' }),
+    ),
+    rules: 4,
+    smallLists: true,
+  },
   'the history of a name lacks the writes that the restore of its group has lost': {
     ...history(put('people', 'ada'), ...lostWrites, { op: 'exportErasures' }, recoverPeople, put('people', 'ada')),
     nodes: 3,

@@ -8,7 +8,7 @@ import { untilHistoryIsWhole } from '../operations/bases.ts'
 import { rulesOf, serving } from '../operations/cluster.ts'
 import { checkRead } from '../operations/following.ts'
 import { checkLosses, takeReturnedValues } from '../operations/lost-values.ts'
-import { keepOnly, loseDisk, place, wipeOldDisks } from '../operations/nodes.ts'
+import { keepOnly, loseDisk, place, restoreOntoAny, wipeOldDisks } from '../operations/nodes.ts'
 import { kvNamespaces, logNamespaces, picked, skipped, type Taken } from '../operations/operation.ts'
 import { checkValues } from '../operations/reads.ts'
 import type { Scene } from '../scene.ts'
@@ -130,15 +130,15 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
 
   for (const position of model.acceptedLosses()) shelf.formerLosses.add(position)
   const { lost: missing } = loseMissing(model, [backup], model.restoreNamespaces(backup.state, namespaces))
-  const to = String((survivor ?? all.find(({ number }) => number !== lost!.number)!).number)
+  const targets = survivor === undefined ? all.filter(({ number }) => number !== lost!.number) : [survivor]
   let output = ''
   for (const each of affected) {
     await eventually(async () => {
       const { leaderId } = (await serving(scene)).find(({ group }) => group === each.group)!
       assert.equal(leaderId, undefined, 'the leader of a group without a majority')
     })
-    const words = ['cluster', 'groups', 'restore', each.group, '--backup', backup.path, '--to', to, '--yes']
-    output += (await cluster.run({}, ...words, ...lists.options)).text
+    const words = ['cluster', 'groups', 'restore', each.group, '--backup', backup.path, '--yes']
+    output += await restoreOntoAny(scene, targets, ...words, ...lists.options)
   }
   // A new node fetches what it lacks from any copy, which could hide that the others do not.
   if (survivor !== undefined) await checkRestoredAlone(scene, backup.path)

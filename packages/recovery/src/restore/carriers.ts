@@ -92,7 +92,10 @@ export function chooseCarrier(repeats: readonly Repeat[], options: CarrierOption
 export const receiptGrowthOf = (listed: ListedErasures): number =>
   countListed(listed) === 0 ? 0 : encode(listedErasures, listed).length
 
+/** The sources are usable, but the operator has not accepted a tail. */
+export class TailNeededError extends UsageError {}
+
 const needsTail = (reason: string): UsageError =>
-  new UsageError(
+  new TailNeededError(
     `${reason}, so erased data would return. Add --settle, which repeats the erasures in a tail of the old logs. The cluster then follows rules 6 or newer, and new receipts of old values meet no trust policy that demands witnesses.`,
   )

@@ -8,6 +8,7 @@ import { rootTrailName } from '@cipherlog/server/backup-folder'
 import { olderThan, readableManifest } from '../backup/kept-backups.ts'
 import { canBeSearched, mayHoldAny, type ListedBackup } from '../backup/losses/older-bodies.ts'
 import type { SourceFolder } from '../rescue/sources.ts'
+import { TailNeededError } from './carriers.ts'
 import { isDamage } from './rebuild-sources.ts'
 
 interface OlderOptions {
@@ -39,7 +40,7 @@ export async function withOlderSources<T>(
         return await restore([...named, ...older], force, () => (isPlanned = true))
       } catch (cause) {
         // A backup that the user did not name must not prevent the restore.
-        if (isPlanned || !(cause instanceof CipherlogError)) throw cause
+        if (isPlanned || cause instanceof TailNeededError || !(cause instanceof CipherlogError)) throw cause
         output.warn(`Those backups cannot be used together: ${cause.message} Name the intact ones as further sources.`)
       }
     }

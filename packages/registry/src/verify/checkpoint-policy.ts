@@ -39,7 +39,7 @@ export interface VerifiedCheckpoint {
   readonly witnessedAtSeconds?: number | undefined
   /** Lines by unknown keys. They are not checked and count for nothing. */
   readonly unknownLines: readonly NoteSignature[]
-  /** Operators have signed this end in a rescue, at `cosignedAtSeconds`. No replica and no witness has signed it. */
+  /** Operators have signed this end in a rescue or in the restore of a group, at `cosignedAtSeconds`. No replica and no witness vouches for it. */
   readonly rescued?: true
 }
 

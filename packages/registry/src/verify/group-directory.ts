@@ -8,6 +8,7 @@ import {
   decode,
   encode,
   equalBytes,
+  errorCode,
   fromBase64,
   utf8,
   VerificationError,
@@ -24,7 +25,7 @@ import {
   type EntryProof,
   type GroupEntry,
 } from '@cipherlog/format'
-import { leafHash, origin, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
+import { leafHash, origin, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
 import type { PolicyView } from './policy-chain.ts'
 import { checkNotReplaced, openRescuedEnd, type Restores } from './rescued-end.ts'
@@ -144,16 +145,60 @@ export function verifyGroupCheckpoint(
   })
 }
 
-/** As {@link verifyGroupCheckpoint}. For a group that has ended, it also accepts the end that operators have signed in a rescue. */
-export function verifyCheckpointOrEnd(
-  policy: Pick<PolicyView, 'cluster' | 'genesis'> & Restores,
-  entry: GroupEntry,
-  note: string,
-): VerifiedCheckpoint {
+/**
+ * A group may have changed its members after the backup from which it was restored, and the directory keeps only the last ones.
+ * Operators have signed the end of that backup in `restoreGroup`, and the root log has recorded it, so it needs no other signer.
+ * @returns undefined unless the note has exactly that tree.
+ */
+function openEndOfLostGroup(log: GroupLog, entry: GroupEntry, note: string): VerifiedCheckpoint | undefined {
+  const { group, successors, order, recorded, endedAt } = entry
+  if (successors === undefined || order !== undefined || recorded === undefined || endedAt === undefined)
+    return undefined
+  // The restore of the whole cluster has ended these, together with the directory that names their members.
+  const ended = log.groupStarts.flatMap(({ start: { groups = [] } }) => groups)
+  if (ended.some((each) => equalBytes(each.group, group))) return undefined
+  const { origin: claimed, size, rootHash } = parseCheckpoint(parseNote(note).text)
+  if (claimed !== originOfGroup(log, entry) || size !== recorded.treeSize || !equalBytes(rootHash, recorded.rootHash))
+    return undefined
+  const cosignedAtSeconds = Math.floor(endedAt / 1000)
+  return {
+    origin: claimed,
+    size,
+    rootHash,
+    cosignedAtSeconds,
+    cosignatures: [],
+    witnesses: 0,
+    unknownLines: [],
+    rescued: true,
+  }
+}
+
+const lacksSigners: ReadonlySet<string | undefined> = new Set([
+  'ERR_VERIFY_NOTE_UNSIGNED',
+  'ERR_POLICY_ORIGIN',
+  'ERR_POLICY_LOG_KEY',
+  'ERR_POLICY_QUORUM',
+])
+
+type GroupLog = Pick<PolicyView, 'cluster' | 'genesis'> & Restores
+
+/** As {@link verifyGroupCheckpoint}, but the end of a lost group may lack the signatures of its last members. A wrong one is refused. */
+export function verifyCheckpointOrLostEnd(log: GroupLog, entry: GroupEntry, note: string): VerifiedCheckpoint {
+  try {
+    return verifyGroupCheckpoint(log, entry, note)
+  } catch (error) {
+    const end = lacksSigners.has(errorCode(error)) ? openEndOfLostGroup(log, entry, note) : undefined
+    if (end === undefined) throw error
+    return end
+  }
+}
+
+/** As {@link verifyCheckpointOrLostEnd}. For a group that has ended, it also accepts the end that operators have signed in a rescue. */
+export function verifyCheckpointOrEnd(policy: GroupLog, entry: GroupEntry, note: string): VerifiedCheckpoint {
   const { successors, recorded } = entry
   const end = successors && openRescuedEnd(policy, originOfGroup(policy, entry), note)
   if (end !== undefined && end.size === recorded?.treeSize && equalBytes(end.rootHash, recorded.rootHash)) return end
-  const checkpoint = verifyGroupCheckpoint(policy, entry, note)
+  const checkpoint = verifyCheckpointOrLostEnd(policy, entry, note)
   checkNotReplaced(policy, checkpoint)
   return checkpoint
 }

@@ -2,7 +2,7 @@
  * The ends of logs that a rescue has finished (docs/reference/protocol.md "Rescue").
  *
  * Invariant: a checkpoint without cosignatures is accepted only if it is, byte for byte, the note of an end in a group start
- * that operators have signed. It never counts as the checkpoint of a running log, or as evidence of a fork.
+ * that operators have signed, or if it has the recorded end of a lost group (group-directory.ts). It never counts as the checkpoint of a running log, or as evidence of a fork.
  */
 import { equalBytes, PolicyError, toBase64 } from '@cipherlog/core'
 import type { GroupStart, Seen } from '@cipherlog/format'
@@ -12,7 +12,7 @@ import type { VerifiedCheckpoint } from './checkpoint-policy.ts'
 
 /** The verified group starts of a cluster. */
 export interface Restores {
-  readonly groupStarts: readonly { readonly start: Pick<GroupStart, 'rescue' | 'startedAt'> }[]
+  readonly groupStarts: readonly { readonly start: Pick<GroupStart, 'rescue' | 'startedAt' | 'groups'> }[]
 }
 
 /** The record of a log that a rescue has ended, with the time of that rescue. */
