@@ -78,6 +78,8 @@ export async function checkLosses({ cluster, model, shelf }: Scene): Promise<voi
  */
 export async function takeReturnedValues(scene: Scene): Promise<void> {
   const { cluster, model, shelf } = scene
+  // This waits for the search with which a node starts. Its seed may still name the sources of an earlier restore.
+  await cluster.attempt('cluster', 'losses')
   const folders = runningNodes().map(({ dataDirectory }) => dataDirectory)
   const returned = model.stored.commands.filter(
     ({ isLost, position }) => (isLost || shelf.formerLosses.has(position)) && hasBodyIn(folders, position),
