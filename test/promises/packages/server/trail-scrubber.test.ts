@@ -5,6 +5,7 @@ import { bodyPath } from '@cipherlog/merkle/verify'
 import { createMemoryDisk, openMemoryTrail, readSlot, type TrailSource } from '@cipherlog/storage'
 import { makeLeaves } from '../../../../packages/storage/src/trail/leaves.fixture.ts'
 import { inMemoryMarker } from '../../../../packages/server/src/pipeline/marker.ts'
+import { TrailChecker } from '../../../../packages/server/src/pipeline/repair/trail-checker.ts'
 import type { LocalTrail } from '../../../../packages/server/src/pipeline/repair/trail-repairs.ts'
 import { TrailScrubber, type ScrubPosition } from '../../../../packages/server/src/pipeline/repair/trail-scrubber.ts'
 
@@ -112,4 +113,21 @@ it('reports no damage of a trail that has left the node, and reports it again if
   expect(reported()).toEqual([0, 0])
   trails.push(own.trail)
   expect(reported()).toEqual([1, 1])
+})
+
+it('searches an accepted loss at its start, and once more when it may have reached its peers', async () => {
+  const { trail } = await trailNamed('a/0')
+  await trail.store.storeMarks([{ leaf: 300, commands: [0] }])
+  let now = 0
+  const searches: unknown[] = []
+  const checker = new TrailChecker({
+    repairs: { has: () => false, add: (origin, tile) => void searches.push([now, origin, tile]) },
+    clock: { monotonic: () => now },
+    onFatal: (error) => expect.unreachable(String(error)),
+  })
+  for (; now < 60_000; now += 1000) {
+    checker.look([trail])
+    await settle()
+  }
+  expect(searches).toEqual([0, 10_000].map((time) => [time, 'a/0', 1]))
 })

@@ -11,6 +11,8 @@ const sliceMs = 250
 /** The pause of a trail whose marks stay, because a group or the archive does not answer. */
 const [retryMsMin, retryMsMax] = [250, 30_000]
 const pausePerWork = 4
+/** At its start a node may not yet reach its peers, or know which of them keep the trail of an ended group. */
+const secondSearchMs = 10_000
 
 export interface TrailCheckerOptions {
   readonly repairs: Pick<TrailRepairs, 'has' | 'add'>
@@ -26,6 +28,8 @@ interface Round {
   retryAt: number | undefined
   /** After an error no tile is tried before this time. */
   blockedUntil: number
+  /** When the accepted losses are searched for the second and last time. */
+  searchAt: number
 }
 
 export class TrailChecker {
@@ -43,6 +47,12 @@ export class TrailChecker {
     const { clock, onFatal } = this.#options
     const start = clock.monotonic()
     if (this.#stopped || this.#working !== undefined || start < this.#dueAt) return
+    for (const trail of trails) {
+      const round = this.#rounds.get(trail.store)
+      if (round === undefined || start < round.searchAt) continue
+      round.searchAt = Infinity
+      this.#searchAccepted(trail)
+    }
     const due = trails.filter(({ store }) => {
       const { unchecked, marked, isStored } = store.marks
       return unchecked + marked.size > 0 || !isStored || this.#rounds.get(store)?.tried.size !== 0
@@ -81,16 +91,29 @@ export class TrailChecker {
     }
   }
 
-  #roundOf({ origin, store }: LocalTrail): Round {
+  #roundOf(trail: LocalTrail): Round {
+    const { store } = trail
+    const searchAt = store.marks.accepted.size > 0 ? this.#options.clock.monotonic() + secondSearchMs : Infinity
     let round = this.#rounds.get(store)
     if (round !== undefined) return round
     this.#rounds.set(
       store,
-      (round = { tried: new Set(), pauseMs: retryMsMin, workMs: 0, retryAt: undefined, blockedUntil: -Infinity }),
+      (round = {
+        tried: new Set(),
+        pauseMs: retryMsMin,
+        workMs: 0,
+        retryAt: undefined,
+        blockedUntil: -Infinity,
+        searchAt,
+      }),
     )
-    // A start may bring a new seed, so each accepted loss is searched once more.
-    for (const leaf of store.marks.accepted.keys()) this.#options.repairs.add(origin, Math.floor(leaf / tileWidthMax))
+    this.#searchAccepted(trail)
     return round
+  }
+
+  /** A start may bring a new seed, so each accepted loss is searched again. */
+  #searchAccepted({ origin, store }: LocalTrail): void {
+    for (const leaf of store.marks.accepted.keys()) this.#options.repairs.add(origin, Math.floor(leaf / tileWidthMax))
   }
 
   #next({ origin, store: { marks } }: LocalTrail, round: Round): number | undefined {
