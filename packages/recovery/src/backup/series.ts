@@ -71,7 +71,10 @@ export async function requireExtends(
 
 const rootOf = ({ logs }: Pick<Manifest, 'logs'>): Pick<ManifestLog, 'origin'> =>
   logs.find(({ folder }) => folder === rootTrailName) ?? { origin: '' }
-const clusterOf = ({ origin }: Pick<ManifestLog, 'origin'>): string => splitOrigin(origin).prefix
+function clusterOf({ origin }: Pick<ManifestLog, 'origin'>): string {
+  const { prefix, group } = splitOrigin(origin)
+  return `${prefix}/${group}`
+}
 
 /** In hex. Undefined if the files are encrypted or missing, and the manifest does not have it. */
 async function rootAt(backup: string, log: ManifestLog, size: number): Promise<string | undefined> {
