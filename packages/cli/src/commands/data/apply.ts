@@ -1,15 +1,14 @@
 /** `cipherlog apply`: shows how a cluster differs from a schema, and changes it. */
 import { existsSync } from 'node:fs'
-import { resolve } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import type { Plan, Schema } from '@cipherlog/app'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
-import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
-import { readBytes, requireAbsent, writeNew } from '@cipherlog/common/files'
+import { exitCodes } from '@cipherlog/common/exit-codes'
+import { requireAbsent, writeNew } from '@cipherlog/common/files'
 import { counted } from '@cipherlog/core'
 import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { loadSchema } from '../../session/load-schema.ts'
 import { withLog } from '../../session/session.ts'
 import { confirm } from '../../session/confirm.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
@@ -47,25 +46,6 @@ export function addApply(program: CliCommand): void {
       await noteCluster(context)
       await withLog(context, (log) => apply(context, log, schema, flags))
     })
-}
-
-async function loadSchema(file: string, client: string | undefined): Promise<Schema> {
-  const { checkSchema, grantsOfClient } = await import('@cipherlog/app/schema/define-schema')
-  await readBytes(file)
-  try {
-    type Exports = { default?: Schema & Exports; schema?: Schema }
-    const loaded = (await import(pathToFileURL(resolve(file)).href)) as Exports
-    // A module that was compiled to CommonJS has its exports in `default`.
-    const schema = loaded.schema ?? loaded.default?.schema ?? loaded.default?.default ?? loaded.default
-    if (schema === undefined) throw new TypeError('it exports no schema; write `export default defineSchema({ … })`')
-    const checked = checkSchema(schema)
-    if (client !== undefined) grantsOfClient(checked, client)
-    return schema
-  } catch (error) {
-    throw new UsageError(
-      `${file} cannot be applied: ${(error instanceof Error ? error.message : String(error)).replace(/\.?$/, '.')}`,
-    )
-  }
 }
 
 async function apply(context: Context, log: Cipherlog, schema: Schema, flags: ApplyFlags): Promise<void> {
