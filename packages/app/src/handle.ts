@@ -8,7 +8,7 @@ import {
   type Kv,
   type KvOptions,
   type PartitionCount,
-  type PartitionErasureOptions,
+  type PartitionScope,
   type Poll,
   type SqlOptions,
   type SqlView,
@@ -17,7 +17,8 @@ import {
   type Warning,
 } from '@cipherlog/client'
 import type { Grant } from '@cipherlog/format'
-import { checkRecord, partitionMissing } from './schema/check-record.ts'
+import { partitionMissing } from './schema/check-record.ts'
+import { declarationsOf } from './schema/declarations.ts'
 import type { CheckedSchema } from './schema/define-schema.ts'
 import type { Schema, StandardSchema } from './schema/types.ts'
 
@@ -48,13 +49,10 @@ export interface App<S extends Schema = Schema> extends Cipherlog {
   counter(namespace: NameOf<S, 'counter'>): Counter
   vector(namespace: NameOf<S, 'vector'>): Vector
   poll(namespace: NameOf<S, 'poll'>): Poll
-  erasePartition(
-    partition: string,
-    options: PartitionErasureOptions<NameOf<S, 'kv' | 'log' | 'files'>>,
-  ): Promise<Done[]>
+  erasePartition(partition: string, options: PartitionScope<NameOf<S, 'kv' | 'log' | 'files'>>): Promise<Done[]>
   countPartition(
     partition: string,
-    options: PartitionErasureOptions<NameOf<S, 'kv' | 'log' | 'files'>>,
+    options: PartitionScope<NameOf<S, 'kv' | 'log' | 'files'>>,
   ): Promise<PartitionCount[]>
   /** Opens a view of all `kv` and `log` namespaces that the schema lets this client read, with their declared columns. */
   sql(options?: SqlOptions): Promise<SqlView>
@@ -75,10 +73,9 @@ type HandleOptions = KvOptions & { readonly withoutPartition?: boolean }
 export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): App<S> {
   const { namespaces } = binding.schema
   const plain = Cipherlog.prototype
-  Cipherlog.checkRecords(log, ({ namespace, partition }, value) => {
-    const declared = namespaces.get(namespace)
-    if (declared !== undefined) checkRecord(declared, partition, value)
-  })
+  const safeguards = Cipherlog.safeguardsOf(log)
+  safeguards.declarations = declarationsOf(binding.schema, binding.warn)
+  safeguards.onWarning = binding.warn
   const checked = (machine: string, name: string, given: HandleOptions | undefined): KvOptions | undefined => {
     const declared = namespaces.get(name)
     // Files are stored through `kv` handles.

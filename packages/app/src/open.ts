@@ -22,8 +22,6 @@ export interface AppOptions<Client extends string = string> extends OpenOptions 
   readonly secret?: string | undefined
   /** Allows a local or temporary cluster under `NODE_ENV=production`. */
   readonly allowLocalInProduction?: boolean | undefined
-  /** Default: a warning of the process. */
-  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 const appOptionKinds: OptionKinds<AppOptions> = {

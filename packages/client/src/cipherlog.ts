@@ -6,7 +6,6 @@
  */
 import { findTracing } from '@cipherlog/api/tracing'
 import {
-  errorCode,
   NotLeaderError,
   PolicyError,
   screenUnknownOptions,
@@ -39,12 +38,13 @@ import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './k
 import { Keyring } from './keys/keyring.ts'
 import { learnNameKeys } from './keys/name-keys.ts'
 import { ReadSigner } from './keys/read-signer.ts'
+import { statusOf, type LogStatus } from './log-status.ts'
 import { LowLevel } from './low-level.ts'
 import { checkArgument, checkOptions } from './model/arguments.ts'
 import type { Value } from './model/content.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from './model/deadline.ts'
 import type { AppliedEvent } from './operator/operator.ts'
-import type { PartitionCount, PartitionErasureOptions } from './partitions/erase-partition.ts'
+import type { PartitionCount, PartitionScope } from './partitions/erase-partition.ts'
 import { Poll } from './polls/poll.ts'
 import { Reader } from './read/reader.ts'
 import type { SqlOptions, SqlView } from './sql/sql-view.ts'
@@ -54,7 +54,6 @@ import { LazyProver } from './sums/prover.ts'
 import { RangeProver } from './sums/range-prover.ts'
 import type { LeftSlice, Rekeyed, RekeyOptions } from './sums/rekey.ts'
 import { Vector } from './sums/vector.ts'
-import type { ReplicaStatus } from './transport/connection.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
 import { retryTransient, lacksQuorum, readWithDeadline } from './transport/read-retries.ts'
 import { pollMembers } from './transport/member-poll.ts'
@@ -81,6 +80,7 @@ import { DueKeys } from './verify/key-ages.ts'
 import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
 import { inMemory } from './verify/trusted-state.ts'
+import type { StreamContext } from './watch/changes.ts'
 import { Consumers, consumeOptionKinds, type ConsumeOptions } from './watch/consume.ts'
 import type { StoredOffset } from './watch/consumer-offset.ts'
 import type { LogContext, WatchEntry } from './watch/log-entry.ts'
@@ -90,9 +90,10 @@ import type { CommandOutcome } from './write/bundler.ts'
 import { provenReceipt, type Done } from './write/done.ts'
 import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
+import type { Safeguards } from './write/safeguards.ts'
 import { SentCommands } from './write/sent-commands.ts'
 import type { SessionOptions } from './write/session.ts'
-import { Writer, type RecordCheck } from './write/writer.ts'
+import { Writer } from './write/writer.ts'
 
 const readMsMaxDefault = 15_000
 /** Time to wait for the answer to a health check. */
@@ -100,24 +101,6 @@ const answerMsMax = 5_000
 
 /** Only `kv` and `log` handles have options. For the other handles, the cell is an option of each call. */
 type NoOptions = Readonly<Record<string, never>>
-
-/** The state of the log as the client knows it. */
-export interface LogStatus {
-  readonly origin: string
-  /** The newest state that this client has verified. */
-  readonly proven: {
-    readonly treeSize: number
-    readonly rootHash: Uint8Array
-    /** The number of the newest key event. */
-    readonly registryNumber: number
-    /** When the checkpoint was cosigned, by the quorum's clocks, in milliseconds since 1970. */
-    readonly cosignedAt: number
-    /** The newest known log time, in milliseconds since 1970. */
-    readonly logTime: number
-  }
-  /** The status that each known endpoint reports, unverified. It is undefined if the endpoint does not answer. */
-  readonly replicas: readonly { readonly endpoint: string; readonly status: ReplicaStatus | undefined }[]
-}
 
 /** A connection to a cluster. Create one with {@link Cipherlog.open} or {@link Cipherlog.connect}. */
 export class Cipherlog {
@@ -144,7 +127,7 @@ export class Cipherlog {
   readonly #cells: CellsContext
   readonly #session: SessionOptions | undefined
   readonly #log: LogContext
-  readonly #consumers: Consumers
+  readonly #streams: StreamContext
   readonly #sent: SentCommands
   readonly #options: ConnectOptions
   #transactions: Transactions | undefined
@@ -234,8 +217,11 @@ export class Cipherlog {
     const rangeProver = new RangeProver({ threads: options.proofThreads ?? 0, clock, random })
     this.#cells = { keyring, view, replicas, reader, writer, names, prover, rangeProver, random, openedSums }
     this.#session = session
-    this.#log = { view, replicas, reader, trustPolicy, clock, self: identity?.client }
-    this.#consumers = new Consumers(this.#log)
+    const { safeguards } = writer
+    if (options.onWarning !== undefined) safeguards.onWarning = options.onWarning
+    const log = (this.#log = { view, replicas, reader, trustPolicy, clock, self: identity?.client, safeguards })
+    const offsetsIn = (namespace: string, partition?: string) => this.kv<StoredOffset>(namespace, { partition })
+    this.#streams = { log, keyring, consumers: new Consumers(log), offsetsIn }
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
     const due = options.onKeyDue && new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
     view.onProven = () => {
@@ -256,10 +242,10 @@ export class Cipherlog {
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
     if (folder !== undefined) checkArgument('the folder', folder, 'string')
     checkOptions('open', options, openOptionKinds)
-    const { passphrase, passphraseFile, onWarning, ...others } = options
+    const { passphrase, passphraseFile, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
     const { chooseCluster, openFolder } = await importClusterFolder()
-    const chosen = await chooseCluster('folder first', { folder, onWarning })
+    const chosen = await chooseCluster('folder first', { folder, onWarning: options.onWarning })
     const found = await openFolder(chosen.folder, passphrase, passphraseFile)
     const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
     return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })
@@ -334,8 +320,8 @@ export class Cipherlog {
   }
 
   /** @internal For `cipherlog/app`. */
-  static checkRecords(log: Cipherlog, check: RecordCheck): void {
-    log.#writer.checkRecord = check
+  static safeguardsOf(log: Cipherlog): Safeguards {
+    return log.#writer.safeguards
   }
 
   /** @internal For the bridge. */
@@ -352,7 +338,7 @@ export class Cipherlog {
       const message = `${namespace} holds the indexes of ${indexes.namespace}, and has no values of its own; use ${indexes.namespace}.`
       throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
     }
-    return new Kv<T>(namespace, this.#reader, this.#writer, options, this.#log)
+    return new Kv<T>(namespace, this.#reader, this.#writer, options, this.#streams)
   }
 
   /**
@@ -431,13 +417,13 @@ export class Cipherlog {
    * @throws PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_NAMESPACE`, `ERR_POLICY_GRANT`, or CipherlogError `ERR_KEY_MISSING`, before
    *   anything is erased; otherwise as {@link Kv.erase}.
    */
-  async erasePartition(partition: string, options: PartitionErasureOptions): Promise<Done[]> {
+  async erasePartition(partition: string, options: PartitionScope): Promise<Done[]> {
     const { erasePartition } = await import('./partitions/erase-partition.ts')
     return erasePartition({ host: this, log: this.#log, writer: this.#writer }, partition, options)
   }
 
   /** Counts what {@link Cipherlog.erasePartition} would erase, by one replica's claim, and refuses what that would refuse. */
-  async countPartition(partition: string, options: PartitionErasureOptions): Promise<PartitionCount[]> {
+  async countPartition(partition: string, options: PartitionScope): Promise<PartitionCount[]> {
     const { countPartition } = await import('./partitions/erase-partition.ts')
     return countPartition({ host: this, log: this.#log, writer: this.#writer }, partition, options)
   }
@@ -472,7 +458,7 @@ export class Cipherlog {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('log', options, { partition: ['string'] })
     const { readMsMax = readMsMaxDefault } = this.#options
-    const context = { writer: this.#writer, log: this.#log, keyring: this.keyring, session: this.#session, readMsMax }
+    const context = { ...this.#streams, writer: this.#writer, session: this.#session, readMsMax }
     const files = (name: string, partition: string) => this.files(name, { partition })
     return new AppendLog<T>(namespace, { ...context, files }, options.partition)
   }
@@ -584,7 +570,7 @@ export class Cipherlog {
     checkOptions('consume', options, consumeOptionKinds)
     const offsets = options.offsets ?? options.places
     checkArgument('the option offsets of consume()', offsets, 'string')
-    return this.#consumers.consume(this.kv<StoredOffset>(offsets!), name, options)
+    return this.#streams.consumers.consume(this.kv<StoredOffset>(offsets!), name, options)
   }
 
   /**
@@ -740,33 +726,7 @@ export class Cipherlog {
    */
   async status(options: CallOptions = {}): Promise<LogStatus> {
     checkOptions('status', options, callOptionKinds)
-    const { timeoutMs = answerMsMax, signal } = options
-    const { checkpoint, batchRecord, registry } = this.view.current
-    const { treeSize, rootHash } = this.view.trusted.newest!
-    const statusOf = async (endpoint: string): Promise<ReplicaStatus | undefined> => {
-      try {
-        return await withDeadline(this.clock, { timeoutMs, signal }, () => this.replicas.connection(endpoint).status())
-      } catch (error) {
-        const code = errorCode(error)
-        if (code === undefined || code === 'ERR_ABORTED' || code === 'ERR_CLOSED') throw error
-        return undefined
-      }
-    }
-    await this.replicas.routes?.settled
-    const replicas = await Promise.all(
-      this.replicas.nodeAddresses.map(async (endpoint) => ({ endpoint, status: await statusOf(endpoint) })),
-    )
-    return {
-      origin: this.origin,
-      proven: {
-        treeSize,
-        rootHash,
-        registryNumber: registry.head.number,
-        cosignedAt: checkpoint.cosignedAtSeconds * 1000,
-        logTime: batchRecord.logTime,
-      },
-      replicas,
-    }
+    return statusOf(this, { timeoutMs: options.timeoutMs ?? answerMsMax, signal: options.signal })
   }
 
   /**
@@ -775,7 +735,7 @@ export class Cipherlog {
    * @throws VerificationError `ERR_VERIFY_SPLIT_VIEW` if a checkpoint contradicts an early read. The handle is closed then too.
    */
   async close(): Promise<void> {
-    const storing = this.#consumers.close()
+    const storing = this.#streams.consumers.close()
     if (storing !== undefined) await storing
     this.#closed = true
     this.#router?.close()

@@ -85,6 +85,8 @@ export interface ConnectOptions {
    * of the keyring has then rotated the key, and only that copy can read the values. Default: prints a warning.
    */
   readonly onKeyMissing?: ((key: MissingKey) => void) | undefined
+  /** Is told of likely mistakes, such as a put that drops a subject, once for each cause. Default: a warning of the process. */
+  readonly onWarning?: ((warning: Warning) => void) | undefined
   /**
    * Creates Groth16 proofs, as counters with the circuits `sealed-amount-*` need them. Default: one thread of
    * `@cipherlog/prover`, which runs from the first such proof until `close`.
@@ -111,12 +113,10 @@ export interface OpenOptions extends Partial<Omit<ConnectOptions, 'trustPolicy' 
   readonly passphrase?: string | undefined
   /** A file whose first line is the passphrase, such as a mounted secret. It is read if `passphrase` is not given. */
   readonly passphraseFile?: string | undefined
-  /** Is told if a secret in the environment names another cluster. Default: a warning of the process. */
-  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 /** Options of {@link Cipherlog.fromSecret}. Each overrides the value from the secret. */
-export type SecretOptions = Omit<OpenOptions, 'passphrase' | 'passphraseFile' | 'onWarning'>
+export type SecretOptions = Omit<OpenOptions, 'passphrase' | 'passphraseFile'>
 
 export const secretOptionKinds: OptionKinds<SecretOptions> = {
   ...callOptionKinds,
@@ -133,6 +133,7 @@ export const secretOptionKinds: OptionKinds<SecretOptions> = {
   onConnection: ['function'],
   onKeyDue: ['function'],
   onKeyMissing: ['function'],
+  onWarning: ['function'],
   prover: ['object'],
   proofThreads: ['number'],
   dial: ['function'],
@@ -144,7 +145,6 @@ export const openOptionKinds: OptionKinds<OpenOptions> = {
   ...secretOptionKinds,
   passphrase: ['string'],
   passphraseFile: ['string'],
-  onWarning: ['function'],
 }
 
 export const connectOptionKinds: OptionKinds<ConnectOptions> = {

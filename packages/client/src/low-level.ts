@@ -66,7 +66,10 @@ export class LowLevel {
 
   /** Adds no proof, whatever the namespace requires. */
   async #seal(write: Write): Promise<SealedCommand[]> {
-    const { contexts, envelopes, random } = this.#options.writer
+    const { contexts, envelopes, random, safeguards } = this.#options.writer
+    const { subject, expiresIn } = safeguards.declarations.get(write.place.namespace) ?? {}
+    if ((subject ?? expiresIn) !== undefined)
+      throw new TypeError('lowLevel cannot give a record the subject or the expiry of a schema; use put() or append()')
     const context = await contexts.of(write.place)
     const contentKey = await envelopes.forSealing(context.identity.client, context.namespace, context.active)
     const command = sealedCommand({ write, context, args: undefined }, contentKey, random)

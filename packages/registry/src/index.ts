@@ -215,7 +215,7 @@ export {
 } from './deprecated.ts'
 export { companionOf, type NamespaceIndexes } from './events/indexes.ts'
 export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
-export { hasErasablePartitions } from './model/partition-erasures.ts'
+export { hasErasablePartitions, namespacesWithPartitions } from './model/partition-erasures.ts'
 export { erasesSubjectIn } from './model/subject-erasures.ts'
 export { claimOperation, grantsOfClaim, isClaim } from './model/idempotency-claims.ts'
 export { checkOperation, grantsOfCheck, isCheck, transactOperation } from './model/checks.ts'

@@ -58,21 +58,25 @@ export function partitionMissing(namespace: string): TypeError {
   return new TypeError(`${namespace} is partitioned; name a partition, as in { partition: 'tenant-1' }`)
 }
 
-/** @throws InvalidValueError; TypeError if the namespace takes no such write. */
-export function checkRecord(declared: CheckedNamespace, partition: string | undefined, value: Value): void {
+/**
+ * @returns the result of the validator, or the value if there is none.
+ * @throws InvalidValueError; TypeError if the namespace takes no such write.
+ */
+export function checkRecord(declared: CheckedNamespace, partition: string | undefined, value: Value): unknown {
   const { name } = declared.wanted
   if (declared.machine === 'files' && !isPartitionOfFiles(partition ?? ''))
     throw new TypeError(`${name} holds files; write them through files('${name}')`)
   if (declared.partitioned === true && partition === undefined) throw partitionMissing(name)
-  if (declared.value !== undefined) validate(name, declared.value, value)
+  const parsed = declared.value === undefined ? value : validate(name, declared.value, value)
   const issues = cellsOf(declared.allColumns, value).misfits.map((column) => ({
     path: column.path,
     message: `the column ${column.name} takes ${columnTypes[column.type].takes}`,
   }))
   if (issues.length > 0) throw new InvalidValueError(name, issues, false)
+  return parsed
 }
 
-function validate(namespace: string, schema: StandardSchema, value: Value): void {
+function validate(namespace: string, schema: StandardSchema, value: Value): unknown {
   let verdict
   try {
     verdict = schema['~standard'].validate(value)
@@ -87,7 +91,7 @@ function validate(namespace: string, schema: StandardSchema, value: Value): void
       `the validator of ${namespace} is asynchronous or has thrown, so nothing was sent; run such checks before the write, and wrap validateSync for Yup`,
     )
   }
-  if (!verdict.issues) return
+  if (!verdict.issues) return 'value' in verdict ? verdict.value : value
   const issues = Array.from(verdict.issues, ({ path = [], message }) => ({
     path: Array.from(path, (step) => (typeof step === 'object' ? step.key : step)),
     message,

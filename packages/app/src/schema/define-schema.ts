@@ -1,10 +1,12 @@
-/** Checks a schema without a cluster. A schema is plain data, so one copy of the package can apply that of another. */
+/** Checks a schema without a cluster. A schema has only plain data and functions, so one copy of the package can apply that of another. */
+import type { Value } from '@cipherlog/client'
 import type { WantedNamespace } from '@cipherlog/client/operator'
 import {
   checkArgument,
   checkedFields,
   checkOptions,
   declaredColumns,
+  expiryOf,
   kindOf,
   requireFreeNames,
   type Column,
@@ -14,9 +16,21 @@ import { durationMs, encode, refuseUnknownOptions } from '@cipherlog/core'
 import { grant, namespaceName, readPolicies, type Grant } from '@cipherlog/format'
 import { indexesMax } from '@cipherlog/format/indexes'
 import { allows, grantsOf } from './rights.ts'
-import type { ClientSchema, NamespaceOptions, Namespaces, NamespaceSchema, Schema } from './types.ts'
+import type {
+  ClientSchema,
+  NamespaceOptions,
+  Namespaces,
+  NamespaceSchema,
+  Schema,
+  StandardSchema,
+  ValueFunctions,
+} from './types.ts'
 
-export interface CheckedNamespace extends NamespaceOptions, Pick<NamespaceSchema, 'machine'> {
+export interface CheckedNamespace
+  extends
+    Omit<NamespaceOptions, keyof ValueFunctions<never>>,
+    ValueFunctions<Value | undefined>,
+    Pick<NamespaceSchema, 'machine'> {
   readonly wanted: WantedNamespace
   /** Includes the searched ones. */
   readonly allColumns: readonly Column[]
@@ -28,13 +42,22 @@ export interface CheckedSchema {
 }
 
 const ofAll = { machine: ['string'], readPolicy: ['string'] } as const
-const ofFiles = { ...ofAll, keep: ['string'], partitioned: ['boolean'] } as const
-const ofLog = { ...ofFiles, value: ['object', 'function'], columns: ['object'], search: ['Array'] } as const
+const ofRecords = { ...ofAll, keep: ['string'], partitioned: ['boolean'], subject: ['function'] } as const
+const ofFiles = { ...ofRecords, expiresIn: ['string', 'number'] } as const
+const ofLog = {
+  ...ofRecords,
+  value: ['object', 'function'],
+  store: ['string'],
+  columns: ['object'],
+  search: ['Array'],
+} as const
 const ofAmounts = { ...ofAll, circuit: ['string'] } as const
 const kindsOfMachine: Readonly<Record<NamespaceSchema['machine'], Partial<OptionKinds<NamespaceSchema>>>> = {
   kv: {
     ...ofLog,
+    ...ofFiles,
     ...ofAmounts,
+    backfill: ['function'],
     indexes: ['object'],
     ordered: ['boolean'],
     noDelete: ['boolean'],
@@ -53,12 +76,17 @@ const clientKinds: OptionKinds<ClientSchema> = {
   grants: ['Array'],
 }
 
+/** Gives the functions of a namespace the type that its validator takes. */
+type Typed<T> = { readonly machine: string; readonly value?: StandardSchema<T> | undefined } & ValueFunctions<
+  NoInfer<unknown extends T ? Value : T>
+>
+
 /**
  * Checks a schema, and returns it with the types from which `open` derives names and values.
  * @throws TypeError, RangeError that name the wrong declaration.
  */
-export function defineSchema<const N extends Namespaces, Client extends string = never>(schema: {
-  readonly namespaces: N
+export function defineSchema<const N extends Namespaces, Client extends string = never, Values = unknown>(schema: {
+  readonly namespaces: N & { readonly [Name in keyof Values]: Typed<Values[Name]> }
   readonly clients?: Readonly<Record<Client, ClientSchema<NoInfer<keyof N & string>>>> | undefined
 }): Schema<N, Client> {
   checkSchema(schema)
@@ -102,13 +130,18 @@ function checkEach<T, R>(
 
 function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespace {
   const { machine, value, columns, search, indexes = {}, keep, readPolicy = 'public' } = declared
-  const { ordered, noDelete, circuit, parameter, vector } = declared
+  const { ordered, noDelete, circuit, parameter, vector, store, expiresIn } = declared
   encode(namespaceName, name)
   if (!Object.hasOwn(kindsOfMachine, machine))
     throw new RangeError(`machine must be one of ${Object.keys(kindsOfMachine).join(', ')}`)
   checkOptions('defineSchema', declared, kindsOfMachine[machine])
   if (value !== undefined && (value['~standard']?.version !== 1 || typeof value['~standard'].validate !== 'function'))
     throw new TypeError('value must be a Standard Schema of version 1, such as z.object({ … }) of zod')
+  if (store !== undefined && store !== 'given')
+    throw new RangeError("store can only be given; to store the validator's result, write put(name, User.parse(input))")
+  if (store !== undefined && value === undefined) throw new TypeError('store is about the validator; declare value too')
+  if (expiryOf({ expiresIn }) !== undefined && noDelete === true)
+    throw new RangeError('the values of a namespace without deletion cannot expire; leave out noDelete or expiresIn')
   if (!Object.hasOwn(readPolicies, readPolicy)) throw new RangeError('readPolicy must be public or granted')
   if (ordered === true && declared.partitioned === true)
     throw new RangeError('an ordered namespace has no partitions; leave out ordered or partitioned')
@@ -137,7 +170,7 @@ function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespa
     parameter,
     vector,
   }
-  return { ...declared, wanted, allColumns }
+  return { ...(declared as Omit<CheckedNamespace, 'wanted' | 'allColumns'>), wanted, allColumns }
 }
 
 function retentionOf(keep = 'all'): WantedNamespace['retention'] {

@@ -22,10 +22,29 @@ interface Verdict {
     | undefined
 }
 
+/** A record as it is about to be written. The name of an append is empty, and the value of a file is its `meta`. */
+export interface NewRecord<T> {
+  readonly partition: string | undefined
+  readonly name: string
+  readonly value: T
+}
+
+/** The options that are functions of a value. `defineSchema` takes its type from the validator. */
+export interface ValueFunctions<T> {
+  /** The subject of each write that names none. It returns null for a record that is about nobody. */
+  readonly subject?: ((record: NewRecord<T>) => string | null) | undefined
+  /** Returns a stored value in its new form, and a value that has this form unchanged. `apply --after` runs it. */
+  readonly backfill?: ((value: T) => unknown) | undefined
+}
+
 /** The options of all machines. */
-export interface NamespaceOptions {
+export interface NamespaceOptions extends ValueFunctions<never> {
   /** Judges each value before it is written. The value is stored as it was given, and reads are not checked. */
   readonly value?: StandardSchema | undefined
+  /** `given` silences the warning that the validator's result differs from the value that is stored. */
+  readonly store?: 'given' | undefined
+  /** The lifetime of each write that names no expiry: a duration such as `400d`, or milliseconds. */
+  readonly expiresIn?: string | number | undefined
   /** The columns of `sql()`. Each written value must fit them. */
   readonly columns?: Readonly<Record<string, SqlColumn>> | undefined
   /** The columns in which `search` of a view looks. */
@@ -54,8 +73,8 @@ type Of<M, Names extends keyof NamespaceOptions> = { readonly machine: M } & Pic
 /** A namespace, with the options of its machine. */
 export type NamespaceSchema =
   | Of<'kv', Exclude<keyof NamespaceOptions, 'vector'>>
-  | Of<'log', 'readPolicy' | 'keep' | 'partitioned' | 'value' | 'columns' | 'search'>
-  | Of<'files', 'readPolicy' | 'keep' | 'partitioned'>
+  | Of<'log', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'value' | 'store' | 'columns' | 'search'>
+  | Of<'files', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'expiresIn'>
   | Of<'counter', 'readPolicy' | 'circuit'>
   | (Of<'vector', 'readPolicy' | 'vector'> & Required<Pick<NamespaceOptions, 'vector'>>)
   | Of<'poll', never>

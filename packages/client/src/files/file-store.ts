@@ -2,15 +2,16 @@
 import { PolicyError, type VerificationError } from '@cipherlog/core'
 import { checkMayWrite } from '../keys/identity.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { checkedName, type Value } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, noResult } from '../model/errors.ts'
 import type { Read } from '../read/reader.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { valueOptionKinds, type ValueOptions } from '../values/condition.ts'
-import { expiryOptionKinds } from '../values/expiry.ts'
-import type { Kv } from '../values/kv.ts'
+import { Kv } from '../values/kv.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
+import { replacingOptionKinds, type OrNone } from '../write/update-options.ts'
 import { download, faultyFile } from './download.ts'
 import type { FileDone, FileGetOptions, FileListOptions, FilePutOptions, ListedFile, StoredFile } from './files.ts'
 import { housekeeping, isManifest, Layout, type FileHost, type Manifest } from './layout.ts'
@@ -31,7 +32,7 @@ const lastSweeps = new WeakMap<FileHost, Map<string, number>>()
 const putOptionKinds: OptionKinds<FilePutOptions> = {
   ...callOptionKinds,
   ...valueOptionKinds,
-  ...expiryOptionKinds,
+  ...replacingOptionKinds,
   meta: ['object', 'string', 'number', 'boolean', 'null'],
   onProgress: ['function'],
 }
@@ -44,16 +45,20 @@ const getOptionKinds: OptionKinds<FileGetOptions> = {
 
 export class FileStore {
   readonly #layout: Layout
+  readonly #scope: Pick<Kv, 'namespace' | 'partition'>
 
   constructor(host: FileHost, scope: Pick<Kv, 'namespace' | 'partition'>) {
     this.#layout = new Layout(host, scope)
+    this.#scope = scope
   }
 
-  async put(name: string, source: StartedSource, options: FilePutOptions): Promise<FileDone> {
-    checkOptions('put', options, putOptionKinds)
+  async put(name: string, source: StartedSource, given: OrNone<FilePutOptions>): Promise<FileDone> {
+    checkOptions('put', given, putOptionKinds)
     checkSource(source.source)
-    const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
     const { host, manifests } = this.#layout
+    const file = { name: checkedName(name), value: given.meta as Value | undefined }
+    const options = Kv.safeguardsOf(manifests).withDefaults('files', this.#scope, file, given)
+    const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
     await readWithDeadline(host.replicas, options, () => this.#checkNamespace())
     // This also refuses wrong names and options before the bytes are sent.
     if (manifests.toPut(name, { meta: meta as NonNullable<Manifest['meta']> }, ofValue).content.length > metaBytesMax) {

@@ -12,6 +12,7 @@ import type { ValueOptions } from '../values/condition.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import type { GetOptions, Kv } from '../values/kv.ts'
 import type { Done } from '../write/done.ts'
+import type { OrNone } from '../write/update-options.ts'
 import { chunksOf } from './chunks.ts'
 import type { FileStore } from './file-store.ts'
 import type { FileHost } from './layout.ts'
@@ -88,12 +89,12 @@ export class Files {
   }
 
   /**
-   * Stores a file of up to 1 TB, and replaces an earlier one with its subject and expiry.
+   * Stores a file of up to 1 TB, and replaces an earlier one with its subject and expiry. Both default to those of the schema.
    * @throws TypeError if the source is a stream that has been read.
    * @throws the error of the source; CipherlogError `ERR_FILE_ABANDONED`; RejectedError `ERR_REJECTED_CHANGED` if a condition
    *   does not hold; otherwise as `log.transaction`. Only after `ERR_OUTCOME_UNKNOWN` may the file have been stored.
    */
-  async put(name: string, source: FileSource, options: FilePutOptions = {}): Promise<FileDone> {
+  async put(name: string, source: FileSource, options: OrNone<FilePutOptions> = {}): Promise<FileDone> {
     requireUnread(source)
     const rest = (async function* () {
       yield* chunksOf(source)

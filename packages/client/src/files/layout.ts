@@ -32,8 +32,6 @@ export const leaseName = 'lease'
 /** The random beginning of an upload's id, in hex. The rest is a check of its partition. */
 const randomDigits = 20
 
-/** For puts of a transaction, which then need not read the old value. */
-export const noSubjectOrExpiry = { subject: null, expiresAt: null } as const
 /** For deletions, which otherwise download each value to learn its subject. They contain nothing of the file. */
 export const housekeeping = { subject: 'cipherlog/files' } as const
 

@@ -16,17 +16,9 @@ import { readWithDeadline } from '../transport/read-retries.ts'
 import { LastErasures } from '../values/erasures.ts'
 import type { Kv } from '../values/kv.ts'
 import type { Done } from '../write/done.ts'
+import { noSubjectOrExpiry } from '../write/update-options.ts'
 import { faultyFile } from './download.ts'
-import {
-  housekeeping,
-  isManifest,
-  isUpload,
-  leaseName,
-  noSubjectOrExpiry,
-  partCountOf,
-  type Layout,
-  type Upload,
-} from './layout.ts'
+import { housekeeping, isManifest, isUpload, leaseName, partCountOf, type Layout, type Upload } from './layout.ts'
 
 /** Marks the parts of a manifest as loose, in the transaction that replaces or deletes it. */
 export function releaseParts(layout: Layout, tx: Transaction, file: string, manifest: unknown): Upload | undefined {

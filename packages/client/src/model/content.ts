@@ -13,6 +13,7 @@ import {
   CborReader,
   CborWriter,
   DecodeError,
+  equalBytes,
   fromHex,
   majorType,
   plainBytes,
@@ -92,6 +93,10 @@ export function encodeContent(
   piece.set(encoded)
   return piece
 }
+
+/** Whether two values are stored alike, so the order of fields does not count. @throws as {@link encodeContent}. */
+export const isSameValue = (a: Value, b: Value): boolean =>
+  equalBytes(encodeContent('', a, tagsSince), encodeContent('', b, tagsSince))
 
 /** Contents up to this size share one array, because allocating an array for each costs more than encoding it. */
 const pieceBytesMax = 4096

@@ -5,7 +5,12 @@
  */
 import { nearest, PolicyError } from '@cipherlog/core'
 import { erasesPartition, readPolicies, type NamespaceDefinition } from '@cipherlog/format'
-import { hasErasablePartitions, partitionErasuresSince, routingKeyOf } from '@cipherlog/registry'
+import {
+  hasErasablePartitions,
+  namespacesWithPartitions,
+  partitionErasuresSince,
+  routingKeyOf,
+} from '@cipherlog/registry'
 import { isPartitionOfFiles, type FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { NameScope } from '../keys/names.ts'
@@ -28,6 +33,14 @@ export interface PartitionErasureOptions<Name extends string = string> extends C
   readonly namespaces: readonly Name[]
 }
 
+/** As {@link PartitionErasureOptions}, or with all namespaces. */
+export interface PartitionScope<Name extends string = string> extends CallOptions {
+  /** `all` means every namespace of the cluster that can have partitions, whether a schema declares it or not. */
+  readonly namespaces: readonly Name[] | 'all'
+  /** The namespaces in which the partition keeps its records on purpose. */
+  readonly except?: readonly string[] | undefined
+}
+
 /** The size of a partition in one namespace. */
 export interface PartitionCount {
   readonly namespace: string
@@ -43,17 +56,24 @@ export interface PartitionContext {
   readonly writer: Writer
 }
 
-const optionKinds: OptionKinds<PartitionErasureOptions> = { ...callOptionKinds, namespaces: ['Array'] }
+interface Target {
+  readonly partition: string
+  /** Undefined for all namespaces. */
+  readonly named: readonly string[] | undefined
+  readonly except: readonly string[]
+}
 
-export function erasePartition(
-  context: PartitionContext,
-  partition: string,
-  options: PartitionErasureOptions,
-): Promise<Done[]> {
-  const scopes = scopesOf('erasePartition', partition, options)
+const optionKinds: OptionKinds<PartitionScope> = {
+  ...callOptionKinds,
+  namespaces: ['Array', 'string'],
+  except: ['Array'],
+}
+
+export function erasePartition(context: PartitionContext, partition: string, options: PartitionScope): Promise<Done[]> {
+  const target = targetOf('erasePartition', partition, options)
   const { writer } = context
   return withDeadline(writer.clock, options, async (deadline) => {
-    const plans = await plan(context, scopes, deadline)
+    const plans = await plan(context, target, deadline)
     const [done, last] = [new Array<Done>(), new LastErasures()]
     for (const { id, files } of plans) {
       done.push(last.note(await erasePartitionId(writer, id, deadline)))
@@ -68,12 +88,12 @@ export function erasePartition(
 export function countPartition(
   context: PartitionContext,
   partition: string,
-  options: PartitionErasureOptions,
+  options: PartitionScope,
 ): Promise<PartitionCount[]> {
-  const scopes = scopesOf('countPartition', partition, options)
+  const target = targetOf('countPartition', partition, options)
   return withDeadline(context.writer.clock, options, async (deadline) => {
     const counts: PartitionCount[] = []
-    for (const { scope, files } of await plan(context, scopes, deadline)) {
+    for (const { scope, files } of await plan(context, target, deadline)) {
       let records = 0
       for await (const { op, problem, stored } of partitionHistory(context.log, scope, { signal: deadline?.signal })) {
         // Where the namespace is not public, a replica does not say why it withholds a record.
@@ -87,30 +107,54 @@ export function countPartition(
 }
 
 /** @throws TypeError, RangeError */
-function scopesOf(method: string, given: string, options: Partial<PartitionErasureOptions> = {}) {
+function targetOf(method: string, given: string, options: Partial<PartitionScope> = {}): Target {
   checkArgument('the partition', given, 'string')
   const partition = checkedPartition(given)
   if (isPartitionOfFiles(partition))
     throw new RangeError('this partition holds the records of files; name the partition with which they were stored')
   checkOptions(method, options, optionKinds)
-  const { namespaces = [] } = options
-  if (namespaces.length === 0)
-    throw new TypeError(`${method}() needs at least one namespace, as in { namespaces: ['activity'] }`)
-  for (const namespace of namespaces) checkArgument('each namespace', namespace, 'string')
-  return [...new Set(namespaces)].map((namespace) => ({ namespace, partition }))
+  const { namespaces = [], except = [] } = options
+  if (namespaces.length === 0 || (typeof namespaces === 'string' && namespaces !== 'all'))
+    throw new TypeError(`${method}() needs at least one namespace, as in { namespaces: ['activity'] }, or 'all'`)
+  const named = namespaces === 'all' ? undefined : [...new Set(namespaces)]
+  for (const namespace of [...(named ?? []), ...except]) checkArgument('each namespace', namespace, 'string')
+  const both = named?.find((namespace) => except.includes(namespace))
+  if (both !== undefined) throw new RangeError(`${both} is both in namespaces and in except; leave it out of one`)
+  return { partition, named, except: [...except] }
 }
 
-async function plan(
-  context: PartitionContext,
-  scopes: readonly (NameScope & { partition: string })[],
-  deadline: Deadline | undefined,
-) {
+async function namespacesOf({ view, safeguards }: Writer, { named, except }: Target): Promise<readonly string[]> {
+  if (named === undefined || except.length > 0) await refreshByQuorum(view, async () => [view.logs.root])
+  const { registry } = view.current
+  // A misspelt exception would erase the records that it should keep.
+  const unknown = except.find((name) => registry.namespace(name) === undefined)
+  if (unknown !== undefined) throw unknownNamespace(unknown, registry.namespaces())
+  if (named === undefined) {
+    const all = namespacesWithPartitions(registry).filter((name) => !except.includes(name))
+    if (all.length === 0) throw new RangeError('no namespace with partitions is left to erase')
+    return all
+  }
+  const isForgotten = (name: string) => !named.includes(name) && !except.includes(name)
+  const kept = [...safeguards.declarations].flatMap(([name, each]) =>
+    each.partitioned && isForgotten(name) ? [name] : [],
+  )
+  if (kept.length > 0)
+    safeguards.warn({
+      code: 'partition-kept',
+      message: `The erasure of a partition leaves its records in ${kept.join(', ')}, which the schema declares as partitioned. Pass namespaces: 'all', or name them in except if that is intended.`,
+    })
+  return named
+}
+
+async function plan(context: PartitionContext, target: Target, deadline: Deadline | undefined) {
   const { writer } = context
   const { view, names, contexts } = writer
+  let scopes: (NameScope & { partition: string })[] = []
   const idOf = (scope: NameScope) => names.selectionOf(scope, undefined).partition
   const logOf = (scope: NameScope) => view.logs.find(() => routingKeyOf(scope.namespace, idOf(scope)))
   const exists = ({ namespace }: NameScope) => view.current.registry.namespace(namespace) !== undefined
   await contexts.beforeSending(deadline, async () => {
+    scopes = (await namespacesOf(writer, target)).map((namespace) => ({ namespace, partition: target.partition }))
     // With an old registry, the call would fail halfway for a lost grant, and would miss a new index.
     await refreshByQuorum(view, () => Promise.all(scopes.filter(exists).map(logOf)))
     await requireRules(view, partitionErasuresSince, 'erasures of partitions')

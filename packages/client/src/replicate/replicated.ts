@@ -52,7 +52,7 @@ export class Replicated<State, Command, Result> {
     // The last snapshot must include every command that this instance has answered.
     if (this.#closing !== undefined)
       throw new CipherlogError('ERR_CLOSED', 'This instance is closing; use another one.')
-    this.#context.writer.checkRecord?.(this.#context.records, command as Value)
+    this.#context.writer.safeguards.check(this.#context.records, command as Value)
     const record = ['propose', this.#instance.newId(), command] as const
     return (await withDeadline(this.#context.log.clock, options, (deadline) =>
       this.#instance.send(key === undefined ? record : [...record, key], deadline),

@@ -10,6 +10,7 @@ import { decodeKeyEvent, findGrant } from '@cipherlog/registry'
 import type { Files, StoredFile } from '../files/files.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { LogView } from '../verify/log-view.ts'
+import { noSubjectOrExpiry } from '../write/update-options.ts'
 import { isCount } from './definition.ts'
 
 interface SnapshotId {
@@ -101,7 +102,9 @@ export class Snapshots {
       for (const line of snapshot.lines) yield utf8(`${line}\n`)
     }
     const name = `${snapshot.version}-${snapshot.count}`
-    await this.files.put(name, chunks(), { ifPosition: ignored.get(name), signal }).catch(unlessChanged)
+    await this.files
+      .put(name, chunks(), { ...noSubjectOrExpiry, ifPosition: ignored.get(name), signal })
+      .catch(unlessChanged)
     const { snapshots, bookmarks } = await this.#listWith(snapshot, signal)
     const newest = snapshots[0]!
     const outdated = [...snapshots.slice(1 + olderMax), ...bookmarks.filter((each) => order(each, newest) < 0)]
@@ -132,13 +135,13 @@ export class Snapshots {
   /** @param id - differs from that of every other call. */
   async storeBookmark(id: string, bookmark: Bookmark, signal: AbortSignal): Promise<void> {
     const { bookmarks } = await this.list(signal)
-    await this.files.put(`.bookmark-${id}`, [], { meta: { ...bookmark }, signal })
+    await this.files.put(`.bookmark-${id}`, [], { ...noSubjectOrExpiry, meta: { ...bookmark }, signal })
     for (const each of bookmarks) if (order(each, bookmark) <= 0) await this.#delete(each.file, signal)
   }
 
   /** Stores and deletes a file. @throws the error with which a snapshot would fail, such as that of a missing grant. */
   async checkWritable(id: string, signal: AbortSignal): Promise<void> {
-    await this.files.put(`.trial-${id}`, Uint8Array.of(0), { expiresIn: trialMs, signal })
+    await this.files.put(`.trial-${id}`, Uint8Array.of(0), { subject: null, expiresIn: trialMs, signal })
     await this.files.delete(`.trial-${id}`, { signal })
   }
 

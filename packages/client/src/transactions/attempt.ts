@@ -21,7 +21,15 @@ import { expiryOf } from '../values/expiry.ts'
 import { Kv, type GetOptions } from '../values/kv.ts'
 import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from '../values/subject.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
-import { subjectAndExpiryAfter, replacingOptionKinds, type UpdateOptions } from '../write/update-options.ts'
+import {
+  givesExpiry,
+  givesSubject,
+  noSubjectOrExpiry,
+  replacingOptionKinds,
+  subjectAndExpiryAfter,
+  type OrNone,
+  type UpdateOptions,
+} from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 
 /** All names fit into one bundle, so the limit is the same however the cluster is split. */
@@ -73,7 +81,7 @@ export interface Transaction {
   append<T>(
     log: AppendLog<T>,
     value: WrittenValue<T>,
-    options?: Pick<AppendOptions, 'tags' | 'subject' | 'subjectId'>,
+    options?: OrNone<Pick<AppendOptions, 'tags' | 'subject' | 'subjectId'>>,
   ): void
 }
 
@@ -84,7 +92,15 @@ interface Entry {
   read?: Promise<Read<unknown> | undefined>
   /** The result of `read`, once it is there. */
   found?: Read<unknown> | undefined
-  write?: { readonly op: 'put' | 'delete'; readonly content: Uint8Array; readonly options: TransactionPutOptions }
+  write?: PendingWrite
+}
+
+interface PendingWrite {
+  readonly op: 'put' | 'delete'
+  readonly content: Uint8Array
+  readonly options: TransactionPutOptions
+  /** These apply where neither the options nor the old value have a subject or an expiry. */
+  readonly defaults: TransactionPutOptions
 }
 
 /** The commands that commit an attempt. */
@@ -136,13 +152,13 @@ export class Attempt {
       try {
         const read = write === undefined || keepsAnything(write) ? await this.#read(entry) : undefined
         if (write === undefined) return read && transactionRead({ ...read, value: structuredClone(read.value) as T })
-        const kept = subjectAndExpiryAfter(read, write.options)
+        const kept = subjectAndExpiryOfPut(read, write)
         const subject = subjectOfWrite(this.#writer, kept)
         return transactionRead({
           // Decoded bytes are views, and the content shares its buffer with those of other writes.
           value: decodeContent(write.content.slice()).value as T,
           position: undefined,
-          expiresAt: kept.expiresAt === undefined ? undefined : Number(kept.expiresAt),
+          expiresAt: (kept.expiresAt ?? null) === null ? undefined : Number(kept.expiresAt),
           subjectId: subject && subjectIdOf(this.#writer.cluster, subject),
         })
       } finally {
@@ -244,7 +260,7 @@ export class Attempt {
     if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry))).catch(explainReadOfPut)
     const writes = written.map(({ kv, name, read, found, write }) => {
       const { op, content, options } = write!
-      const kept = op === 'put' ? subjectAndExpiryAfter(found, options) : subjectOfDeletion(found, options)
+      const kept = op === 'put' ? subjectAndExpiryOfPut(found, write!) : subjectOfDeletion(found, options)
       return Kv.commandOf(kv, op, name, content, read === undefined ? kept : { ...kept, ifPosition: found?.position })
     })
     writes.push(...this.#appends.map((command) => command()))
@@ -307,13 +323,18 @@ export class Attempt {
     const entry = this.#entryOf(kv, name)
     // Wrong arguments fail here, where the stack shows the call.
     const stored = checkedName(name)
+    const writer = this.#writer
     const content =
-      op === 'put' ? this.#writer.encodeRecord(kv, stored, value) : this.#writer.encode(stored, null, kv.partition)
-    const explicit = subjectAndExpiryAfter(undefined, given)
-    subjectOfWrite(this.#writer, explicit)
-    expiryOf(explicit)
-    const before = entry.write?.op === 'delete' ? { subject: null, expiresAt: null } : entry.write?.options
-    entry.write = { op, content, options: over((op === 'put' ? before : entry.write?.options) ?? {}, given) }
+      op === 'put'
+        ? writer.encodeRecord(kv, stored, value, undefined, entry.found?.value as Value | undefined)
+        : writer.encode(stored, null, kv.partition)
+    subjectOfWrite(writer, given)
+    expiryOf(given)
+    const defaults = op === 'put' ? writer.safeguards.withDefaults('kv', kv, { name: stored, value }, given) : {}
+    // A deletion has ended the old value, so a put after it keeps nothing of that value.
+    const isAfterDeletion = op === 'put' && entry.write?.op === 'delete'
+    const before = isAfterDeletion ? subjectAndExpiryAfter(noSubjectOrExpiry, defaults) : entry.write?.options
+    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), defaults }
     this.#written.add(entry)
   }
 
@@ -382,11 +403,14 @@ export function tooManyNames(): RangeError {
   )
 }
 
-const givesSubject = ({ subject, subjectId }: TransactionPutOptions) => subject !== undefined || subjectId !== undefined
-const givesExpiry = ({ expiresIn, expiresAt }: TransactionPutOptions) =>
-  expiresIn !== undefined || expiresAt !== undefined
+function subjectAndExpiryOfPut(
+  old: Read<unknown> | undefined,
+  { options, defaults }: PendingWrite,
+): TransactionPutOptions {
+  return subjectAndExpiryAfter(defaults, subjectAndExpiryAfter(old, options))
+}
 
-function keepsAnything({ op, options }: NonNullable<Entry['write']>): boolean {
+function keepsAnything({ op, options }: PendingWrite): boolean {
   return op === 'put' && !(givesSubject(options) && givesExpiry(options))
 }
 
@@ -398,11 +422,4 @@ function explainReadOfPut(error: unknown): never {
     `${error.message} A put in a transaction reads the old value to keep its subject and expiry. If this client should only write, give the put both \`subject\` and \`expiresAt\` instead, which may be null.`,
     { cause: error, details: error.details },
   )
-}
-
-/** The options of a put that follows another write of the same transaction. */
-function over(before: TransactionPutOptions, given: TransactionPutOptions): TransactionPutOptions {
-  const { subject, subjectId } = givesSubject(given) ? given : before
-  const { expiresIn, expiresAt } = givesExpiry(given) ? given : before
-  return { subject, subjectId, expiresIn, expiresAt }
 }

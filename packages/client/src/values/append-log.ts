@@ -15,6 +15,7 @@ import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definitio
 import type { Replicated } from '../replicate/replicated.ts'
 import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { changesOf, type Appended, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import type { Moment } from '../watch/log-time.ts'
 import { lossOptionKinds, type LossOptions } from '../watch/proven/accepted-losses.ts'
@@ -24,9 +25,10 @@ import { readAppends, watchAppends, type AppendScope } from '../watch/selected-a
 import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
+import type { OrNone } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
-import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from './subject.ts'
+import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 import { refuseAsText, type ResponseBody } from '../model/response-body.ts'
 
 interface TagOptions {
@@ -44,7 +46,7 @@ type AppendReadOptions = Omit<ReadOptions, 'namespace'> & TagOptions
 type AppendWatchOptions = Omit<WatchOptions, 'namespace' | 'waitForNamespace'> & TagOptions
 
 const tagOptionKinds: OptionKinds<TagOptions> = { tags: ['object'] }
-const recordOptionKinds = { ...subjectOptionKinds, ...tagOptionKinds }
+const recordOptionKinds = { subject: ['string', 'null'], subjectId: ['string'], ...tagOptionKinds } as const
 const appendOptionKinds: OptionKinds<AppendOptions> = { ...writeOptionKinds, ...recordOptionKinds }
 const { namespace: _ofRead, ...pageOptionKinds } = { ...readOptionKinds, ...tagOptionKinds }
 const {
@@ -76,7 +78,7 @@ const exportOptionKinds: OptionKinds<ExportOptions> = {
   allPartitions: ['boolean'],
 }
 
-export interface AppendLogContext extends ExportContext {
+export interface AppendLogContext extends ExportContext, StreamContext {
   readonly files: (namespace: string, partition: string) => Files
   readonly writer: Writer
   /** The records wrap the commands of a replicated machine, which checks those itself. */
@@ -101,16 +103,16 @@ export class AppendLog<T = Value> {
    * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link WriteOptions}. A key
    *   counts for all partitions of the namespace.
    * @param options.subject - the person or thing that the record is about, so that it can be erased: see
-   *   {@link SubjectOptions}.
+   *   {@link SubjectOptions}. Default: the one that the schema declares. With null, the record has none.
    */
-  async append(value: WrittenValue<T>, options: AppendOptions = {}): Promise<Done> {
+  async append(value: WrittenValue<T>, options: OrNone<AppendOptions> = {}): Promise<Done> {
     checkOptions('append', options, appendOptionKinds)
     const { writer, isOfMachine } = this.#context
     const tags = checkedTags(options.tags)
     const content = isOfMachine
       ? writer.encode('', value as Value, this.partition, tags)
       : writer.encodeRecord(this, '', value as Value, tags)
-    const subject = subjectOfWrite(writer, options)
+    const subject = this.#subjectOf(value as Value, options)
     const place = { namespace: this.namespace, machine: 'log', op: appendOperation, subject } as const
     const { idempotencyKey } = options
     return withDeadline(writer.clock, options, (deadline) => {
@@ -141,6 +143,16 @@ export class AppendLog<T = Value> {
   watch(options: AppendWatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<unknown> {
     checkOptions('watch', options, { ...followOptionKinds, caughtUp: ['boolean'] })
     return watchAppends(this.#context.log, this.#scopeOf(options), options)
+  }
+
+  /**
+   * Yields the handle's records in order, first the existing ones and then new ones. Each is applied, proven and opened, and erased
+   * ones are left out. Options and errors are those of `Kv.changes`.
+   */
+  changes(options: ChangeOptions & TagOptions & { readonly caughtUp: true }): AsyncGenerator<Appended<T> | CaughtUp>
+  changes(options?: ChangeOptions & TagOptions): AsyncGenerator<Appended<T>>
+  changes(options: ChangeOptions & TagOptions = {}): AsyncGenerator<unknown> {
+    return changesOf(this.#context, 'log', this, options)
   }
 
   /**
@@ -203,7 +215,7 @@ export class AppendLog<T = Value> {
     handle: AppendLog<T>,
     writer: Writer,
     value: Value,
-    options: SubjectOptions & TagOptions,
+    options: OrNone<SubjectOptions> & TagOptions,
     ofReads: CallOptions,
   ): () => Promise<AtomicWrite> {
     if (!(handle instanceof AppendLog) || handle.#context.writer !== writer) {
@@ -212,11 +224,16 @@ export class AppendLog<T = Value> {
     checkOptions('append', options, recordOptionKinds)
     const tags = checkedTags(options.tags)
     const content = writer.encodeRecord(handle, '', value, tags)
-    const subject = subjectOfWrite(writer, options)
+    const subject = handle.#subjectOf(value, options)
     return async () => {
       if (!handle.#isReady) await retryTransient(writer.done.replicas, ofReads, () => handle.#untilReady())
       return handle.#commandOf(content, tags, subject)
     }
+  }
+
+  #subjectOf(value: Value, given: OrNone<SubjectOptions>): Uint8Array | undefined {
+    const { writer } = this.#context
+    return subjectOfWrite(writer, writer.safeguards.withDefaults('log', this, { name: '', value }, given))
   }
 
   #scopeOf({ tags }: TagOptions): AppendScope {

@@ -14,6 +14,7 @@ import type { Logs } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { neverHolds } from '../write/erasure-guard.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
+import type { OrNone } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import { subjectOptionKinds, type SubjectOptions } from './subject.ts'
@@ -49,7 +50,7 @@ export interface NameWriteOptions extends WriteOptions, ValueOptions {}
 export const nameWriteOptionKinds: OptionKinds<NameWriteOptions> = { ...writeOptionKinds, ...valueOptionKinds }
 
 /** Whether the options ask for a condition. @throws TypeError on invalid ones. */
-export function hasCondition(options: ValueOptions): boolean {
+export function hasCondition(options: OrNone<ValueOptions>): boolean {
   const { ifAbsent = false } = options
   if (typeof ifAbsent !== 'boolean') throw new TypeError('ifAbsent must be true or false')
   return ifAbsent || 'ifPosition' in options
@@ -62,7 +63,7 @@ export function hasCondition(options: ValueOptions): boolean {
  *   The caller checks that the cluster has the position's log.
  */
 export function conditionOf(
-  { ifPosition, ifAbsent }: ValueOptions,
+  { ifPosition, ifAbsent }: OrNone<ValueOptions>,
   logs: Pick<Logs, 'generationOf'>,
   otherKey: Uint8Array | undefined,
 ): Condition {

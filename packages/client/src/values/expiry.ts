@@ -2,6 +2,7 @@
 import { durationMs } from '@cipherlog/core'
 import type { Expiry } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
+import type { OrNone } from '../write/update-options.ts'
 
 /** When a value expires. */
 export interface ExpiryOptions {
@@ -23,8 +24,8 @@ export const expiryOptionKinds: OptionKinds<ExpiryOptions> = {
 const expiresAtMsMin = 1e11
 
 /** @throws TypeError, RangeError on invalid options. */
-export function expiryOf({ expiresIn, expiresAt }: ExpiryOptions): Expiry | undefined {
-  if (expiresIn !== undefined && expiresAt !== undefined) throw new TypeError('give expiresIn or expiresAt, not both')
+export function expiryOf({ expiresIn, expiresAt = null }: OrNone<ExpiryOptions>): Expiry | undefined {
+  if (expiresIn !== undefined && expiresAt !== null) throw new TypeError('give expiresIn or expiresAt, not both')
   if (expiresIn !== undefined) {
     const ms = typeof expiresIn === 'string' ? durationMs(expiresIn) : expiresIn
     if (!Number.isSafeInteger(ms) || ms! < 1) {
@@ -34,7 +35,7 @@ export function expiryOf({ expiresIn, expiresAt }: ExpiryOptions): Expiry | unde
     }
     return { type: 'after', ms: ms! }
   }
-  if (expiresAt === undefined) return undefined
+  if (expiresAt === null) return undefined
   const time = Number(expiresAt)
   if (!Number.isInteger(time) || time < 0 || Number.isNaN(new Date(time).getTime())) {
     throw new RangeError('expiresAt must be a Date, or whole milliseconds since 1970')

@@ -31,11 +31,20 @@ import {
 } from '../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
-import type { LogContext } from '../watch/log-entry.ts'
+import { changesOf, type Change, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
+import type { CaughtUp } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
-import { subjectAndExpiryAfter, updateOptionKinds, type UpdateOptions } from '../write/update-options.ts'
+import { Safeguards, type Declarations } from '../write/safeguards.ts'
+import {
+  givesSubject,
+  replacingOptionKinds,
+  subjectAndExpiryAfter,
+  updateOptionKinds,
+  type OrNone,
+  type UpdateOptions,
+} from '../write/update-options.ts'
 import type { WriteCallOptions, WriteTarget } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
@@ -50,7 +59,7 @@ import {
   type ValueOptions,
 } from './condition.ts'
 import { eraseKey } from './erasures.ts'
-import { expiryOf, expiryOptionKinds, type ExpiryOptions } from './expiry.ts'
+import { expiryOf, type ExpiryOptions } from './expiry.ts'
 import { subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
@@ -110,9 +119,9 @@ export const kvOptionKinds: OptionKinds<KvOptions> = { partition: ['string'] }
 /** Options of `put`. */
 export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
 
-const putOptionKinds: OptionKinds<PutOptions> = { ...nameWriteOptionKinds, ...expiryOptionKinds }
+const putOptionKinds: OptionKinds<PutOptions> = { ...nameWriteOptionKinds, ...replacingOptionKinds }
 
-const toPutOptionKinds: OptionKinds<ValueOptions & ExpiryOptions> = { ...valueOptionKinds, ...expiryOptionKinds }
+const toPutOptionKinds: OptionKinds<ValueOptions & ExpiryOptions> = { ...valueOptionKinds, ...replacingOptionKinds }
 
 const findOneOptionKinds: OptionKinds<Omit<FindOptions, 'after' | 'limit'>> = {
   ...callOptionKinds,
@@ -149,10 +158,18 @@ export class Kv<T = Value> {
   readonly #reader: Reader
   readonly #writer: Writer
   /** Only the internal handles for the entries of indexes lack it. */
-  readonly #log: LogContext | undefined
+  readonly #streams: StreamContext | undefined
+  #safeguards: Safeguards
 
-  constructor(namespace: string, reader: Reader, writer: Writer, { partition }: KvOptions = {}, log?: LogContext) {
-    this.#log = log
+  constructor(
+    namespace: string,
+    reader: Reader,
+    writer: Writer,
+    { partition }: KvOptions = {},
+    streams?: StreamContext,
+  ) {
+    this.#streams = streams
+    this.#safeguards = writer.safeguards
     this.namespace = namespace
     this.partition = partition === undefined ? undefined : checkedPartition(partition)
     this.#reader = reader
@@ -168,9 +185,9 @@ export class Kv<T = Value> {
    * @param options.ifPosition - writes only if the name still has the value at this position.
    * @param options.ifAbsent - writes only if the name has no value.
    * @param options.subject - the person or thing that the value is about, so that it can be erased: see
-   *   {@link SubjectOptions}.
-   * @param options.expiresIn - the value expires after this duration, such as `'15m'`. `expiresAt` takes a date
-   *   instead.
+   *   {@link SubjectOptions}. Default: the one that the schema declares. With null, the value has none.
+   * @param options.expiresIn - the value expires after this duration, such as `'15m'`. Default: as the schema declares.
+   *   `expiresAt` takes a date instead, or null for a value that does not expire.
    * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link PutOptions}.
    * @returns once a replica has applied the write. `receipt()` of the result waits for the proof.
    * @throws TypeError, RangeError on a name or value that cannot be sealed, before anything is sent.
@@ -180,24 +197,25 @@ export class Kv<T = Value> {
    * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
    */
-  async put(name: string, value: WrittenValue<T>, options: PutOptions = {}): Promise<Done> {
+  async put(name: string, value: WrittenValue<T>, options: OrNone<PutOptions> = {}): Promise<Done> {
     checkOptions('put', options, putOptionKinds)
     return await withDeadline(this.#writer.clock, options, (deadline) => this.#put(name, value, options, deadline))
   }
 
+  /** @param ofUpdate - the caller writes again after a conflict. */
   #put(
     name: string,
     value: WrittenValue<T>,
-    options: PutOptions,
+    options: OrNone<PutOptions>,
     deadline: Deadline | undefined,
-    isRetried = false,
+    ofUpdate?: { readonly replaced: Value | undefined },
   ): Promise<Done> {
-    if (!this.#isKnown) return this.#find(deadline).then(() => this.#put(name, value, options, deadline, isRetried))
+    if (!this.#isKnown) return this.#find(deadline).then(() => this.#put(name, value, options, deadline, ofUpdate))
     // The caller may change the value from here on.
-    return this.#write(this.#putOf(name, value, options), {
+    return this.#write(this.#putOf(name, value, options, ofUpdate?.replaced), {
       deadline,
       idempotencyKey: options.idempotencyKey,
-      isRetried,
+      isRetried: ofUpdate !== undefined,
     })
   }
 
@@ -214,7 +232,7 @@ export class Kv<T = Value> {
    */
   async get(name: string, options: GetOptions = {}): Promise<Read<T> | undefined> {
     checkOptions('get', options, getOptionKinds)
-    checkedName(name)
+    const stored = checkedName(name)
     const { at, confirmed, linearizable = true, replicas = 'one' } = options
     if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas must be 'one', 'quorum' or 'all'")
     if (at !== undefined && replicas !== 'one') throw new TypeError('replicas is for the newest value, not for `at`')
@@ -223,11 +241,13 @@ export class Kv<T = Value> {
     if (confirmed && options.replicas === 'one')
       throw new TypeError("a confirmed read needs a quorum; leave out replicas: 'one'")
     const isEarly = this.#reader.earlyReads.applyTo(options.early)
-    return readWithDeadline(this.#reader.context.replicas, options, () =>
+    const read = await readWithDeadline(this.#reader.context.replicas, options, () =>
       at === undefined
         ? this.#reader.read(this, name, { linearizable, replicas, confirmed, isEarly })
         : valueAt(this.#reader.context, this, name, at),
-    ) as Promise<Read<T> | undefined>
+    )
+    if (at === undefined) this.#safeguards.noteRead(this, stored, read)
+    return read as Read<T> | undefined
   }
 
   /**
@@ -244,7 +264,7 @@ export class Kv<T = Value> {
     const { context } = this.#reader
     const listed = new ListedNames()
     return readRunsWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
-      listRuns(context, this, options, { after: last?.cursor ?? options.after, limit }, listed),
+      listRuns(context, this, options, { after: last?.cursor ?? options.after, limit }, listed, this.#noteListed),
     ) as AsyncGenerator<Listed<T>>
   }
 
@@ -260,7 +280,7 @@ export class Kv<T = Value> {
     checkOptions('listAt', options, listAtOptionKinds)
     if (options.allPartitions === true && this.partition !== undefined)
       throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
-    const [log, until] = [this.#log!, millisecondsOf('the time', time)]
+    const [log, until] = [this.#streams!.log, millisecondsOf('the time', time)]
     const scope = { namespace: this.namespace, partition: this.partition }
     return eachWithDeadline(log.clock, options, async function* (left) {
       const { pastValues } = await import('../watch/proven/past-values.ts')
@@ -268,12 +288,29 @@ export class Kv<T = Value> {
     }) as AsyncGenerator<PastValue<T>>
   }
 
+  get #noteListed(): (listed: Listed) => void {
+    const { namespace } = this
+    return (listed) => this.#safeguards.noteRead({ namespace, partition: listed.partition }, listed.name, listed)
+  }
+
+  /**
+   * Yields the puts and deletions of this handle's partition, first the existing ones and then new ones. Each is applied, proven and
+   * opened. Erased values are left out, and neither an erasure nor an expiry is a change, so use `live` of a view for a cache.
+   * @throws CipherlogError `ERR_KEY_MISSING`, PolicyError `ERR_POLICY_READ` before a value that another client could open, with
+   *   `details.position`. A consumer starts there again. Otherwise as a proven `watch` or `consume`.
+   */
+  changes(options: ChangeOptions & { readonly caughtUp: true }): AsyncGenerator<Change<T> | CaughtUp>
+  changes(options?: ChangeOptions): AsyncGenerator<Change<T>>
+  changes(options: ChangeOptions = {}): AsyncGenerator<unknown> {
+    return changesOf(this.#streams!, 'kv', this, options)
+  }
+
   /** Returns one page of {@link Kv.list}. `limit` defaults to 256. */
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
     checkOptions('page', options, listOptionKinds)
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       pageOf<Listed>(options.limit, (limit) =>
-        listRuns(this.#reader.context, this, options, { after: options.after, limit }),
+        listRuns(this.#reader.context, this, options, { after: options.after, limit }, undefined, this.#noteListed),
       ),
     ) as Promise<ListPage<T>>
   }
@@ -312,10 +349,16 @@ export class Kv<T = Value> {
   #found(index: string, value: LookupValue, options: FindOptions, mustBeUnique = false): AsyncGenerator<Listed<T>> {
     checkArgument('the name of the index', index, 'string')
     const { namespace, partition } = this
-    const writer = this.#writer
+    const [writer, note] = [this.#writer, this.#noteListed]
     return readEachWithDeadline<Listed>(this.#reader.context.replicas, options, async function* ({ last, limit }) {
       const slice = { after: last?.cursor ?? options.after, limit, confirmed: options.confirmed }
-      yield* (await writer.indexes).find({ namespace, partition, index, value, mustBeUnique }, slice)
+      for await (const found of (await writer.indexes).find(
+        { namespace, partition, index, value, mustBeUnique },
+        slice,
+      )) {
+        note(found)
+        yield found
+      }
     }) as AsyncGenerator<Listed<T>>
   }
 
@@ -325,6 +368,17 @@ export class Kv<T = Value> {
     const { definitions } = await this.#writer.indexes
     const read = () => definitions.newest(this.namespace)
     return (await readWithDeadline(this.#reader.context.replicas, options, read)).indexes.map(({ info }) => info)
+  }
+
+  /** For files, whose records are written through `kv` handles. */
+  static safeguardsOf(kv: Kv): Safeguards {
+    return kv.#safeguards
+  }
+
+  /** Makes a handle follow a schema that its connection does not know, for a backfill. */
+  static declare(kv: Kv, declarations: Declarations): Kv {
+    kv.#safeguards = Object.assign(new Safeguards(), { declarations })
+    return kv
   }
 
   /** For the operator's calls. */
@@ -369,6 +423,8 @@ export class Kv<T = Value> {
         for (let attempt = 1; ; attempt++) {
           const ofRead = { timeoutMs: options.timeoutMs, signal: deadline?.signal }
           const read = await this.get(name, { ...ofRead, early: earlyReads.beforeWrite })
+          // `change` may alter its argument.
+          const replaced = this.#safeguards.declarations.has(this.namespace) ? structuredClone(read?.value) : undefined
           let value: WrittenValue<T> | undefined
           try {
             const changed = change(read?.value)
@@ -379,7 +435,7 @@ export class Kv<T = Value> {
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
-            return await this.#put(name, value, ofWrite, deadline, true)
+            return await this.#put(name, value, ofWrite, deadline, { replaced: replaced as Value | undefined })
           } catch (error) {
             if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
           }
@@ -430,6 +486,7 @@ export class Kv<T = Value> {
   async erase(name: string, options: CallOptions = {}): Promise<Done> {
     checkOptions('erase', options, callOptionKinds)
     const stored = checkedName(name)
+    this.#safeguards.noteRead(this, stored, undefined)
     return withDeadline(this.#writer.clock, options, async (deadline) => {
       if (!this.#isKnown) await this.#find(deadline)
       await requireRules(this.#writer.view, erasuresSince, 'erasures')
@@ -459,21 +516,20 @@ export class Kv<T = Value> {
   }
 
   /** Prepares a {@link Kv.put} for `log.atomic`. Nothing is sent yet. */
-  toPut(name: string, value: WrittenValue<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
+  toPut(name: string, value: WrittenValue<T>, options: OrNone<ValueOptions & ExpiryOptions> = {}): AtomicWrite {
     checkOptions('toPut', options, toPutOptionKinds)
     return this.#putOf(name, value, options)
   }
 
-  #putOf(name: string, value: WrittenValue<T>, options: ValueOptions & ExpiryOptions): KvWrite {
-    const stored = checkedName(name)
-    return this.#writeOf(
-      'put',
-      name,
-      stored,
-      this.#writer.encodeRecord(this, stored, value as Value),
-      options,
-      expiryOf(options),
-    )
+  #putOf(name: string, value: WrittenValue<T>, given: OrNone<ValueOptions & ExpiryOptions>, replaced?: Value): KvWrite {
+    const [stored, safeguards] = [checkedName(name), this.#safeguards]
+    const content = this.#writer.encode(stored, value as Value, this.partition)
+    safeguards.check(this, value as Value, replaced)
+    const options = safeguards.withDefaults('kv', this, { name: stored, value: value as Value }, given)
+    const write = this.#writeOf('put', name, stored, content, options, expiryOf(options))
+    const replacesNothing = hasCondition(options) && options.ifPosition === undefined
+    if (!replacesNothing) safeguards.notePut(this, stored, options, this.#writer.clock)
+    return write
   }
 
   /** Prepares a {@link Kv.delete} for `log.atomic`. Nothing is sent yet. */
@@ -482,15 +538,21 @@ export class Kv<T = Value> {
     return this.#deleteOf(name, this.#keepingSubject(name, options))
   }
 
-  #keepingSubject<O extends SubjectOptions>(name: string, given: O): WithSubject<O> {
+  /** @param isRead - the caller has read the value, and passes on its subject. */
+  #keepingSubject<O extends OrNone<SubjectOptions>>(name: string, given: O, isRead = false): WithSubject<O> {
     const hasSubjects = this.#writer.view.current.registry.rulesVersion >= erasuresSince
-    if (!hasSubjects || given.subject !== undefined || given.subjectId !== undefined) return given
+    if (!hasSubjects || givesSubject(given)) return given
+    const subject = this.#safeguards.subjectOfName(this, checkedName(name))
+    if (isRead) return { ...given, subject }
     const parts = { reader: this.#reader, writer: this.#writer }
-    return { ...given, findSubject: (deadline) => subjectOfValue(parts, this, name, deadline) }
+    const findSubject = async (deadline: Deadline | undefined) =>
+      (await subjectOfValue(parts, this, name, deadline)) ?? subjectOfWrite(this.#writer, { subject })
+    return { ...given, findSubject }
   }
 
   #deleteOf(name: string, options: WithSubject<ValueOptions>): KvWrite {
     const stored = checkedName(name)
+    this.#safeguards.noteRead(this, stored, undefined)
     return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
   }
 
@@ -505,11 +567,11 @@ export class Kv<T = Value> {
     op: KvOperation,
     name: string,
     content: Uint8Array,
-    options: ValueOptions & ExpiryOptions,
+    options: OrNone<ValueOptions & ExpiryOptions>,
   ): Promise<AtomicWrite> {
     if (!kv.#isKnown) await kv.#find(undefined)
     // A deletion with a condition has read the value, and with it the subject.
-    const given = op === 'delete' && !hasCondition(options) ? kv.#keepingSubject(name, options) : options
+    const given = op === 'delete' ? kv.#keepingSubject(name, options, hasCondition(options)) : options
     return kv.#asChecked(kv.#writeOf(op, name, checkedName(name), content, given, expiryOf(options)))
   }
 
@@ -560,7 +622,7 @@ export class Kv<T = Value> {
     name: string,
     stored: string,
     content: Uint8Array,
-    options: WithSubject<ValueOptions>,
+    options: WithSubject<OrNone<ValueOptions>>,
     expiry?: Expiry,
   ): KvWrite {
     const { namespace, partition } = this
@@ -609,13 +671,13 @@ export class Kv<T = Value> {
     return this.#reader.names.areSeveral(this.namespace) || (otherKey !== undefined && this.#writer.view.logs.areMany)
   }
 
-  #conditionOf(name: string, stored: string, options: ValueOptions): Condition {
+  #conditionOf(name: string, stored: string, options: OrNone<ValueOptions>): Condition {
     const other = this.#reader.hasOlderForms(this) ? readableForms(name).find((form) => form !== stored) : undefined
     const otherKey = other === undefined ? undefined : this.#writer.names.keyOf(this.namespace, other)
     return conditionOf(options, this.#writer.view.logs, otherKey)
   }
 
-  #targetOf(op: KvOperation, stored: string, options: WithSubject<SubjectOptions>): WriteTarget {
+  #targetOf(op: KvOperation, stored: string, options: WithSubject<OrNone<SubjectOptions>>): WriteTarget {
     const { namespace, partition } = this
     const { names } = this.#writer
     const subject = subjectOfWrite(this.#writer, options)

@@ -18,7 +18,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { checkedName } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
-import { isSubjectId, parseSubjectId } from '../model/subject-id.ts'
+import { isSubjectId, parseSubjectId, subjectIdOf } from '../model/subject-id.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
@@ -27,6 +27,7 @@ import { refreshByQuorum, requireRules, versionForErasure } from '../verify/name
 import { parsePosition } from '../verify/positions.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import { settled, type Done } from '../write/done.ts'
+import type { OrNone } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 
 /** The operation that erases a name or a subject. */
@@ -63,11 +64,20 @@ function blindedSubject(names: Names, subject: string): Uint8Array {
  */
 export function subjectOfWrite(
   writer: Pick<Writer, 'names' | 'cluster'>,
-  { subject, subjectId }: SubjectOptions,
+  { subject = null, subjectId }: OrNone<SubjectOptions>,
 ): Uint8Array | undefined {
-  if (subjectId === undefined) return subject === undefined ? undefined : blindedSubject(writer.names, subject)
-  if (subject !== undefined) throw new TypeError('give subject or subjectId, not both')
+  if (subjectId === undefined) return subject === null ? undefined : blindedSubject(writer.names, subject)
+  if (subject !== null) throw new TypeError('give subject or subjectId, not both')
   return parseSubjectId(writer.cluster, subjectId)
+}
+
+/** Whether `eraseSubject` with this text reaches the values that have this id. */
+export function isIdOfSubject(
+  { keyring, cluster }: Pick<Writer, 'keyring' | 'cluster'>,
+  id: string,
+  subject: string,
+): boolean {
+  return keyring.nameKeys(cluster).some((nameKey) => subjectIdOf(cluster, blindedUnder(nameKey, subject)) === id)
 }
 
 function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {

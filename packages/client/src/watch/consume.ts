@@ -11,7 +11,8 @@ import { noResult } from '../model/errors.ts'
 import type { Consumer } from './consumer-entries.ts'
 import type { ConsumerOffset, StoredOffset } from './consumer-offset.ts'
 import type { Kv } from '../values/kv.ts'
-import type { LogContext, WatchEntry } from './log-entry.ts'
+import { erased, notGranted, type LogContext, type WatchEntry } from './log-entry.ts'
+import { lost } from './proven/accepted-losses.ts'
 import { watchOptionKinds, withLosses, type WatchOptions } from './watch.ts'
 
 /**
@@ -35,6 +36,8 @@ export interface ConsumeOptions extends WatchOptions {
    * leave the loop, or its entry is lost. By default, the next start gets that entry again.
    */
   readonly finishOnAbort?: boolean | undefined
+  /** If true, the consumer passes the values that it cannot open without a warning. `changes` of a handle stops before them. */
+  readonly skipUnreadable?: boolean | undefined
   /** @deprecated Use {@link ConsumeOptions.offsets}. */
   readonly places?: string | undefined
 }
@@ -45,6 +48,7 @@ export const consumeOptionKinds: OptionKinds<ConsumeOptions> = {
   standby: ['boolean'],
   takeoverMs: ['number'],
   finishOnAbort: ['boolean'],
+  skipUnreadable: ['boolean'],
   places: ['string'],
 }
 
@@ -72,13 +76,18 @@ export class Consumers {
    *   `ERR_CONSUMER_NAMESPACE`; as `follow` and `Kv.put`.
    * @throws PolicyError `ERR_POLICY_RESTORED` once, if a restore has kept the offset and removed the entry that it names.
    */
-  consume(offsets: Kv<StoredOffset>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
+  consume(
+    offsets: Kv<StoredOffset>,
+    name: string,
+    options: ConsumeOptions,
+    { context = this.#context, selection }: Partial<Pick<Consumer, 'context' | 'selection'>> = {},
+  ): AsyncGenerator<WatchEntry> {
     const { standby, takeoverMs } = options
     if (takeoverMs !== undefined) {
       if (standby !== true) throw new TypeError('takeoverMs applies only to a standby; pass standby: true')
       if (!(takeoverMs >= takeoverMsMin)) throw new RangeError(`takeoverMs must be at least ${takeoverMsMin}`)
     }
-    return this.#consume({ context: withLosses(this.#context, options), offsets, name, options })
+    return this.#consume({ context: withLosses(context, options), offsets, name, options, selection })
   }
 
   /** Ends all consumers, and stores their offsets. Undefined if none runs. */
@@ -102,11 +111,26 @@ export class Consumers {
       yield* takeTurns(consumer, running, { left, closing })
     }
     const deliveries = eachWithDeadline(context.clock, options, start, { endsQuietly: true, endMsMax })
+    const warnedOf = new Set([undefined, erased, ...(options.proven === true ? [lost] : [])])
     for await (const { entry, offset } of deliveries) {
       yield entry
       const isAborted = options.signal?.aborted === true
-      if (!isAborted || options.finishOnAbort === true) offset.advance(entry.resume)
+      if (!isAborted || options.finishOnAbort === true) {
+        if (options.skipUnreadable !== true && !warnedOf.has(entry.problem)) warnOfPassed(consumer, entry)
+        warnedOf.add(entry.problem)
+        offset.advance(entry.resume)
+      }
       if (isAborted) await this.#end([offset])
     }
   }
+}
+
+function warnOfPassed({ context, name, options }: Consumer, { namespace, position, problem }: WatchEntry): void {
+  const { onWarning = context.safeguards.onWarning, proven } = options
+  const orGone = problem === notGranted && proven !== true ? ', or the value is gone' : ''
+  onWarning({
+    code: 'value-passed',
+    severity: 'warning',
+    message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}${orGone}), and will not get it again. Further such values are not reported. Use changes() of a handle, which stops before a value whose key or grant it lacks, or pass skipUnreadable: true.`,
+  })
 }

@@ -11,7 +11,12 @@ export interface Consumer {
   readonly offsets: Kv<StoredOffset>
   readonly name: string
   readonly options: ConsumeOptions
+  /** Describes the part of the namespace that `changes` yields. Undefined for `consume`. */
+  readonly selection?: string | undefined
 }
+
+/** The selection of all partitions and tags. */
+export const everything = '*'
 
 export async function* entriesAfter(
   { context, offsets, options: { namespace, waitForNamespace, until, proven } }: Consumer,

@@ -10,8 +10,8 @@ import type { Read } from '../read/reader.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import type { Kv } from '../values/kv.ts'
 import { parsePosition } from '../verify/positions.ts'
-import { subjectAndExpiryAfter } from '../write/update-options.ts'
-import type { Consumer } from './consumer-entries.ts'
+import { noSubjectOrExpiry, subjectAndExpiryAfter } from '../write/update-options.ts'
+import { everything, type Consumer } from './consumer-entries.ts'
 import { joinPositions } from './cursor.ts'
 import { millisecondsOf } from './log-time.ts'
 import { follow, requireNamespace } from './watch.ts'
@@ -30,6 +30,8 @@ export interface StoredOffset extends ConsumerStart {
   readonly process: string
   /** The namespace that the consumer reads, or `*` for all. Releases up to 0.4.0 leave it out whenever they write. */
   readonly namespace?: string | undefined
+  /** As in {@link Consumer}. */
+  readonly selection?: string | undefined
   /** A standby has written the value again, and takes over unless the owner replaces it. */
   readonly knocked?: true | undefined
   /** The owner has ended, so a standby need not knock. */
@@ -46,7 +48,7 @@ export class ConsumerOffset {
   readonly #clock: TimedClock
   readonly #offsets: Kv<StoredOffset>
   readonly #name: string
-  readonly #namespace: string
+  readonly #scope: Pick<StoredOffset, 'namespace' | 'selection'>
   readonly #process = toHex(systemRandom.bytes(8))
   #start: ConsumerStart = {}
   /** The value that this process replaces next. */
@@ -64,11 +66,11 @@ export class ConsumerOffset {
   #listenedAt = Infinity
   #silentMsMax = 0
 
-  private constructor({ context, offsets, name, options }: Consumer) {
+  private constructor({ context, offsets, name, options, selection }: Consumer) {
     this.#clock = context.clock
     this.#offsets = offsets
     this.#name = name
-    this.#namespace = options.namespace ?? allNamespaces
+    this.#scope = { namespace: options.namespace ?? allNamespaces, selection }
   }
 
   /**
@@ -219,8 +221,8 @@ export class ConsumerOffset {
     const [start, last] = [this.#start, this.#last]
     const { position } = await this.#offsets.put(
       this.#name,
-      { ...start, process: this.#process, namespace: this.#namespace, ended: this.#hasEnded || undefined },
-      { signal, ...subjectAndExpiryAfter(last), ifPosition: last?.position },
+      { ...start, process: this.#process, ...this.#scope, ended: this.#hasEnded || undefined },
+      { signal, ...subjectAndExpiryAfter(noSubjectOrExpiry, last), ifPosition: last?.position },
     )
     this.#last = { ...last, position }
     this.#storedAfter = start.after
@@ -247,14 +249,19 @@ export async function readSuccessor(
  * @throws CipherlogError `ERR_CONSUMER_NAMESPACE` if the offset is that of another namespace, and so would skip entries.
  */
 export function startOf(
-  { context: { view }, offsets, name, options }: Consumer,
+  { context: { view }, offsets, name, options, selection }: Consumer,
   stored: Read<StoredOffset> | undefined,
 ): ConsumerStart | undefined {
   const wanted = options.namespace ?? allNamespaces
-  const { after, from, since, namespace = wanted } = stored?.value ?? {}
+  const { after, from, since, namespace = wanted, selection: earlier = everything } = stored?.value ?? {}
   if (namespace !== wanted) {
     const describe = (each: string): string => (each === allNamespaces ? 'all namespaces' : `the namespace ${each}`)
     const message = `The consumer ${name} reads ${describe(namespace)}, so its offset does not apply to ${describe(wanted)}. Use another name, or delete ${name} in ${offsets.namespace} to start over.`
+    throw new CipherlogError('ERR_CONSUMER_NAMESPACE', message, { details: { namespace } })
+  }
+  // A consumer that has seen everything can continue with less.
+  if (selection !== undefined && earlier !== everything && earlier !== selection) {
+    const message = `The consumer ${name} has read ${namespace} with other tags, or without allPartitions, so its offset would skip changes. Use another name.`
     throw new CipherlogError('ERR_CONSUMER_NAMESPACE', message, { details: { namespace } })
   }
   if (after === undefined && from !== undefined && from > 0) {

@@ -20,7 +20,7 @@ import { ClientSession, type SessionOptions } from '../write/session.ts'
 import { contextsFor, type LogContext, type StoredEntry } from './log-entry.ts'
 import { leafAt, millisecondsOf, type Moment } from './log-time.ts'
 import { AcceptedLosses, lost, type LossOptions } from './proven/accepted-losses.ts'
-import { describeRecord, hasEveryKey, isFaultOfWriter } from './unreadable.ts'
+import { describeRecord, messageKeyOf, opensForNobody } from './unreadable.ts'
 import { follow } from './watch.ts'
 
 export interface ExportContext {
@@ -186,27 +186,6 @@ async function lineOf(log: LogContext, entry: StoredEntry): Promise<string | und
     return recordLine({ ...entry, value: entry.value!, messageKey, ciphertext: entry.stored.bodies!.ciphertext! })
   } catch (error) {
     if (errorCode(error) === 'ERR_ERASED') return undefined
-    throw error
-  }
-}
-
-function messageKeyOf({ view, reader }: LogContext, { client, stored: { head, bodies } }: StoredEntry) {
-  return view.logs.reading(
-    () => routingKeyOf(head.namespace, head.key),
-    (log) => reader.of(log).messageKey(client, head, bodies!.ciphertext!),
-  )
-}
-
-/** No rewrap reaches a damaged envelope. Once its key version is destroyed, it looks as if only this keyring lacked the key. */
-async function opensForNobody(log: LogContext, keyring: Keyring, entry: StoredEntry): Promise<boolean> {
-  if (entry.problem !== 'ERR_KEY_MISSING') return isFaultOfWriter(entry.problem!)
-  if (!(await hasEveryKey(keyring, log.view.current.registry, entry.stored.head))) return false
-  try {
-    await messageKeyOf(log, entry)
-    // The envelope opens, so the missing key is the name key.
-    return false
-  } catch (error) {
-    if (errorCode(error) === 'ERR_KEY_MISSING') return true
     throw error
   }
 }

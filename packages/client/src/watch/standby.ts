@@ -8,7 +8,7 @@
 import { errorCode, sleep } from '@cipherlog/core'
 import type { Read } from '../read/reader.ts'
 import { retryUntilAborted } from '../transport/read-retries.ts'
-import { subjectAndExpiryAfter } from '../write/update-options.ts'
+import { noSubjectOrExpiry, subjectAndExpiryAfter } from '../write/update-options.ts'
 import { takeoverMsMin } from './consume.ts'
 import { entriesAfter, type Consumer } from './consumer-entries.ts'
 import { ConsumerOffset, readSuccessor, startOf, type ConsumerStart, type StoredOffset } from './consumer-offset.ts'
@@ -78,10 +78,14 @@ export class Standby {
 
   async #knock(stored: Read<StoredOffset>, start: ConsumerStart | undefined): Promise<void> {
     const [{ offsets, name }, signal] = [this.#consumer, this.#signal]
-    const { process, namespace } = stored.value
-    const value = { ...start, process, namespace, knocked: true } as const
+    const { process, namespace, selection } = stored.value
+    const value = { ...start, process, namespace, selection, knocked: true } as const
     try {
-      await offsets.put(name, value, { signal, ...subjectAndExpiryAfter(stored), ifPosition: stored.position })
+      await offsets.put(name, value, {
+        signal,
+        ...subjectAndExpiryAfter(noSubjectOrExpiry, stored),
+        ifPosition: stored.position,
+      })
       this.#hasKnocked = true
     } catch (error) {
       // The next read shows what has happened.

@@ -1,11 +1,13 @@
-/** Tells a record that nobody can open from one whose key this client lacks, so that an export gives the right advice. */
+/** Tells a record that nobody can open from one whose key this client lacks, so that an export gives the right advice, and a stream passes only the former. */
+import { errorCode } from '@cipherlog/core'
 import type { CommandHead } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import type { Registry } from '@cipherlog/registry'
+import { routingKeyOf, type Registry } from '@cipherlog/registry'
 import { findSecret } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { valueText } from '../verify/disclosure/disclosure-text.ts'
 import { describeRecord } from '../verify/export-lines.ts'
+import type { LogContext, StoredEntry } from './log-entry.ts'
 
 /** The last of them is the fault of a replica that serves no body. */
 const problemsOfReader = new Set(['ERR_KEY_MISSING', 'ERR_POLICY_READ', 'ERR_DECODE_BODY'])
@@ -31,6 +33,30 @@ export async function hasEveryKey(
     if ((await findSecret(keyring, registry.cluster, keyset, version)) === undefined) return false
   }
   return true
+}
+
+export function messageKeyOf(
+  { view, reader }: LogContext,
+  { client, stored: { head, bodies } }: StoredEntry,
+): Promise<Uint8Array> {
+  return view.logs.reading(
+    () => routingKeyOf(head.namespace, head.key),
+    (log) => reader.of(log).messageKey(client, head, bodies!.ciphertext!),
+  )
+}
+
+/** No rewrap reaches a damaged envelope. Once its key version is destroyed, it looks as if only this keyring lacked the key. */
+export async function opensForNobody(log: LogContext, keyring: Keyring, entry: StoredEntry): Promise<boolean> {
+  if (entry.problem !== 'ERR_KEY_MISSING') return isFaultOfWriter(entry.problem!)
+  if (!(await hasEveryKey(keyring, log.view.current.registry, entry.stored.head))) return false
+  try {
+    await messageKeyOf(log, entry)
+    // The envelope opens, so the missing key is the name key.
+    return false
+  } catch (error) {
+    if (errorCode(error) === 'ERR_KEY_MISSING') return true
+    throw error
+  }
 }
 
 /** A value that a namespace had at a time, and that a list of that time lacks. */

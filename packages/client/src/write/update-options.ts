@@ -2,7 +2,6 @@
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
-import type { Read } from '../read/reader.ts'
 import type { SubjectOptions } from '../values/subject.ts'
 
 /** Options of `update`. The new value keeps the subject and the expiry of the old one, unless they are given here. */
@@ -13,7 +12,16 @@ export interface UpdateOptions extends CallOptions, Omit<ExpiryOptions, 'expires
   readonly expiresAt?: Date | number | null | undefined
 }
 
-export const replacingOptionKinds: OptionKinds<Omit<UpdateOptions, keyof CallOptions>> = {
+/** The subject and the expiry of a write. Undefined leaves them to a stored value or a declaration, and null says that it has none. */
+export type SubjectAndExpiry = Omit<UpdateOptions, keyof CallOptions>
+
+/** The options of a write, which may also say with null that it has no subject, or does not expire. */
+export type OrNone<Options> = { readonly [Name in keyof Options]: Options[Name] | NoneFor<Name> }
+type NoneFor<Name> = Name extends 'subject' | 'expiresAt' ? null : never
+
+export const noSubjectOrExpiry = { subject: null, expiresAt: null } as const
+
+export const replacingOptionKinds: OptionKinds<SubjectAndExpiry> = {
   subject: ['string', 'null'],
   subjectId: ['string'],
   expiresIn: ['number', 'string'],
@@ -22,15 +30,15 @@ export const replacingOptionKinds: OptionKinds<Omit<UpdateOptions, keyof CallOpt
 
 export const updateOptionKinds: OptionKinds<UpdateOptions> = { ...callOptionKinds, ...replacingOptionKinds }
 
-/** The subject and the expiry of the write that replaces `read`. */
-export function subjectAndExpiryAfter(
-  read: Pick<Read, 'subjectId' | 'expiresAt'> | undefined,
-  { subject, subjectId, expiresIn, expiresAt }: UpdateOptions = {},
-): SubjectOptions & ExpiryOptions {
-  const keepsSubject = subject === undefined && subjectId === undefined
-  const keepsExpiry = expiresIn === undefined && expiresAt === undefined
-  return {
-    ...(keepsSubject ? { subjectId: read?.subjectId } : { subject: subject ?? undefined, subjectId }),
-    ...(keepsExpiry ? { expiresAt: read?.expiresAt } : { expiresIn, expiresAt: expiresAt ?? undefined }),
-  }
+export const givesSubject = ({ subject, subjectId }: SubjectAndExpiry): boolean =>
+  subject !== undefined || subjectId !== undefined
+
+export const givesExpiry = ({ expiresIn, expiresAt }: SubjectAndExpiry): boolean =>
+  expiresIn !== undefined || expiresAt !== undefined
+
+/** The given subject and expiry. Each one that is not given comes from `fallback`, such as the value that a write replaces. */
+export function subjectAndExpiryAfter(fallback: SubjectAndExpiry = {}, given: SubjectAndExpiry = {}): SubjectAndExpiry {
+  const { subject, subjectId } = givesSubject(given) ? given : fallback
+  const { expiresIn, expiresAt } = givesExpiry(given) ? given : fallback
+  return { subject, subjectId, expiresIn, expiresAt }
 }

@@ -6,3 +6,15 @@ export function hasErasablePartitions({ machine, application, ordered, suite }: 
   const isBuiltIn = (machine === 'kv' || machine === 'log') && application === undefined
   return isBuiltIn && ordered !== true && suite === suites.hpkeXwing
 }
+
+/** The namespaces of a cluster in which a partition can have records. */
+export function namespacesWithPartitions(registry: {
+  namespaces(): readonly NamespaceDefinition[]
+  indexesOf(name: string): { readonly companion: string } | undefined
+}): string[] {
+  return registry
+    .namespaces()
+    .filter((each) => hasErasablePartitions(each) && registry.indexesOf(each.name)?.companion !== each.name)
+    .map(({ name }) => name)
+    .sort()
+}

@@ -172,14 +172,8 @@ const areEmpty = (counts: readonly PartitionCount[]): boolean =>
 
 /** The replicas sign just the same if the user has forgotten a namespace. */
 async function showOtherNamespaces(output: Output, { view }: Cipherlog, named: readonly string[]): Promise<void> {
-  const { hasErasablePartitions } = await import('@cipherlog/registry')
-  const { registry } = view.current
-  const others = registry
-    .namespaces()
-    .filter(hasErasablePartitions)
-    .map(({ name }) => name)
-    .filter((name) => !named.includes(name) && registry.indexesOf(name)?.companion !== name)
-    .sort()
+  const { namespacesWithPartitions } = await import('@cipherlog/registry')
+  const others = namespacesWithPartitions(view.current.registry).filter((name) => !named.includes(name))
   if (others.length === 0) return
   const shown = others.slice(0, namespacesShownMax).join(', ')
   const rest = others.length > namespacesShownMax ? ` and ${others.length - namespacesShownMax} more` : ''

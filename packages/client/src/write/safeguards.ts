@@ -1,0 +1,137 @@
+/**
+ * Keeps the writes of a connection from forgetting a subject or an expiry (docs/coding/erasure.md). A schema declares them for a
+ * namespace. Without a declaration, the connection warns of a put that drops what it has read.
+ *
+ * Invariant: an option of the caller wins over a declaration, and so does null.
+ */
+import { BoundedCache, emitWarning, type Warning } from '@cipherlog/core'
+import type { NameScope } from '../keys/names.ts'
+import { checkedName, type Value } from '../model/content.ts'
+import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
+
+/** A record as it is about to be written. The name of an append is empty, and the value of a file is its `meta`. */
+export interface NewRecord {
+  readonly partition: string | undefined
+  readonly name: string
+  readonly value: Value | undefined
+}
+
+/** The part of a schema that a connection applies to one namespace. */
+export interface Declaration {
+  /** In a namespace of `files`, the defaults are those of each file, and not of the records that store it. */
+  readonly machine: string
+  readonly partitioned?: boolean | undefined
+  readonly subject?: ((record: NewRecord) => string | null) | undefined
+  readonly expiresIn?: number | string | undefined
+  /** Throws if the value must not be written there. @param replaced - the value that an update has read. */
+  check(partition: string | undefined, value: Value, replaced: Value | undefined): void
+}
+
+export type Declarations = ReadonlyMap<string, Declaration>
+
+interface Remembered {
+  readonly subjectId?: string | undefined
+  readonly expiresAt?: number | undefined
+}
+
+/** The names of recent reads take about this many bytes, which is enough for 10,000 short ones. */
+const [readsBytesMax, entryBytes] = [2 ** 22, 400]
+
+/** Ends the function of a subject that needs the value, which a deletion lacks. */
+const valueNeeded = new Error('A deletion has no value.')
+
+const keyOf = ({ namespace, partition = '' }: NameScope, name: string): string =>
+  `${namespace} ${partition.length} ${partition}${name}`
+
+export class Safeguards {
+  declarations: Declarations = new Map()
+  onWarning: (warning: Warning) => void = emitWarning
+  readonly #warned = new Set<string>()
+  /** Only the names whose value had a subject or an expiry. */
+  readonly #reads = new BoundedCache<string, Remembered>(readsBytesMax)
+
+  /** Warns once for each cause. By default the message stands for its cause. */
+  warn(
+    { code, message, cause = message }: Pick<Warning, 'code' | 'message'> & { readonly cause?: string },
+    onWarning = this.onWarning,
+  ): void {
+    if (this.#warned.has(cause)) return
+    this.#warned.add(cause)
+    onWarning({ code, severity: 'warning', message })
+  }
+
+  check({ namespace, partition }: NameScope, value: Value, replaced?: Value): void {
+    this.declarations.get(namespace)?.check(partition, value, replaced)
+  }
+
+  /** The options of a write, with the declared subject and expiry where they name none. */
+  withDefaults<Given extends SubjectAndExpiry>(
+    machine: 'kv' | 'log' | 'files',
+    { namespace, partition }: NameScope,
+    { name, value }: Omit<NewRecord, 'partition'>,
+    given: Given,
+  ): Given {
+    const declared = this.declarations.get(namespace)
+    if (declared?.machine !== machine) return given
+    const subject = givesSubject(given) ? undefined : declaredSubjectOf(namespace, declared, { partition, name, value })
+    return { ...given, ...subjectAndExpiryAfter({ subject, expiresIn: declared.expiresIn }, given) }
+  }
+
+  /** The declared subject of a name, unless it depends on the value. */
+  subjectOfName({ namespace, partition }: NameScope, name: string): string | undefined {
+    const declared = this.declarations.get(namespace)
+    if (declared?.machine !== 'kv') return undefined
+    try {
+      return declaredSubjectOf(namespace, declared, {
+        partition,
+        name,
+        get value(): never {
+          throw valueNeeded
+        },
+      })
+    } catch (error) {
+      if (error !== valueNeeded) throw error
+      return undefined
+    }
+  }
+
+  /** @param read - undefined if the name has no value any more. */
+  noteRead(scope: NameScope, name: string, { subjectId, expiresAt }: Remembered = {}): void {
+    if (subjectId !== undefined || expiresAt !== undefined) {
+      const key = keyOf(scope, name)
+      this.#reads.set(key, { subjectId, expiresAt }, entryBytes + key.length)
+    } else if (this.#reads.size > 0) this.#reads.delete(keyOf(scope, name))
+  }
+
+  /** Warns if a put would drop the subject or the expiry of a value that this connection has read. */
+  notePut(scope: NameScope, name: string, given: SubjectAndExpiry, clock: { now(): number }): void {
+    const read = this.#reads.size === 0 ? undefined : this.#reads.get(keyOf(scope, name))
+    if (read === undefined || (read.expiresAt ?? Infinity) <= clock.now()) return
+    const advise = (option: string): string =>
+      `Use update(), declare ${option} in the schema, or pass it again. If that is intended, pass`
+    if (read.subjectId !== undefined && !givesSubject(given))
+      this.warn({
+        code: 'subject-dropped',
+        message: `A put to ${scope.namespace} drops the subject of the value that it replaces, so eraseSubject() will miss the new one. ${advise('subject')} subject: null.`,
+      })
+    if (read.expiresAt !== undefined && !givesExpiry(given))
+      this.warn({
+        code: 'expiry-dropped',
+        message: `A put to ${scope.namespace} drops the expiry of the value that it replaces, so the new one stays for ever. ${advise('expiresIn')} expiresAt: null.`,
+      })
+    this.noteRead(scope, name, {
+      subjectId: given.subject === null ? given.subjectId : read.subjectId,
+      expiresAt: given.expiresAt === null ? undefined : read.expiresAt,
+    })
+  }
+}
+
+/** @throws TypeError, RangeError unless the function returns a subject or null. Undefined would be a field that the record lacks. */
+export function declaredSubjectOf(
+  namespace: string,
+  { subject }: Pick<Declaration, 'subject'>,
+  record: NewRecord,
+): string | undefined {
+  const text = subject === undefined ? null : subject(record)
+  return text === null ? undefined : checkedName(text, `the subject that the schema gives a record of ${namespace}`)
+}
