@@ -109,3 +109,7 @@ export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): 
   })
   return log as App<S>
 }
+
+/** A handle that may lack a partition, also if the connection is bound to a schema that demands one. */
+export const plainKv = (log: Cipherlog, namespace: string, partition?: string): Kv =>
+  Cipherlog.prototype.kv.call(log, namespace, { partition }) as Kv

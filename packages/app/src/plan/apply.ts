@@ -9,9 +9,11 @@ import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError, emitWarning } from '@cipherlog/core'
 import { requestedEventsMax } from '@cipherlog/format/signing-request'
-import { checkSchema } from '../schema/define-schema.ts'
+import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
+import { indexFieldWarnings } from '../schema/index-fields.ts'
 import type { Schema } from '../schema/types.ts'
-import { findNewerRegistry, planTasks, type PlanOptions } from './plan.ts'
+import { dataError, obstaclesOf } from './phases.ts'
+import { findNewerRegistry, planOptionKinds, planPhase, planTasks, type PlanOptions } from './plan.ts'
 import { listOf, stepOf, type Plan, type Step, type Task } from './step.ts'
 
 export interface ApplyOptions extends PlanOptions, OperatorOptions {
@@ -21,7 +23,6 @@ export interface ApplyOptions extends PlanOptions, OperatorOptions {
   readonly draft?: boolean | undefined
   /** Called before each step. */
   readonly onStep?: ((step: Step) => void) | undefined
-  readonly signal?: AbortSignal | undefined
 }
 
 /** The result of {@link applySchema}. `steps` has those that were taken or drafted. */
@@ -34,28 +35,32 @@ export interface AppliedSchema extends Plan {
 }
 
 const applyOptionKinds: OptionKinds<ApplyOptions> = {
-  keyrings: ['object'],
+  ...planOptionKinds,
   signers: ['Array'],
   onWarning: ['function'],
   allowDestructive: ['boolean', 'Array'],
   draft: ['boolean'],
   onStep: ['function'],
-  signal: ['object'],
 }
 
 /**
  * Brings a cluster in line with a schema. Whatever the schema does not declare stays. If the call ends early, repeat it.
  * @param log - a connection with an operator's keyring, which gets the keys of new namespaces. Back that keyring up.
- * @throws CipherlogError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed; otherwise
- *   as the calls of `Operator`.
+ * @throws CipherlogError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed.
+ * @throws CipherlogError `ERR_SCHEMA_DATA` in a phase, before any removal; `ERR_SCHEMA_MISSING` at the end of the phase `before`,
+ *   while a declared reader cannot open older data; otherwise as the calls of `Operator`.
  */
 export async function applySchema(log: Cipherlog, schema: Schema, options: ApplyOptions = {}): Promise<AppliedSchema> {
   checkOptions('applySchema', options, applyOptionKinds)
-  const { signers, signal, draft = false, onWarning = emitUnlessInfo } = options
+  const { phase, allowDestructive = false, signers, signal, draft = false, onWarning = emitUnlessInfo } = options
+  if (phase === 'before' && allowDestructive !== false)
+    throw new TypeError('the phase before takes no destructive step; leave out allowDestructive')
   const checked = checkSchema(schema)
-  await findNewerRegistry(log)
-  const { steps, undeclared } = await planTasks(log, checked, options)
-  requireApplicable(steps, options.allowDestructive)
+  const { steps, undeclared, ofPhase } = await planPhase(log, checked, options)
+  const obstacles = obstaclesOf(phase, ofPhase.data)
+  if (obstacles.length > 0)
+    throw dataError('The stored data does not fit the schema, so nothing was changed', obstacles)
+  requireApplicable(steps, allowDestructive, phase === 'after' ? ' --after' : '')
 
   const warnings: Warning[] = []
   const warn = (warning: Warning): void => {
@@ -64,6 +69,8 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     warnings.push(warning)
     onWarning(warning)
   }
+  for (const warning of indexFieldWarnings(checked)) warn(warning)
+  for (const { kind, message } of ofPhase.data?.warnings ?? []) warn({ code: kind, severity: 'warning', message })
   for (const { warning } of steps) if (warning !== undefined) warn(warning)
   const { Operator } = await import('@cipherlog/client/operator')
   const operator = new Operator(log, { signers, onWarning: warn })
@@ -71,20 +78,46 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     Operator.asOneCall(outer, 'The keyring', async (each) => {
       for (const task of tasks) {
         options.onStep?.(stepOf(task))
-        await task.run!(each, { signal })
+        await task.run!(each, { signal }, warn)
       }
     })
   const due = steps.filter(({ run }) => run !== undefined)
-  const drafted = draft ? draftable(due) : []
-  const taken = drafted.length > 0 ? drafted : due
+  const taken: Task[] = []
   let request: string | undefined
-  if (drafted.length > 0) request = await operator.draft((each) => take(drafted, each), { signal })
-  else {
-    await take(due, operator)
+  for (const stage of draft ? stagesOf(due) : [due]) {
+    const drafted = draft ? draftable(stage) : []
+    if (drafted.length > 0) request = await operator.draft((each) => take(drafted, each), { signal })
+    else await take(stage, operator)
+    taken.push(...(drafted.length > 0 ? drafted : stage))
+    if (request !== undefined) break
+  }
+  if (request === undefined) {
     for (const warning of (await operator.checkAccess({ signal })).warnings) warn(warning)
+    if (phase === 'before') await requireOlderData(log, checked, options)
   }
   const left = steps.filter((step) => !taken.includes(step))
-  return { steps: taken.map(stepOf), left: left.map(stepOf), undeclared, request, warnings }
+  return { steps: taken.map(stepOf), left: left.map(stepOf), undeclared, ...ofPhase, request, warnings }
+}
+
+/** The new version would start, and fail at its first list, view or lookup there. */
+async function requireOlderData(log: Cipherlog, schema: CheckedSchema, options: PlanOptions): Promise<void> {
+  await findNewerRegistry(log)
+  const closed = (await planTasks(log, schema, options)).steps.filter(({ action }) => action === 'give-older-keys')
+  if (closed.length === 0) return
+  const message = `The additions are made, but do not deploy yet:${listOf(closed)}\nAfterwards run this again.`
+  throw new CipherlogError('ERR_SCHEMA_MISSING', message, { details: { steps: closed.map(stepOf) } })
+}
+
+/** A signing request must not carry a step past a backfill, nor a removal past the build of an index. */
+function stagesOf(due: readonly Task[]): Task[][] {
+  const stages: Task[][] = [[]]
+  for (const [i, task] of due.entries()) {
+    const before = due[i - 1]
+    const isBesideBackfill = task.action === 'backfill' || before?.action === 'backfill'
+    if (isBesideBackfill || (task.removal !== undefined && before?.indexed !== undefined)) stages.push([])
+    stages.at(-1)!.push(task)
+  }
+  return stages
 }
 
 export function emitUnlessInfo(warning: Warning): void {
@@ -101,16 +134,18 @@ function draftable(due: readonly Task[]): Task[] {
   return ready.filter(({ eventsMax = 1 }, i) => (events += eventsMax) <= requestedEventsMax || i === 0)
 }
 
-function requireApplicable(steps: readonly Task[], consent: ApplyOptions['allowDestructive'] = false): void {
+function requireApplicable(steps: readonly Task[], consent: boolean | readonly Step[], flag: string): void {
   const impossible = steps.filter(({ risk }) => risk === 'impossible')
   if (impossible.length > 0) {
     const message = `The cluster cannot have this schema, so nothing was changed:${listOf(impossible)}\nResolve that, or change the schema.`
     throw new CipherlogError('ERR_SCHEMA_CONFLICT', message, { details: { steps: impossible.map(stepOf) } })
   }
-  const isAllowed = ({ message }: Step) =>
-    typeof consent === 'boolean' ? consent : consent.some((each) => each.message === message)
+  // The count of a backfill changes while the service writes.
+  const nameOf = ({ action, target, message }: Step) => (action === 'backfill' ? `${action} ${target}` : message)
+  const isAllowed = (step: Step) =>
+    typeof consent === 'boolean' ? consent : consent.some((each) => nameOf(each) === nameOf(step))
   const refused = steps.filter((step) => step.risk === 'destructive' && !isAllowed(step))
   if (refused.length === 0) return
-  const message = `The schema has steps that need consent, so nothing was changed:${listOf(refused)}\nTo take them, run \`cipherlog apply FILE --yes\` with a file that exports the schema (\`allowDestructive\` of \`applySchema\`).`
+  const message = `The schema has steps that need consent, so nothing was changed:${listOf(refused)}\nTo take them, run \`cipherlog apply FILE${flag} --yes\` with a file that exports the schema (\`allowDestructive\` of \`applySchema\`).`
   throw new CipherlogError('ERR_SCHEMA_CONSENT', message, { details: { steps: refused.map(stepOf) } })
 }

@@ -34,7 +34,7 @@ export async function planClient(log: Cipherlog, wanted: Wanted): Promise<Task[]
     return [impossible('set-grants', target, error)]
   }
   if (client === undefined) return [planAddition(log, wanted, change)]
-  const steps = planGrants(client, wanted, change)
+  const steps = planGrants(log, client, wanted, change)
   const older = { action: 'give-older-keys', target } as const
   if (keyring === undefined) {
     for (const { message, namespaces } of await change.closedData()) {
@@ -98,35 +98,39 @@ function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change
   }
 }
 
-function planGrants(client: ClientEntry, { label, grants }: Wanted, change: KeyChange): Task[] {
-  const lost = beyond(client.grants, grants)
+function planGrants(log: Cipherlog, client: ClientEntry, { label, grants }: Wanted, change: KeyChange): Task[] {
   const taken = change.surplus.flatMap(({ namespaces }) => namespaces)
-  const changes = [
-    sentence('It gets', beyond(grants, client.grants)),
-    sentence('It loses', lost),
-    sentence('It gets the keys of', change.opened),
-    sentence('It can no longer decrypt new values of', taken),
-    sharedKeysOf(change),
-  ].join('')
-  if (changes === '') return []
-  const [takeKeys, force] = [lost.length + taken.length > 0, change.openedBeyond.length > 0]
-  const run: Task['run'] = async (operator, { signal }) => {
-    // A deployment job may throw its copy of the keyring away.
-    const options = { read: readsAny(grants), takeKeys, force, recoverable: true, signal }
-    const { lacking } = await operator.setGrants(client.id, grants, options)
-    if (lacking.length > 0)
-      throw unfinished(`${label} has its new grants, but keeps a key that this keyring cannot take away.`)
-  }
-  return [
-    {
+  const gets = (all: readonly Grant[]) => sentence('It gets', beyond(all, client.grants))
+  const getsKeys = sentence('It gets the keys of', change.opened)
+  const loses = sentence('It loses', beyond(client.grants, grants))
+  const losesKeys = sentence('It can no longer decrypt new values of', taken)
+  const force = change.openedBeyond.length > 0
+  const taskOf = (changes: readonly string[], takeKeys: boolean, add = false): Task | undefined => {
+    if (changes.join('') === '') return undefined
+    return {
       action: 'set-grants',
       target: label,
       risk: takeKeys || force ? 'destructive' : 'safe',
-      message: `Change the client ${label}.${changes}`,
+      message: `Change the client ${label}.${changes.join('')}`,
       eventsMax: 1 + 2 * (change.opened.length + change.surplus.length),
-      run,
-    },
-  ]
+      run: async (operator, { signal }) => {
+        // A deployment job may throw its copy of the keyring away.
+        const options = { add, read: readsAny(grants), takeKeys, force, recoverable: true, signal }
+        const { lacking } = await operator.setGrants(client.id, grants, options)
+        if (takeKeys && lacking.length > 0)
+          throw unfinished(`${label} has its new grants, but keeps a key that this keyring cannot take away.`)
+      },
+    }
+  }
+  const removes = loses + losesKeys !== ''
+  const whole = taskOf([gets(grants), loses, getsKeys, losesKeys, sharedKeysOf(change)], removes)
+  if (whole === undefined || !removes) return whole === undefined ? [] : [whole]
+  const joined = new KeyChange(log, { client: client.id, named: grants, add: true, read: false }).grants
+  const adding = taskOf([gets(joined), getsKeys, sharedKeysOf(change)], false, true)
+  const removing = taskOf([sentence('It gets', beyond(grants, joined)), loses, losesKeys], true)!
+  const endsReading = (name: string) =>
+    allows(client.grants, name, 'read', logTimeOf(log)) && !allows(grants, name, 'read')
+  return [{ ...whole, removal: { parts: [adding, { ...removing, removal: {} }], endsReading } }]
 }
 
 const unfinished = (what: string): CipherlogError =>

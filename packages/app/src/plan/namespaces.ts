@@ -6,6 +6,7 @@ import { minutesWarning } from '@cipherlog/common/retention'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
 import { indexesSince } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
+import { allows } from '../schema/rights.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
 
 const importAccess = () => import('@cipherlog/client/access')
@@ -29,6 +30,7 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
       message: `Change the retention of ${target} from ${retentionText(before)} to ${retentionText(after)}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
       warning: minutesWarning(target, declared.machine, keep),
       run: (operator, options) => operator.setRetention(target, after, options),
+      ...(isShorter && { removal: {} }),
     })
   } catch (error) {
     plan.steps.push(impossible(existing ? 'change-namespace' : 'create-namespace', target, error))
@@ -106,9 +108,9 @@ export async function planIndexes(
         run: (operator, options) => operator.dropIndex(namespace, name, options),
       })
     }
-    // The declared writers are readers by then.
+    // A declared client reads by then if the schema lets it. Otherwise it loses its right to write only after the index is built.
     const lockedOut = (isDefined ? [] : (await importAccess()).lockedOutByIndex(log, namespace))
-      .filter(({ label = '' }) => !schema.clients.has(label))
+      .filter(({ label = '' }) => !allows(schema.clients.get(label) ?? [], namespace, 'read'))
       .map(({ id, label }) => label ?? toHex(id))
     const lockOutWriters = lockedOut.length > 0
     const hindered = isDefined ? [] : plan.steps.filter(({ writesUnopened }) => writesUnopened?.includes(namespace))

@@ -2,13 +2,16 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { findSecret } from '@cipherlog/client/schema'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import type { Grant } from '@cipherlog/format'
+import { suites, type Grant } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
 import type { Binding } from '../handle.ts'
 import type { CheckedSchema } from '../schema/define-schema.ts'
 import { allows, writeOperations } from '../schema/rights.ts'
 import { planIndexes, planNamespace } from './namespaces.ts'
 import { findNewerRegistry } from './plan.ts'
 import { listOf, stepOf, type Step, type Tasks } from './step.ts'
+
+const sampleMsMax = 3_000
 
 /** @throws CipherlogError `ERR_SCHEMA_MISSING`, which names all that is lacking. */
 export async function requireNeeds(log: Cipherlog, { schema, grants, warn }: Binding): Promise<void> {
@@ -30,11 +33,43 @@ export async function requireNeeds(log: Cipherlog, { schema, grants, warn }: Bin
       severity: 'warning',
       message: `\`cipherlog apply\` has a step left: ${step.message}${cautionFor([step])}`,
     })
+  for (const name of schema.namespaces.keys()) {
+    if (!allows(grants, name, 'read', log.clock.now()) || !(await lacksOlderValues(log, name))) continue
+    warn({
+      code: 'older-data-closed',
+      severity: 'warning',
+      message: `This client cannot open the older values of ${name}, so lists, views and lookups there fail. Have an operator run \`cipherlog keys rewrap ${name}\`, or issue the secret of a new client.`,
+    })
+  }
+}
+
+/** Looks at a sample of the content keys, because a start must not wait for a scan. */
+async function lacksOlderValues(log: Cipherlog, namespace: string): Promise<boolean> {
+  const { registry } = log.view.current
+  const keyset = registry.keyset(registry.namespace(namespace)?.keyset ?? new Uint8Array(16))
+  if (keyset?.suite !== suites.hpkeXwing) return false
+  const lacking: number[] = []
+  for (const version of keyset.versions.values()) {
+    const isOlder = version.keyEpoch < keyset.current.keyEpoch && version.activatedBy !== undefined
+    if (isOlder && (version.end ?? keyEnds.decryptOnly) === keyEnds.decryptOnly)
+      if ((await findSecret(log.keyring, log.cluster, keyset, version)) === undefined) lacking.push(version.keyEpoch)
+  }
+  if (lacking.length === 0) return false
+  const { hasEnvelopesOnlyUnder, withDeadline } = await import('@cipherlog/client/stored-data')
+  try {
+    return await withDeadline(log.clock, { timeoutMs: sampleMsMax }, () =>
+      hasEnvelopesOnlyUnder(log, keyset.id, lacking, 1),
+    )
+  } catch (error) {
+    // A service must start while a group is down. Its reads report a missing key themselves.
+    if (error instanceof CipherlogError) return false
+    throw error
+  }
 }
 
 /** A program cannot tell whether its schema is newer or older than the one that was applied. */
 function cautionFor(steps: readonly Step[]): string {
-  return steps.some(({ risk }) => risk === 'destructive' || risk === 'impossible')
+  return steps.some(({ action, risk }) => risk === 'destructive' || risk === 'impossible' || action === 'set-grants')
     ? ' If the cluster has the schema of a newer deployment, do not apply this older one.'
     : ''
 }

@@ -4,16 +4,38 @@
  * Invariant: a plan follows from the log and the given keyrings alone, so the plan after an interruption has what is left.
  */
 import type { Cipherlog, Keyring } from '@cipherlog/client'
-import { checkArgument, checkOptions } from '@cipherlog/client/schema'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { toHex } from '@cipherlog/core'
+import type { DataOptions, DataReport } from '../data/check-data.ts'
 import { checkSchema, grantsOfClient, type CheckedSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
 import { planIndexes, planNamespace } from './namespaces.ts'
+import { arrange, type Phase } from './phases.ts'
 import { stepOf, type Plan, type Tasks } from './step.ts'
 
-export interface PlanOptions {
+export interface PlanOptions extends Pick<DataOptions, 'onProgress'> {
   /** The keyrings of declared clients. A new client is added only if it has one here, which may be empty, and which gets its keys. */
   readonly keyrings?: Readonly<Record<string, Keyring>> | undefined
+  /**
+   * The part of a deployment. `before` only adds, so that both versions can run. `after` runs the backfills, and removes what only
+   * the old version needs. Each first checks the stored values. Default: all steps but the backfills, without a check.
+   */
+  readonly phase?: Phase | undefined
+  /** In a phase: false leaves out the check and the backfills. The `data` of a plan saves a second check. */
+  readonly data?: false | DataReport | undefined
+  readonly signal?: AbortSignal | undefined
+}
+
+export const planOptionKinds: OptionKinds<PlanOptions> = {
+  keyrings: ['object'],
+  phase: ['string'],
+  data: ['boolean', 'object'],
+  onProgress: ['function'],
+  signal: ['object'],
+}
+
+export interface PhaseTasks extends Tasks {
+  readonly ofPhase: Pick<Plan, 'later' | 'data'>
 }
 
 /**
@@ -21,11 +43,34 @@ export interface PlanOptions {
  * @param log - its client must be able to read the declared namespaces that have indexes.
  */
 export async function planSchema(log: Cipherlog, schema: Schema, options: PlanOptions = {}): Promise<Plan> {
-  checkOptions('planSchema', options, { keyrings: ['object'] })
-  const checked = checkSchema(schema)
+  checkOptions('planSchema', options, planOptionKinds)
+  const { steps, undeclared, ofPhase } = await planPhase(log, checkSchema(schema), options)
+  return { steps: steps.map(stepOf), undeclared, ...ofPhase }
+}
+
+/** Plans on the newest registry, and puts the steps in their order. */
+export async function planPhase(log: Cipherlog, schema: CheckedSchema, options: PlanOptions): Promise<PhaseTasks> {
+  const { phase, data: given, onProgress, signal } = options
+  if (phase !== undefined && phase !== 'before' && phase !== 'after')
+    throw new RangeError('phase must be before or after')
+  if (given !== undefined && phase === undefined) throw new TypeError('data applies only to a phase; pass phase too')
+  if (given !== undefined && given !== false && !Array.isArray(given.problems))
+    throw new TypeError('data must be false, or the data of a plan')
   await findNewerRegistry(log)
-  const { steps, undeclared } = await planTasks(log, checked, options)
-  return { steps: steps.map(stepOf), undeclared }
+  let data = given || undefined
+  if (phase !== undefined && given === undefined) {
+    const { checkNamespaces } = await import('../data/check-data.ts')
+    // Nobody can correct an appended record, so no log can stop a deployment.
+    const values = [...schema.namespaces.values()].filter(({ machine }) => machine === 'kv')
+    data = await checkNamespaces(log, values, { onProgress, signal })
+  }
+  const { steps: tasks, undeclared } = await planTasks(log, schema, options)
+  const { steps, later } = arrange(tasks, { log, schema, phase, data, onProgress })
+  return {
+    steps,
+    undeclared,
+    ofPhase: { ...(phase === 'before' && { later: later.map(stepOf) }), ...(data && { data }) },
+  }
 }
 
 /** Asks every replica, because one may not have published the last key events yet. @returns whether there were any. */

@@ -2,6 +2,7 @@
 import type { CallOptions, Warning } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, RefusedError } from '@cipherlog/core'
+import type { DataReport } from '../data/check-data.ts'
 
 /** One difference between a schema and a cluster. */
 export interface Step {
@@ -14,6 +15,7 @@ export interface Step {
     | 'add-client'
     | 'set-grants'
     | 'give-older-keys'
+    | 'backfill'
   /** A namespace, a client, or `NAMESPACE:INDEX`. */
   readonly target: string
   /**
@@ -32,11 +34,15 @@ export interface Plan {
     readonly kind: 'namespace' | 'retention' | 'index' | 'client'
     readonly target: string
   }[]
+  /** In the phase `before`: the steps that wait for the phase `after`. */
+  readonly later?: readonly Step[]
+  /** In a phase: the check of the stored values. If it has problems, no step is taken. */
+  readonly data?: DataReport
 }
 
 export interface Task extends Step {
   /** Absent if the step is impossible or manual. */
-  readonly run?: (operator: Operator, options: CallOptions) => Promise<unknown>
+  readonly run?: (operator: Operator, options: CallOptions, warn: (warning: Warning) => void) => Promise<unknown>
   /** It is given before the first step is taken. */
   readonly warning?: Warning | undefined
   /** The most key events that it adds to a signing request. Default: 1. */
@@ -45,6 +51,15 @@ export interface Task extends Step {
   readonly indexed?: string
   /** The namespaces in which its client writes, and cannot open the older records. */
   readonly writesUnopened?: readonly string[]
+  /** Present if the step takes something away that the previous version may need. */
+  readonly removal?: Removal
+}
+
+export interface Removal {
+  /** The same step in two parts: the one that only adds, if there is one, and the one that only takes away. */
+  readonly parts?: readonly [adding: Task | undefined, removing: Task]
+  /** Whether the client may read a namespace now, and may not afterwards. */
+  readonly endsReading?: (namespace: string) => boolean
 }
 
 export interface Tasks {

@@ -20,6 +20,9 @@ interface Issue {
 
 const namedIssuesMax = 10
 
+export const pathText = (path: Issue['path']): string =>
+  `value${path.map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`)).join('')}`
+
 /** A value fails the validator or the columns of its namespace (`ERR_SCHEMA_VALUE`). It was not sent. */
 export class InvalidValueError extends CipherlogError {
   override readonly name = 'InvalidValueError'
@@ -36,10 +39,7 @@ export class InvalidValueError extends CipherlogError {
     mayQuote: boolean,
     shown = (key: PropertyKey): PropertyKey => (mayQuote ? '*' : key),
   ) {
-    const describe = ({ path, message }: Issue): string => {
-      const steps = path.map(shown).map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`))
-      return `value${steps.join('')} (${message})`
-    }
+    const describe = ({ path, message }: Issue): string => `${pathText(path.map(shown))} (${message})`
     const wrong = mayQuote
       ? 'the fields that the property issues of this error names'
       : issues.slice(0, namedIssuesMax).map(describe).join(', ') || 'it'

@@ -56,9 +56,7 @@ export class FieldIndex {
 
   /** One token for each combination of the record's values. Undefined if they are more than {@link tokensMax}. */
   tokensOf({ partition }: Pick<NameScope, 'partition'>, record: Value): string[] | undefined {
-    const { fields, ignoreCase } = this.definition
-    const rows = rowsOf(record, fields, (value) => textOf(value, ignoreCase ? foldedForToken : undefined))
-    return rows?.map((texts) => this.#hash(labels.indexToken, partition, texts))
+    return indexedRowsOf(this.definition, record)?.map((texts) => this.#hash(labels.indexToken, partition, texts))
   }
 
   /** Whether a record has the values of a lookup. Equal tokens do not show that, because they take `ı` for `i`. */
@@ -104,6 +102,14 @@ export class FieldIndex {
     const input = encode(indexHashInput, [partition ?? '', texts])
     return toHex(labelledMac(this.definition.key, label, input).subarray(0, 16))
   }
+}
+
+/** The combinations of values that an index has, or would have, for a record. Undefined if they are more than {@link tokensMax}. */
+export function indexedRowsOf(
+  { fields, ignoreCase }: { readonly fields: readonly string[]; readonly ignoreCase?: boolean | undefined },
+  record: Value,
+): string[][] | undefined {
+  return rowsOf(record, fields, (value) => textOf(value, ignoreCase ? foldedForToken : undefined))
 }
 
 const listOf = (wanted: LookupValue): readonly unknown[] => (Array.isArray(wanted) ? wanted : [wanted])

@@ -95,8 +95,9 @@ export function encodeContent(
 }
 
 /** Whether two values are stored alike, so the order of fields does not count. @throws as {@link encodeContent}. */
-export const isSameValue = (a: Value, b: Value): boolean =>
-  equalBytes(encodeContent('', a, tagsSince), encodeContent('', b, tagsSince))
+export const isSameValue = (a: Value, b: Value): boolean => equalBytes(encodedAlone(a), encodedAlone(b))
+
+export const encodedAlone = (value: Value): Uint8Array => encodeContent('', value, tagsSince)
 
 /** Contents up to this size share one array, because allocating an array for each costs more than encoding it. */
 const pieceBytesMax = 4096

@@ -225,6 +225,12 @@ export class IndexAdmin {
     if (index.isReady) return { ...nothing, records: index.scan!.records, indexed: index.scan!.indexed, wasReady: true }
     const { indexes: _counts, ...report } = await this.#scan(definitions, [index], true, index.scan)
     const { duplicates } = report
+    if (report.records > 0 && report.indexed === 0)
+      this.#events.warn({
+        code: 'index-empty',
+        severity: 'warning',
+        message: `No record has a value in ${index.definition.fields.join(' and ')}, so the index ${name} of ${this.#namespace} is empty. Check the spelling and the letter case.`,
+      })
     if (duplicates.length === 0) return report
     const [first, second] = duplicates[0]!.names.map((each) => JSON.stringify(each))
     throw new CipherlogError(

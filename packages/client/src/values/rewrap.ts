@@ -139,11 +139,15 @@ export async function envelopesUnder(
   })
 }
 
-/** Whether a content key is encrypted for none but these versions of its keyset, even by a rewrap that is not confirmed. */
+/**
+ * Whether a content key is encrypted for none but these versions of its keyset, even by a rewrap that is not confirmed.
+ * @param pagesMax - of each log, for a caller that is content with a sample.
+ */
 export async function hasEnvelopesOnlyUnder(
   { view }: Pick<Cipherlog, 'view'>,
   keyset: Uint8Array,
   keyEpochs: readonly number[],
+  pagesMax = Infinity,
 ): Promise<boolean> {
   const { registry } = await view.refresh()
   const namespace = registry.namespaces().find((each) => equalBytes(each.keyset, keyset))
@@ -154,7 +158,11 @@ export async function hasEnvelopesOnlyUnder(
     copies.some(({ wraps }) => isOnlyUnder(wraps)) && (offered === undefined || isOnlyUnder(offered.wraps))
   return view.logs.unlessEnded(async () => {
     for (const log of await view.logs.newestOf()) {
-      for await (const page of envelopePages(log, namespace.name)) if (page.some(isClosed)) return true
+      let pages = 0
+      for await (const page of envelopePages(log, namespace.name)) {
+        if (page.some(isClosed)) return true
+        if (++pages === pagesMax) break
+      }
     }
     return false
   })

@@ -41,9 +41,6 @@ export function addIndexes(program: CliCommand): void {
           `The index ${index} of ${namespace} is ready already, so nothing was changed.`,
         )
       }
-      if (report.records > 0 && report.indexed === 0) {
-        context.output.warn(`No record has a value in ${fields.join(' and ')}. Check the spelling and the letter case.`)
-      }
       const text = `The index ${index} of ${namespace} is ready: ${report.indexed} of ${counted(report.records, 'record')} have its fields.`
       context.output.result({ namespace, index, ...report }, text)
     })

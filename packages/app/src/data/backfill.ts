@@ -1,0 +1,133 @@
+/**
+ * Rewrites the records of a namespace in their new form, while others write (docs/reference/deployments.md).
+ *
+ * Invariant: each rewrite is an `update`, which reads again and writes under a condition. So it loses no other write, and brings no
+ * erased record back. No progress is stored, because the records show what is left.
+ */
+import type { Cipherlog, Listed, Value } from '@cipherlog/client'
+import { checkArgument, checkOptions } from '@cipherlog/client/schema'
+import { encodedAlone, isProblemOfValue, Kv, withDeadline } from '@cipherlog/client/stored-data'
+import { errorCode } from '@cipherlog/core'
+import { plainKv } from '../handle.ts'
+import { declarationsOf } from '../schema/declarations.ts'
+import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
+import type { Schema } from '../schema/types.ts'
+import { dataOptionKinds, recordsPerProgress, type DataOptions } from './check-data.ts'
+import { Findings, type DataFindings } from './findings.ts'
+import { BackfillFault, newFormOf } from './new-form.ts'
+
+/** The result of {@link backfill}. Each record of `problems` still has its old form. */
+export interface BackfillReport extends DataFindings {
+  readonly records: number
+  readonly rewritten: number
+}
+
+/** The rewrites that are under way at one time. They fill a few bundles. */
+const [rewritesMax, rewriteBytesMax] = [1024, 32 * 2 ** 20]
+
+/** The errors that are about one record, beside those of its function and its value. */
+const codesOfRecord = new Set([
+  'ERR_NOT_UNIQUE',
+  'ERR_SCHEMA_VALUE',
+  'ERR_REJECTED_CHANGED',
+  'ERR_TRANSACTION_CONFLICT',
+  'ERR_RULE_BROKEN',
+  'ERR_RULE_ERASED',
+])
+
+/**
+ * Writes the result of a namespace's `backfill` to every record that it changes. Each keeps its subject and its expiry. Run it once
+ * the old version has stopped. If the call ends early, repeat it.
+ * @param log - a connection that can read and write the namespace. Consumers see each rewrite as a put of its client.
+ * @throws RangeError if the namespace declares no backfill; otherwise as `list` and `update`. A refused record is only reported.
+ */
+export async function backfill(
+  log: Cipherlog,
+  schema: Schema,
+  namespace: string,
+  options: DataOptions = {},
+): Promise<BackfillReport> {
+  checkArgument('the namespace', namespace, 'string')
+  checkOptions('backfill', options, dataOptionKinds)
+  const checked = checkSchema(schema)
+  if (checked.namespaces.get(namespace)?.backfill === undefined)
+    throw new RangeError(`the schema declares no backfill for ${namespace}`)
+  return withDeadline(log.clock, options, (deadline) =>
+    rewriteAll(log, checked, namespace, { signal: deadline?.signal, onProgress: options.onProgress }),
+  )
+}
+
+export async function rewriteAll(
+  log: Cipherlog,
+  schema: CheckedSchema,
+  namespace: string,
+  { signal, onProgress }: Omit<DataOptions, 'timeoutMs'>,
+): Promise<BackfillReport> {
+  const fill = schema.namespaces.get(namespace)!.backfill!
+  // The fields that the validator strips are already stored, so they are no news.
+  const declarations = declarationsOf(schema, () => undefined)
+  const findings = new Findings(namespace)
+  const report = { records: 0, rewritten: 0 }
+  const noteRefusal = (error: unknown, position: string): void => {
+    if (error instanceof BackfillFault) findings.note('backfill-fails', error.message, position)
+    else if (isOfRecord(error)) findings.note('write-refused', errorCode(error) ?? (error as Error).name, position)
+    else throw error
+  }
+  const rewrite = async ({ name, partition, position }: Pick<Listed, 'name' | 'partition' | 'position'>) => {
+    let wasSent = false
+    const change = (value: Value | undefined): Value | undefined => {
+      if (value === undefined && wasSent) findings.note('gone-during-rewrite', '', position)
+      const next = value === undefined ? undefined : newFormOf(fill, value)
+      wasSent ||= next !== undefined
+      return next
+    }
+    try {
+      const kv = Kv.declare(plainKv(log, namespace, partition), declarations)
+      if ((await kv.update(name, change, { signal })) !== undefined) report.rewritten++
+    } catch (error) {
+      noteRefusal(error, position)
+    }
+  }
+
+  const records = plainKv(log, namespace).list({
+    allPartitions: true,
+    confirmed: true,
+    onProblem: ({ position, error }) => findings.note('unreadable', error.code, position),
+    signal,
+  })
+  const running: { readonly done: Promise<void>; readonly bytes: number }[] = []
+  let runningBytes = 0
+  try {
+    for await (const record of records) {
+      if (++report.records % recordsPerProgress === 0)
+        onProgress?.({ work: 'backfill', namespace, records: report.records })
+      let next: Value | undefined
+      try {
+        next = newFormOf(fill, record.value)
+      } catch (error) {
+        noteRefusal(error, record.position)
+      }
+      if (next === undefined) continue
+      const [done, bytes] = [rewrite(record), encodedAlone(next).length + encodedAlone(record.value).length]
+      // The loop throws the error when its turn comes.
+      done.catch(() => undefined)
+      running.push({ done, bytes })
+      runningBytes += bytes
+      while (running.length >= rewritesMax || runningBytes > rewriteBytesMax) {
+        await running[0]!.done
+        runningBytes -= running.shift()!.bytes
+      }
+    }
+    await Promise.all(running.map(({ done }) => done))
+  } finally {
+    // No write of this call may begin after it has ended.
+    await Promise.allSettled(running.map(({ done }) => done))
+  }
+  onProgress?.({ work: 'backfill', namespace, records: report.records })
+  return { ...report, ...findings.split() }
+}
+
+function isOfRecord(error: unknown): boolean {
+  if (error instanceof TypeError || error instanceof RangeError || isProblemOfValue(error)) return true
+  return codesOfRecord.has(errorCode(error) ?? '')
+}

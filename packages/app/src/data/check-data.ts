@@ -1,0 +1,150 @@
+/** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
+import type { CallOptions, Cipherlog, Value } from '@cipherlog/client'
+import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
+import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
+import { errorCode } from '@cipherlog/core'
+import { plainKv } from '../handle.ts'
+import { findNewerRegistry } from '../plan/plan.ts'
+import { checkSchema, type CheckedNamespace } from '../schema/define-schema.ts'
+import type { Schema } from '../schema/types.ts'
+import type { DataFindings } from './findings.ts'
+import { NamespaceCheck } from './namespace-check.ts'
+
+/** The progress of a check or a backfill. */
+export interface DataProgress {
+  readonly work: 'check' | 'backfill'
+  readonly namespace: string
+  /** The records that have been read so far. */
+  readonly records: number
+}
+
+/** Options of `checkData` and `backfill`. `timeoutMs` limits the whole call. */
+export interface DataOptions extends CallOptions {
+  readonly onProgress?: ((progress: DataProgress) => void) | undefined
+}
+
+/** The result of {@link checkData}. The data fits the schema if `problems` is empty. */
+export interface DataReport extends DataFindings {
+  /** The existing namespaces for whose records the schema has a rule. */
+  readonly namespaces: readonly {
+    readonly namespace: string
+    readonly records: number
+    /** The records that the backfill would rewrite. */
+    readonly pending: number
+    /** The indexes whose entries the backfill would change. */
+    readonly awaitingIndexes: readonly string[]
+  }[]
+}
+
+export const dataOptionKinds: OptionKinds<DataOptions> = { ...callOptionKinds, onProgress: ['function'] }
+
+export const recordsPerProgress = 256
+
+/**
+ * Reads every record of the declared `kv` and `log` namespaces, and reports those that do not fit the schema. The report has counts,
+ * paths and positions, but no names and no values.
+ * @param log - any connection that can read the namespaces, such as that of the service.
+ */
+export async function checkData(log: Cipherlog, schema: Schema, options: DataOptions = {}): Promise<DataReport> {
+  checkOptions('checkData', options, dataOptionKinds)
+  const { namespaces } = checkSchema(schema)
+  return withDeadline(log.clock, options, async (deadline) => {
+    await findNewerRegistry(log)
+    return checkNamespaces(log, [...namespaces.values()], { signal: deadline?.signal, onProgress: options.onProgress })
+  })
+}
+
+export async function checkNamespaces(
+  log: Cipherlog,
+  all: readonly CheckedNamespace[],
+  { signal, onProgress }: Omit<DataOptions, 'timeoutMs'>,
+): Promise<DataReport> {
+  const reports: DataReport[] = []
+  for (const declared of all) {
+    const { machine, wanted } = declared
+    const namespace = wanted.name
+    // A plan reports a namespace with another machine.
+    if (log.view.current.registry.namespace(namespace)?.machine !== wanted.machine || !hasRules(declared)) continue
+    const check = new NamespaceCheck(log, declared)
+    const report = () => onProgress?.({ work: 'check', namespace, records: check.records })
+    const onRecord = () => check.records % recordsPerProgress === 0 && report()
+    try {
+      if (machine === 'files') check.findings.note('not-checked', '', undefined, 0)
+      else await (machine === 'kv' ? readValues : readAppends)(log, namespace, check, onRecord, signal)
+    } catch (error) {
+      if (errorCode(error) !== 'ERR_POLICY_READ' && errorCode(error) !== 'ERR_KEY_MISSING') throw error
+      check.findings.note('unreadable', errorCode(error)!, undefined, 0)
+    }
+    report()
+    check.finish()
+    const { records, pending, awaitingIndexes } = check
+    const namespaces = machine === 'files' ? [] : [{ namespace, records, pending, awaitingIndexes }]
+    reports.push({ namespaces, ...check.findings.split(machine === 'log') })
+  }
+  return {
+    namespaces: reports.flatMap(({ namespaces }) => namespaces),
+    problems: reports.flatMap(({ problems }) => problems),
+    warnings: reports.flatMap(({ warnings }) => warnings),
+  }
+}
+
+function hasRules({
+  machine,
+  value,
+  subject,
+  expiresIn,
+  backfill,
+  partitioned,
+  indexes = {},
+  allColumns,
+}: CheckedNamespace) {
+  if ((subject ?? expiresIn) !== undefined) return true
+  if (machine === 'files') return false
+  return (
+    (value ?? backfill) !== undefined || partitioned === true || Object.keys(indexes).length + allColumns.length > 0
+  )
+}
+
+type Scan = (
+  log: Cipherlog,
+  namespace: string,
+  check: NamespaceCheck,
+  onRecord: () => unknown,
+  signal: AbortSignal | undefined,
+) => Promise<void>
+
+/** The list is confirmed, because one replica must not be able to hide a record from the check. */
+const readValues: Scan = async (log, namespace, check, onRecord, signal) => {
+  const records = plainKv(log, namespace).list({
+    allPartitions: true,
+    confirmed: true,
+    onProblem: ({ position, error }) => check.findings.note('unreadable', error.code, position),
+    signal,
+  })
+  for await (const record of records) {
+    for (const clash of check.judge(record)) await check.confirm(clash, signal)
+    onRecord()
+  }
+}
+
+const readAppends: Scan = async (log, namespace, check, onRecord, signal) => {
+  for await (const entry of log.watch({ namespace, proven: true, caughtUp: true, signal })) {
+    if (entry.caughtUp === true) return
+    const { op, verdictName, problem, value, partition, position, subjectId } = entry
+    if (op !== 'append' || verdictName !== 'applied' || problem === 'ERR_ERASED') continue
+    if (problem !== undefined) check.findings.note('unreadable', problem, position)
+    // The validator of a replicated machine judges its commands, and not the records that wrap them.
+    if (problem !== undefined || isRequest(value) || isReport(value)) continue
+    const command = (unpackProposal(value)?.[2] ?? value) as Value
+    check.judge({
+      name: '',
+      value: command,
+      position,
+      ...(partition && { partition }),
+      ...(subjectId && { subjectId }),
+    })
+    onRecord()
+  }
+  // A watch ends quietly when its signal aborts.
+  signal?.throwIfAborted()
+}

@@ -1,0 +1,152 @@
+/** Judges the stored records of one namespace, each as it is and as its backfill would leave it. A new version meets both forms. */
+import type { Cipherlog, Listed, Value } from '@cipherlog/client'
+import { cellsOf, type Column } from '@cipherlog/client/schema'
+import { declaredSubjectOf, indexedRowsOf, isIdOfSubject } from '@cipherlog/client/stored-data'
+import { plainKv } from '../handle.ts'
+import { checkRecord, InvalidValueError, pathText } from '../schema/check-record.ts'
+import type { CheckedNamespace } from '../schema/define-schema.ts'
+import { Findings } from './findings.ts'
+import { BackfillFault, newFormOf } from './new-form.ts'
+
+export type StoredRecord = Pick<Listed, 'name' | 'value' | 'partition' | 'position' | 'subjectId' | 'expiresAt'>
+
+interface IndexCheck {
+  readonly name: string
+  readonly options: NonNullable<CheckedNamespace['indexes']>[string]
+  /** For a unique index: the name of the record that has each value. This is the only memory that grows with the records. */
+  readonly holders: Map<string, string> | undefined
+  isUsed: boolean
+  awaitsBackfill: boolean
+}
+
+/** Two records that a list has shown with the same unique value. */
+export interface Clash {
+  readonly index: IndexCheck
+  readonly key: string
+  readonly record: StoredRecord
+}
+
+export class NamespaceCheck {
+  readonly findings: Findings
+  records = 0
+  pending = 0
+  readonly #log: Cipherlog
+  readonly #declared: CheckedNamespace
+  readonly #indexes: readonly IndexCheck[]
+  readonly #absentColumns: Set<Column>
+
+  constructor(log: Cipherlog, declared: CheckedNamespace) {
+    this.findings = new Findings(declared.wanted.name)
+    this.#log = log
+    this.#declared = declared
+    this.#absentColumns = new Set(declared.allColumns)
+    this.#indexes = Object.entries(declared.indexes ?? {}).map(([name, options]) => {
+      return { name, options, holders: options.unique ? new Map() : undefined, isUsed: false, awaitsBackfill: false }
+    })
+  }
+
+  /** The indexes in which the backfill changes the entries of a record. */
+  get awaitingIndexes(): string[] {
+    return this.#indexes.flatMap(({ name, awaitsBackfill }) => (awaitsBackfill ? [name] : []))
+  }
+
+  /** @returns the clashes, for {@link confirm}. */
+  judge(record: StoredRecord): Clash[] {
+    const { value, position } = record
+    this.records++
+    const next = this.#newFormOf(value, position)
+    if (next !== undefined) this.pending++
+    const forms = next === undefined ? [value] : [value, next]
+    if (this.#declared.partitioned === true && record.partition === undefined)
+      this.findings.note('partition-missing', '', position)
+    const [before, after] = forms.map((form) => this.#misfitOf(form))
+    if (before !== undefined && next !== undefined && after === undefined)
+      this.findings.note('misfit-until-backfill', before, position)
+    else if ((after ?? before) !== undefined) this.findings.note('misfit', (after ?? before)!, position)
+    if (this.#absentColumns.size > 0)
+      for (const form of forms) cellsOf(this.#declared.allColumns, form, (found) => this.#absentColumns.delete(found))
+    this.#judgeSubject(record, next ?? value)
+    if (this.#declared.expiresIn !== undefined && record.expiresAt === undefined)
+      this.findings.note('expiry-missing', '', position)
+    return this.#indexes.flatMap((index) => this.#judgeEntries(index, record, forms))
+  }
+
+  /** A list is no snapshot, so the first record may have given its value up before the second took it. */
+  async confirm({ index, key, record }: Clash, signal: AbortSignal | undefined): Promise<void> {
+    const { name, partition, position } = record
+    // One true duplicate stops the deployment, so the others need no read.
+    if (!this.findings.has('duplicate', index.name)) {
+      const kv = plainKv(this.#log, this.#declared.wanted.name, partition)
+      const first = await kv.get(index.holders!.get(key)!, { confirmed: true, signal })
+      const forms = first === undefined ? [] : [first.value, this.#newFormOf(first.value) ?? first.value]
+      if (!forms.some((form) => keysOf(index, partition, form)?.includes(key)))
+        return void index.holders!.set(key, name)
+    }
+    this.findings.note('duplicate', index.name, position)
+  }
+
+  /** Notes the fields that no record has. */
+  finish(): void {
+    if (this.records === 0) return
+    const absent = [
+      ...this.#indexes.flatMap(({ name, isUsed }) => (isUsed ? [] : [`the fields of the index ${name}`])),
+      ...Array.from(this.#absentColumns, ({ name }) => `the field of the column ${name}`),
+    ]
+    for (const what of absent) this.findings.note('field-absent', what, undefined, this.records)
+  }
+
+  #newFormOf(value: Value, position?: string): Value | undefined {
+    const { backfill } = this.#declared
+    try {
+      return backfill && newFormOf(backfill, value)
+    } catch (error) {
+      if (!(error instanceof BackfillFault)) throw error
+      if (position !== undefined) this.findings.note('backfill-fails', error.message, position)
+      return undefined
+    }
+  }
+
+  /** The path of the first wrong field. */
+  #misfitOf(value: Value): string | undefined {
+    try {
+      // The partition is judged apart, so that its lack hides no misfit.
+      checkRecord(this.#declared, 'any', value)
+      return undefined
+    } catch (error) {
+      if (!(error instanceof InvalidValueError)) throw error
+      return pathText(error.details['path'] as PropertyKey[]).replaceAll(/\[\d+]/g, '[*]')
+    }
+  }
+
+  #judgeSubject({ name, partition, position, subjectId }: StoredRecord, value: Value): void {
+    if (this.#declared.subject === undefined) return
+    try {
+      const subject = declaredSubjectOf(this.#declared.wanted.name, this.#declared, { partition, name, value })
+      if (subject === undefined) return
+      if (subjectId === undefined) this.findings.note('subject-missing', '', position)
+      else if (!isIdOfSubject(this.#log, subjectId, subject)) this.findings.note('subject-differs', '', position)
+    } catch {
+      // The function is the application's, and its error may quote the value.
+      this.findings.note('subject-fails', '', position)
+    }
+  }
+
+  #judgeEntries(index: IndexCheck, record: StoredRecord, forms: readonly Value[]): Clash[] {
+    const [before, after = before] = forms.map((form) => keysOf(index, record.partition, form) ?? null)
+    if (!before || !after) {
+      this.findings.note('too-many-values', index.name, record.position)
+      return []
+    }
+    const keys = new Set([...before, ...after])
+    index.isUsed ||= keys.size > 0
+    index.awaitsBackfill ||= keys.size > Math.min(before.length, after.length)
+    const { holders } = index
+    if (holders === undefined) return []
+    const taken = [...keys].find((key) => holders.has(key))
+    for (const key of keys) if (!holders.has(key)) holders.set(key, record.name)
+    return taken === undefined ? [] : [{ index, key: taken, record }]
+  }
+}
+
+const keysOf = ({ options }: IndexCheck, partition: string | undefined, value: Value): string[] | undefined =>
+  indexedRowsOf(options, value)?.map((row) => JSON.stringify([partition, row]))
