@@ -1,0 +1,167 @@
+import { mkdir, mkdtemp, readdir, realpath, rm, symlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { expect, onTestFinished, test } from 'vitest'
+import { loadSchema } from './load-schema.ts'
+
+type Files = Record<string, string>
+
+async function project(files: Files): Promise<string> {
+  const folder = await realpath(await mkdtemp(join(tmpdir(), 'cipherlog-schema-')))
+  onTestFinished(() => rm(folder, { recursive: true }))
+  for (const [name, text] of Object.entries(files)) {
+    await mkdir(dirname(join(folder, name)), { recursive: true })
+    await writeFile(join(folder, name), text)
+  }
+  return folder
+}
+
+/** The first file is the schema. */
+const load = async (files: Files) => loadSchema(join(await project(files), Object.keys(files)[0]!))
+
+const expected = { namespaces: { orders: { machine: 'kv' } } }
+const literal = '{ namespaces: { orders: { machine } } }'
+const schemaAfter = (head: string): string => `${head}\nexport default ${literal}`
+const importing = (specifier: string): string => schemaAfter(`import { machine } from '${specifier}'`)
+const typed = "export const machine: string = 'kv'"
+const plain = "const machine = 'kv'"
+const esm = { 'package.json': '{ "type": "module" }' }
+const commonJs = { 'package.json': '{ "type": "commonjs" }' }
+const aliases = '{ "compilerOptions": { "paths": { "@/*": ["./missing/*", "./src/*"] } } }'
+const withoutBase = '{ "extends": "@tsconfig/node24/tsconfig.json" }'
+
+test.each<[string, Files]>([
+  ['an enum', { 'schema.ts': schemaAfter("enum Machine { Kv = 'kv' }\nconst machine = Machine.Kv"), ...esm }],
+  ['an import without an extension', { 'schema.ts': importing('./shared'), 'shared.ts': typed, ...esm }],
+  ['an import of x.js that means x.ts', { 'schema.ts': importing('./shared.js'), 'shared.ts': typed, ...esm }],
+  ['an import of a folder', { 'schema.ts': importing('./shared'), 'shared/index.ts': typed, ...esm }],
+  ['JavaScript that imports without an extension', { 'schema.js': importing('./shared'), 'shared.ts': typed, ...esm }],
+  [
+    'an import of a type that is not marked as one',
+    { 'schema.ts': schemaAfter("import { T, machine } from './a.ts'"), 'a.ts': `${typed}\nexport type T = 1`, ...esm },
+  ],
+  ['an alias', { 'db/schema.ts': importing('@/shared.js'), 'src/shared.ts': typed, 'tsconfig.json': aliases }],
+  [
+    'an alias of the nearest tsconfig.json, which has comments and extends another',
+    {
+      'shop/schema.ts': importing('@/shared'),
+      'shop/tsconfig.json': '// The shop.\n{ "extends": "../common/base.json", /* Nothing else. */ }',
+      'common/base.json': aliases,
+      'common/src/shared.ts': typed,
+      'tsconfig.json': aliases,
+      'src/shared.ts': "export const machine = 'log'",
+    },
+  ],
+  [
+    'an import from baseUrl',
+    {
+      'schema.ts': importing('models/shared'),
+      'src/models/shared.ts': typed,
+      'tsconfig.json': '{ "compilerOptions": { "baseUrl": "src" } }',
+    },
+  ],
+  [
+    'an entry of imports in package.json',
+    { 'schema.ts': importing('#shared'), 'a.ts': typed, 'package.json': '{ "imports": { "#shared": "./a.ts" } }' },
+  ],
+  ['a tsconfig.json whose base is not installed', { 'schema.ts': schemaAfter(plain), 'tsconfig.json': withoutBase }],
+  [
+    'top-level await, also in an imported file',
+    {
+      'schema.ts': schemaAfter("import { late } from './a.ts'\nconst machine = await late()"),
+      'a.ts': "const kv = await Promise.resolve('kv')\nexport const late = async () => kv",
+      ...esm,
+    },
+  ],
+  [
+    'import.meta, and a require of its own',
+    {
+      'schema.ts': schemaAfter(`import { createRequire } from 'node:module'
+        const [require, __dirname] = [createRequire(import.meta.url), import.meta.dirname]
+        const { machine } = require(__dirname + '/a.json')`),
+      'a.json': '{ "machine": "kv" }',
+      ...esm,
+    },
+  ],
+  [
+    'an import of JSON',
+    { 'schema.ts': schemaAfter("import machine from './a.json' with { type: 'json' }"), 'a.json': '"kv"', ...esm },
+  ],
+  [
+    'a default import of CommonJS',
+    { 'schema.ts': schemaAfter("import machine from './a.cjs'"), 'a.cjs': "module.exports = 'kv'", ...esm },
+  ],
+  ['signs of a URL in its path', { 'C# 100%25 ü/schema.ts': importing('./a.ts'), 'C# 100%25 ü/a.ts': typed, ...esm }],
+])('loadSchema() loads a project with %s', async (_name, files) => {
+  expect(await load(files)).toEqual(expected)
+})
+
+const byDefault = schemaAfter(plain)
+const byName = `${plain}\nexport const schema = ${literal}\nexport default 'something else'`
+const assigned = `${plain}\nmodule.exports = ${literal}`
+const compiled = `${plain}\nObject.defineProperty(exports, '__esModule', { value: true })\nexports.default = ${literal}`
+
+test.each<[string, string[]]>([
+  ['ts', [byDefault, byName, assigned]],
+  ['mts', [byDefault, byName]],
+  ['cts', [byDefault, assigned, `${plain}\nexport = ${literal}`]],
+  ['js', [byDefault, byName]],
+  ['mjs', [byDefault, byName]],
+  ['cjs', [assigned, compiled, `${plain}\nmodule.exports = { schema: ${literal} }`]],
+])('loadSchema() finds the export of a .%s file in a package of any type', async (ending, texts) => {
+  for (const manifest of [esm, commonJs, { 'package.json': '{}' }])
+    for (const text of texts) expect(await load({ [`schema.${ending}`]: text, ...manifest }), text).toEqual(expected)
+})
+
+test('loadSchema() resolves the imports of a linked file from its target', async () => {
+  const folder = await project({ 'src/schema.ts': importing('./shared'), 'src/shared.ts': typed })
+  await symlink(join(folder, 'src/schema.ts'), join(folder, 'link.ts'))
+  expect(await loadSchema(join(folder, 'link.ts'))).toEqual(expected)
+})
+
+test('loadSchema() keeps the functions of a validator, and writes no cache', async () => {
+  const folder = await project({
+    'schema.ts': `const value = { '~standard': { version: 1, vendor: 'own', validate: (n: number) => ({ value: n + 1 }) } }
+      export default { namespaces: { orders: { machine: 'kv', value } } }`,
+    'node_modules/.keep': '',
+  })
+  const { orders } = (await loadSchema(join(folder, 'schema.ts'))).namespaces
+  expect(
+    (orders as { value: { '~standard': { validate(n: number): unknown } } }).value['~standard'].validate(1),
+  ).toEqual({ value: 2 })
+  expect(await readdir(join(folder, 'node_modules'))).toEqual(['.keep'])
+})
+
+test('loadSchema() leaves the package cipherlog to Node, also for require', async () => {
+  const files = {
+    'schema.cts': schemaAfter("const { machine } = require('cipherlog')"),
+    'node_modules/cipherlog/package.json': '{ "type": "module", "exports": "./index.js" }',
+    // Only compiled code has this variable.
+    'node_modules/cipherlog/index.js': "export const machine = typeof module === 'undefined' ? 'kv' : 'log'",
+  }
+  expect(await load(files)).toEqual(expected)
+})
+
+const missingComma = 'const a = {\n  b: 1\n  c: 2 }'
+
+test.each<[string, Files, RegExp]>([
+  ['a syntax error', { 'schema.ts': missingComma }, /Unexpected token.*, at \S+schema\.ts:3:\d+\.$/],
+  ['a syntax error in JavaScript', { 'schema.mjs': missingComma }, /, at \S+schema\.mjs:3:\d+\.$/],
+  ['a syntax error in CommonJS', { 'schema.cjs': missingComma }, /, at \S+schema\.cjs:3:\d+\.$/],
+  ['a syntax error in an import', { 'schema.ts': importing('./a'), 'a.ts': missingComma }, /, at \S+a\.ts:3:\d+\.$/],
+  ['a missing import', { 'schema.ts': importing('./a') }, /Cannot find module '\.\/a', which \S+schema\.ts imports\.$/],
+  [
+    'an alias whose tsconfig.json cannot be read',
+    { 'schema.ts': importing('@/a'), 'tsconfig.json': withoutBase },
+    /'@\/a'.* The aliases of tsconfig\.json cannot be read: .*@tsconfig\/node24/,
+  ],
+  ['a fault while it runs', { 'schema.ts': 'export default (null as never).a' }, /Cannot read properties of null/],
+  ['a module without a schema', { 'schema.ts': typed }, /^The schema in \S+ cannot be used: it exports no schema/],
+  ['JavaScript without a schema', { 'schema.mjs': 'export const a = 1' }, /it exports no schema/],
+  ['a misspelt key', { 'schema.ts': 'export default { namespace: {} }' }, /namespaces/],
+])('loadSchema() explains %s', async (_name, files, message) => {
+  const loading = load(files)
+  await expect(loading).rejects.toThrow(UsageError)
+  await expect(loading).rejects.toThrow(message)
+})
