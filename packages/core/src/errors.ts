@@ -13,6 +13,10 @@ export interface ErrorOptionsWithDetails {
 
 /** Base class: a stable `code`, a sentence that says what to do, structured `details`. */
 export class CipherlogError extends Error {
+  static {
+    recognizeCopies(this, 'CipherlogError')
+  }
+
   override readonly name: string = 'CipherlogError'
   readonly code: string
   readonly details: Readonly<Record<string, unknown>>
@@ -31,6 +35,10 @@ export class DecodeError extends CipherlogError {
 
 /** Signed, hashed or proven data that does not verify (`ERR_VERIFY_*`). It is invalid regardless of its sender. */
 export class VerificationError extends CipherlogError {
+  static {
+    recognizeCopies(this, 'VerificationError')
+  }
+
   override readonly name = 'VerificationError'
 }
 
@@ -39,11 +47,19 @@ export class VerificationError extends CipherlogError {
  * `ERR_KEY_UNPROVEN`).
  */
 export class PolicyError extends CipherlogError {
+  static {
+    recognizeCopies(this, 'PolicyError')
+  }
+
   override readonly name = 'PolicyError'
 }
 
 /** A proposal that has no effect on the log and leaves no leaf: fix it or go elsewhere, then send again. */
 export class RefusedError extends CipherlogError {
+  static {
+    recognizeCopies(this, 'RefusedError')
+  }
+
   override readonly name = 'RefusedError'
 }
 
@@ -59,6 +75,10 @@ export class NotLeaderError extends CipherlogError {
 
 /** Sent, but no answer: it may have been appended. Resend the same bytes; the session answers exactly once. */
 export class ProposalOutcomeUnknownError extends CipherlogError {
+  static {
+    recognizeCopies(this, 'ProposalOutcomeUnknownError')
+  }
+
   override readonly name = 'ProposalOutcomeUnknownError'
   constructor(
     message = 'No answer came; the proposal may have been appended. Resend the same bytes to learn its outcome.',
@@ -87,4 +107,20 @@ export function invariant(
 /** The `code` of a {@link CipherlogError}, else undefined. */
 export function errorCode(error: unknown): string | undefined {
   return error instanceof CipherlogError ? error.code : undefined
+}
+
+/**
+ * Makes `instanceof type` true for the errors of the same class in other copies of the package. Next.js bundles one copy for pages
+ * and one for routes, and both use one connection. Every class that applications can import calls this.
+ * @param name - the same in every release. `type.name` would not do, because minifiers change it.
+ */
+export function recognizeCopies(type: { readonly prototype: Error }, name: string): void {
+  const mark = Symbol.for(`cipherlog.error.${name}`)
+  Object.defineProperty(type.prototype, mark, { value: true })
+  function hasInstance(this: unknown, value: unknown): boolean {
+    // Subclasses inherit this function, and must not match all errors of their parent.
+    if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value)
+    return typeof value === 'object' && value !== null && mark in value
+  }
+  Object.defineProperty(type, Symbol.hasInstance, { value: hasInstance, writable: true, configurable: true })
 }

@@ -7,7 +7,7 @@
 import type { Value } from '@cipherlog/client'
 import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { cellsOf, columnTypes } from '@cipherlog/client/schema'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, recognizeCopies } from '@cipherlog/core'
 import type { CheckedNamespace } from './define-schema.ts'
 import { fieldNamesOf } from './field-names.ts'
 import type { StandardSchema } from './types.ts'
@@ -22,6 +22,10 @@ const namedIssuesMax = 10
 
 /** A value fails the validator or the columns of its namespace (`ERR_SCHEMA_VALUE`). It was not sent. */
 export class InvalidValueError extends CipherlogError {
+  static {
+    recognizeCopies(this, 'InvalidValueError')
+  }
+
   override readonly name = 'InvalidValueError'
   readonly #issues: readonly Issue[]
 

@@ -2,7 +2,7 @@
  * Errors of the SDK, beside those in `@cipherlog/core`. A rejection is an outcome on the log. Every other error here
  * means that nothing was sent, or that an answer was not valid.
  */
-import { CipherlogError, VerificationError } from '@cipherlog/core'
+import { CipherlogError, recognizeCopies, VerificationError } from '@cipherlog/core'
 import { verdictName, type Verdict } from '@cipherlog/format'
 
 /** The code of a log that takes no more commands, because its successors have its data. Only the root log can confirm it. */
@@ -13,6 +13,10 @@ export const logEnded = 'ERR_GROUP_ENDED'
  * `ERR_REJECTED_<VERDICT>`, such as `ERR_REJECTED_REVOKED`. Writing it again creates a new command.
  */
 export class RejectedError extends CipherlogError {
+  static {
+    recognizeCopies(this, 'RejectedError')
+  }
+
   override readonly name = 'RejectedError'
   readonly verdict: Verdict
   /** `origin#leaf.command`; for a session opening `origin#leaf`. Empty for a call of a machine that failed before it was sent. */

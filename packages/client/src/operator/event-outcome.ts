@@ -1,5 +1,5 @@
 /** The error of an operator's call that ended without an answer to what it had sent. */
-import { ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { ProposalOutcomeUnknownError, recognizeCopies } from '@cipherlog/core'
 import type { CallOptions } from '../model/deadline.ts'
 
 /**
@@ -7,6 +7,10 @@ import type { CallOptions } from '../model/deadline.ts'
  * ended. If the call consists of several events, those after this one were not sent.
  */
 export class EventOutcomeUnknownError extends ProposalOutcomeUnknownError {
+  static {
+    recognizeCopies(this, 'EventOutcomeUnknownError')
+  }
+
   /** The signed event, or the signed quarantine. `Operator.propose` takes an event in another process too. */
   readonly signed: Uint8Array
   /**

@@ -7,6 +7,7 @@ import {
   encode,
   errorCode,
   ProposalOutcomeUnknownError,
+  recognizeCopies,
   RefusedError,
   type CipherlogError,
 } from '@cipherlog/core'
@@ -26,6 +27,10 @@ import type { SessionOptions } from './session.ts'
  * apply it twice. Call `resend` instead, which cannot.
  */
 export class CommandOutcomeUnknownError extends ProposalOutcomeUnknownError {
+  static {
+    recognizeCopies(this, 'CommandOutcomeUnknownError')
+  }
+
   /**
    * The bytes that were sent, for `Cipherlog.resume` in another process. They are ciphertext and signatures, and hold
    * no secret.
