@@ -8,6 +8,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
@@ -265,6 +266,43 @@ test('the command that a refused secret names revokes the client, and rotates it
     code: 0,
     err: expect.not.stringContaining('opens new values'),
   })
+})
+
+test('--out writes a private file, keeps it when the command is repeated, and overwrites nothing', async () => {
+  // Without its marker, the folder keeps no copy of a secret, as in production.
+  const [marker, file, other] = [onDemandMarker(local), join(folder, 'till.secret'), join(folder, 'other.secret')]
+  renameSync(marker, `${marker}.off`)
+  onTestFinished(() => renameSync(`${marker}.off`, marker))
+  const declared: Schema = {
+    namespaces: { sales: { machine: 'kv' } },
+    clients: { till: { write: ['sales'] }, spare: {} },
+  }
+  const issue = (out: string, client = 'till') => apply(declared, '--secret', client, '--out', out)
+  const refused = { code: 78, err: expect.stringContaining('ERR_FILE') }
+
+  const before = await head()
+  writeFileSync(other, 'mine')
+  for (const out of [other, folder, join(folder, 'no/folder')]) expect(await issue(out)).toMatchObject(refused)
+  expect([await head(), readFileSync(other, 'utf8')]).toEqual([before, 'mine'])
+
+  const first = await issue(file)
+  const secret = readFileSync(file, 'utf8')
+  expect([first.code, statSync(file).mode & 0o777, existsSync(join(local, 'client-till.keyring'))]).toEqual([
+    0,
+    0o600,
+    false,
+  ])
+  expect(first.out + first.err).not.toContain(secret.trim())
+  expect(await issue(file)).toMatchObject({ code: 0, out: 'Nothing was changed.\n' })
+  const json = async (...flags: string[]) => JSON.parse((await apply(declared, '--json', ...flags)).out) as object
+  expect(await json('--secret', 'till', '--out', file)).toEqual({ ...(await json()), secretFile: file })
+  expect(await json()).not.toHaveProperty('secretFile')
+  expect(await issue(file, 'spare')).toMatchObject(refused)
+  await (await opened(declared, { secret })).kv('sales').put('a', 1)
+
+  await command('clients', 'revoke', 'till', '--reason', 'leaked', '--yes')
+  expect(await issue(file)).toMatchObject(refused)
+  expect(readFileSync(file, 'utf8')).toBe(secret)
 })
 
 test('an index needs consent while a writer cannot open the older records', async () => {

@@ -56,6 +56,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   apply: [
     { refuse: ['--secret', '--request'], with: ['--plan'], advice: 'Give one of the two.' },
     { warn: ['--yes'], with: ['--plan'] },
+    { refuse: ['--out'], without: ['--secret'] },
   ],
   erase: [
     {

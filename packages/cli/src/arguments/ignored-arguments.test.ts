@@ -206,6 +206,7 @@ test.each([
   [`operators submit ~signed ${request}`, 'does not work with --request'],
   [`cluster nodes demote 2 ${request}`, 'does not work with --request'],
   [`backup ~backup ${request}`, 'does not work with --request'],
+  ['apply ~schema --out ~secret', '--out has no effect without --secret'],
   ['backup ~backup --history 1d', '--history has no effect without --follow'],
   ['backup ~backup --follow --encrypt-to age1', '--encrypt-to has no effect'],
   ['backup open ~backup ~plain --identity ~id --encrypt-to age1', '--encrypt-to has no effect'],

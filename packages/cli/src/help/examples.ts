@@ -30,7 +30,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog log': ['cipherlog log --namespace orders --since 2h', 'cipherlog log --backwards --limit 10'],
   'cipherlog watch': ['cipherlog watch --namespace orders', 'cipherlog watch --after 17.0 --json'],
 
-  'cipherlog apply': ['cipherlog apply schema.ts --plan', 'cipherlog apply schema.ts --secret api'],
+  'cipherlog apply': ['cipherlog apply schema.ts --plan', 'cipherlog apply schema.ts --secret api --out api.secret'],
   'cipherlog namespaces': ['cipherlog namespaces list'],
   'cipherlog namespaces create': [
     'cipherlog namespaces create orders --machine kv',

@@ -12,11 +12,13 @@ import { loadSchema } from '../../session/load-schema.ts'
 import { withLog } from '../../session/session.ts'
 import { confirm } from '../../session/confirm.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
+import { hasSecretOf } from './secret-file.ts'
 
 interface ApplyFlags {
   readonly plan?: true
   readonly yes?: true
   readonly secret?: string
+  readonly out?: string
 }
 
 /** A cluster may have thousands of voters. */
@@ -38,6 +40,7 @@ export function addApply(program: CliCommand): void {
     .option('--plan', 'only show the steps')
     .option('--yes', 'do not ask before steps that can lose data or access')
     .option('--secret <client>', 'add this declared client, and print its keys as one line, for CIPHERLOG_SECRET')
+    .option('--out <file>', 'with --secret: write the line to this new file; a repeated command keeps the file')
     .addHelpText('after', aboutApplying)
     .handle(async (context, file: string, flags: ApplyFlags) => {
       const schema = await loadSchema(file, flags.secret)
@@ -50,7 +53,9 @@ export function addApply(program: CliCommand): void {
 
 async function apply(context: Context, log: Cipherlog, schema: Schema, flags: ApplyFlags): Promise<void> {
   const { output, directory, requestFile } = context
-  const { secret: client } = flags
+  const isIssued = flags.out !== undefined && (await hasSecretOf(flags.secret!, flags.out, log))
+  if (isIssued) output.note(`${flags.out} already has the secret of ${flags.secret}.`)
+  const client = isIssued ? undefined : flags.secret
   const { Keyring } = await import('@cipherlog/client')
   const { applySchema, planSchema } = await import('@cipherlog/app')
   const { withSetupLock } = await import('@cipherlog/app/local-cluster')
@@ -89,15 +94,19 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   }
   if (left.length > 0) output.warn(`The plan leaves ${counted(left.length, 'manual step')} to you.`)
   const done = steps.length === 0 ? 'Nothing was changed.' : `Applied ${counted(steps.length, 'step')}.`
-  if (client === undefined) return output.result(result, done)
+  if (client === undefined) return output.result({ ...result, secretFile: flags.out }, done)
 
   const secret = await stored.secretOf(keyring!)
   warnOfLongSecret(output, secret)
-  output.result({ ...result, secret }, secret)
+  if (flags.out === undefined) output.result({ ...result, secret }, secret)
+  else {
+    await writeNew(flags.out, `${secret}\n`, 0o600)
+    output.result({ ...result, secretFile: flags.out }, `Wrote the secret of ${client} to ${flags.out}.`)
+  }
   // The programs of a local node need the keyring for the option `as`.
   const isKept = existsSync((await import('@cipherlog/cluster/local/on-demand')).onDemandMarker(directory))
   output.note(
-    `${done} Store the line above as CIPHERLOG_SECRET: it ${isKept ? '' : 'is the only copy of its keys, and '}is not encrypted.`,
+    `${done} Store the line ${flags.out === undefined ? 'above' : 'in that file'} as CIPHERLOG_SECRET: it ${isKept ? '' : 'is the only copy of its keys, and '}is not encrypted.`,
   )
   if (isKept) return
   // Until the line is out, the file has the only copy.
