@@ -11,6 +11,7 @@ import { listNodes, nodeFiles, readProfile, stopRunning } from '@cipherlog/cli/c
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { commandLine } from '@cipherlog/core/processes'
 import { passphraseCostOf } from '@cipherlog/crypto/seal'
+import { createServer as createVite } from 'vite'
 import { expect, test, type TestContext } from 'vitest'
 
 const program = join(import.meta.dirname, '../../support/local-user.ts')
@@ -64,7 +65,7 @@ test('eight first starts at once make one cluster, whose node gets no secret, en
   expect(await readFile(`/proc/${await pid()}/environ`, 'utf8')).not.toContain('hunter2')
   expect(await store('i')).toEqual(has('a,b,c,d,e,f,g,h,i'))
   expect(await readdir(parent)).toHaveLength(1)
-  expect((await stat(join(folder, 'me.keyring.generated-passphrase'))).mode & 0o777).toBe(0o600)
+  expect((await stat(join(folder, 'me.keyring.generated-passphrase.pem'))).mode & 0o777).toBe(0o600)
   expect(await readFile(join(folder, '.gitignore'), 'utf8')).toMatch(/^\*$/m)
   await ends(await pid())
   expect(await cipherlog('get notes c', { CIPHERLOG_PASSPHRASE: 'of another cluster' })).toMatch(
@@ -149,6 +150,25 @@ test.concurrent('a folder can be moved, or deleted and made again, while its nod
   expect(await store('own', { CIPHERLOG_PASSPHRASE: 'chosen by a person' })).toEqual(has('own'))
   expect(await cost()).toBe(17)
   expect(await store('never')).toContain('ERR_PASSPHRASE')
+}, 400_000)
+
+test('Vite does not serve a generated passphrase, and the name that 0.5.0 gave its file still works', async (context) => {
+  const { folder, store, cipherlog, cost } = await project(context)
+  expect(await store('a')).toEqual(has('a'))
+  const passphraseFiles = async () => (await readdir(folder)).filter((name) => name.includes('passphrase'))
+  const [name] = (await passphraseFiles()) as [string]
+  const server = { host: '127.0.0.1', port: 0, watch: null }
+  const vite = await createVite({ root: folder, configFile: false, logLevel: 'silent', server })
+  context.onTestFinished(() => vite.close())
+  await vite.listen()
+  const statusOf = async (path: string) => (await fetch(new URL(path, vite.resolvedUrls!.local[0]))).status
+  expect([await statusOf('me.keyring'), await statusOf(name), await statusOf(`${name}?raw`)]).toEqual([200, 403, 403])
+
+  await rename(join(folder, name), join(folder, 'me.keyring.generated-passphrase'))
+  expect(await store('b')).toEqual(has('a,b'))
+  expect(await cipherlog('doctor')).toContain('The keys lie beside the data')
+  expect(await cipherlog('keys change-passphrase', { CIPHERLOG_NEW_PASSPHRASE: 'my own' })).toEqual(succeeds)
+  expect([await cost(), await passphraseFiles()]).toEqual([17, []])
 }, 400_000)
 
 test.concurrent('a cluster whose ports are taken moves, grows to three nodes under a program, and gets a passphrase', async (context) => {

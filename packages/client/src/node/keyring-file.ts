@@ -16,7 +16,7 @@ import { passphraseCostDefault, passphraseCostOf, sealWithPassphrase } from '@ci
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
 import { replaceFile } from './file-memory.ts'
-import { generatedPassphraseFile } from './generated-passphrase.ts'
+import { generatedPassphraseFiles } from './generated-passphrase.ts'
 import { withLock } from './lock.ts'
 import { openWithSecretText } from './passphrase.ts'
 
@@ -90,16 +90,16 @@ export async function changeKeyringPassphrase(
   if (typeof options.newPassphrase !== 'string' || options.newPassphrase === '') {
     throw new TypeError('newPassphrase must be a string that is not empty')
   }
-  const generated = generatedPassphraseFile(path)
+  const generated = generatedPassphraseFiles(path)
   // The low cost of a generated passphrase would not protect one that a person has chosen.
-  const { logN = existsSync(generated) ? passphraseCostDefault : undefined } = options
+  const { logN = generated.some(existsSync) ? passphraseCostDefault : undefined } = options
   const file = new KeyringFile(
     path,
     { passphrase: options.passphrase, random: options.random, logN },
     await tokenOf(options),
   )
   await file.lock('save', async () => file.saveUnder(options.newPassphrase, await file.read()))
-  await rm(generated, { force: true })
+  for (const each of generated) await rm(each, { force: true })
   warnIfWeak(path, options.newPassphrase)
 }
 
