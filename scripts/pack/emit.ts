@@ -34,7 +34,8 @@ export function emit(files: readonly string[], out: string, importOf: ImportOf):
     noCheck: true,
     rootDir: root,
     outDir: out,
-    rewriteRelativeImportExtensions: true,
+    // `rewrite` changes the endings. TypeScript would also wrap each computed `import()`, which hides its comments from bundlers.
+    rewriteRelativeImportExtensions: false,
     verbatimModuleSyntax: false,
   })
   const rewrite = (context: TS.TransformationContext) => (file: TS.SourceFile) =>

@@ -10,6 +10,7 @@ import { eventually } from '@cipherlog/testkit/eventually'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../packages/server/src/host/net/listen.ts'
 import { createApplication, type Application } from '../support/application.ts'
+import { codeBlocksOf } from '../support/manual.ts'
 
 const program = `import { Cipherlog } from 'cipherlog'
 export async function tour(secret) {
@@ -43,19 +44,20 @@ async function newSecret(label: string): Promise<void> {
   application.env['CIPHERLOG_SECRET'] = printed.trim()
 }
 
-/** Starts a server, and returns its answer to a POST. */
-async function askServer(command: (port: number) => string, path: string): Promise<unknown> {
+/** Starts a server until the test ends, and returns a function that fetches a path from it. */
+async function startServer(command: (port: number) => string, folder = '.', variables: NodeJS.ProcessEnv = {}) {
   const [port] = await freePorts(1)
-  const { app: cwd, env } = application
-  const server = spawn('sh', ['-c', `exec node_modules/.bin/${command(port!)}`], {
-    cwd,
-    env,
+  const { app, env } = application
+  const server = spawn('sh', ['-c', `exec "${app}"/node_modules/.bin/${command(port!)}`], {
+    cwd: join(app, folder),
+    env: { ...env, ...variables },
     stdio: ['ignore', 'ignore', 'inherit'],
     detached: true,
   })
   const exited = once(server, 'exit')
   onTestFinished(async () => void (process.kill(-server.pid!, 'SIGKILL') && (await exited)))
-  return (await eventually(() => fetch(`http://127.0.0.1:${port!}${path}`, { method: 'POST' }))).json()
+  return async (path: string, method = 'POST'): Promise<string> =>
+    (await eventually(() => fetch(`http://127.0.0.1:${port!}${path}`, { method }))).text()
 }
 
 beforeAll(async () => {
@@ -85,24 +87,94 @@ test.each(scripts)('%s runs the program with pinned keys', async (_name, command
   expect(JSON.parse(await shell(command))).toEqual(expected)
 })
 
-test('Next.js builds a route and a client component without settings, and the route runs the program', async () => {
-  await write(
-    'app/tour/route.js',
-    `import { tour } from '../../tour.js'\nexport const POST = async () => new Response(await tour())`,
-  )
-  await write(
-    'app/layout.js',
-    'export default function Layout({ children }) { return <html><body>{children}</body></html> }',
-  )
-  await write(
-    'app/page.js',
-    `'use client'
-    import { tour } from '../tour.js'
-    export default function Page() { return <button onClick={() => tour(prompt())}>Run</button> }`,
-  )
-  await shell('npx next build')
-  expect(await askServer((port) => `next start --hostname 127.0.0.1 --port ${port}`, '/tour')).toEqual(expected)
-}, 600_000)
+describe('Next.js without settings', () => {
+  const layout = 'export default function Layout({ children }) { return <html><body>{children}</body></html> }'
+  const schema = `import { defineSchema } from 'cipherlog/app'
+    export default defineSchema({
+      namespaces: { users: { machine: 'kv', columns: { age: 'integer' } } },
+      clients: { site: { read: ['users'], write: ['users'] } },
+    })`
+  const page = `import { connection } from '../../connection.js'
+    export const dynamic = 'force-dynamic'
+    export default async function Page() {
+      const app = await connection()
+      globalThis.first ??= app
+      const ada = await app.kv('users').get('ada')
+      return <p>{'Ada is ' + ada?.value.age}</p>
+    }`
+  const route = (age: number): string => `import { CipherlogError, PolicyError, RejectedError } from 'cipherlog'
+    import { InvalidValueError } from 'cipherlog/app'
+    import { connection } from '../../connection.js'
+    const types = Object.entries({ CipherlogError, InvalidValueError, PolicyError, RejectedError })
+    const classesOf = (error) => types.filter(([, type]) => error instanceof type).map(([name]) => name)
+    export async function POST() {
+      const app = await connection()
+      const users = app.kv('users')
+      await users.put('ada', { age: ${age} })
+      return Response.json({
+        age: (await (await app.sql()).query('select age from users'))[0].age,
+        isShared: app === globalThis.first,
+        invalid: await users.put('ada', { age: 'old' }).catch(classesOf),
+        taken: await users.put('ada', { age: 1 }, { ifAbsent: true }).catch(classesOf),
+      })
+    }`
+  const answerOf = (age: number): string =>
+    JSON.stringify({
+      age,
+      isShared: true,
+      invalid: ['CipherlogError', 'InvalidValueError'],
+      taken: ['CipherlogError', 'RejectedError'],
+    })
+  const next = (verb: string) => (port: number) => `next ${verb} --hostname 127.0.0.1 --port ${port}`
+  let connection: string
+
+  beforeAll(async () => {
+    const blocks = await codeBlocksOf('docs/coding/runtimes.md')
+    connection = blocks.find(({ code }) => code.startsWith('// connection.js'))!.code
+    const files = {
+      // As `npm init` writes it.
+      'package.json': '{}',
+      'connection.js': connection,
+      'schema.js': schema,
+      'app/layout.js': layout,
+      'app/ada/page.js': page,
+      'app/users/route.js': route(36),
+      'app/tour/route.js': `import { tour } from '../../../tour.js'
+        export const POST = async () => new Response(await tour(process.env.TOUR_SECRET))`,
+      'app/page.js': `'use client'
+        import { tour } from '../../tour.js'
+        export default function Page() { return <button onClick={() => tour(prompt())}>Run</button> }`,
+    }
+    for (const [name, code] of Object.entries(files)) await write(`site/${name}`, code)
+  })
+
+  test('next dev starts a local node, and keeps its connection through edits', async () => {
+    const ask = await startServer(next('dev'), 'site', { CIPHERLOG_SECRET: '', CIPHERLOG_PASSPHRASE: undefined })
+    expect(await ask('/ada', 'GET')).toContain('Ada is undefined')
+    expect(await ask('/users')).toBe(answerOf(36))
+    await write('site/connection.js', `${connection}export const edited = true\n`)
+    await write('site/app/users/route.js', route(37))
+    await expect.poll(() => ask('/users'), { timeout: 120_000 }).toBe(answerOf(37))
+    expect(await ask('/ada', 'GET')).toContain('Ada is 37')
+  }, 600_000)
+
+  test('after next build, pages and routes share a connection, and a route runs the program', async () => {
+    await write('site/app/users/route.js', route(38))
+    // Node alone cannot load this file.
+    await write('site/deploy.ts', "import schema from './schema'\nenum Unused {}\nexport default schema")
+    const secret = await shell(`npx cipherlog apply site/deploy.ts --secret site --out site.secret >&2
+      rm site/deploy.ts
+      (cd site && ../node_modules/.bin/next build >&2)
+      cat site.secret`)
+    const variables = { CIPHERLOG_SECRET: secret, TOUR_SECRET: application.env['CIPHERLOG_SECRET'] }
+    const ask = await startServer(next('start'), 'site', variables)
+    expect(await ask('/ada', 'GET')).toContain('Ada is undefined')
+    expect(await ask('/users')).toBe(answerOf(38))
+    expect(JSON.parse(await ask('/tour'))).toEqual(expected)
+    // These lists name the files that a deployment copies.
+    expect(await shell(`find site/.next -name '*.nft.json' -exec cat {} +`)).not.toContain('.cipherlog/')
+  }, 600_000)
+})
 
 describe('with certificates from a CA', () => {
   beforeAll(async () => {
@@ -143,8 +215,8 @@ describe('with certificates from a CA', () => {
         sockets = [(name = "http", http = (), service = "main")]);`,
     )
     await shell('npx esbuild worker.js --bundle --format=esm --outdir=out')
-    const answer = await askServer((port) => `workerd serve worker.capnp --socket-addr http=127.0.0.1:${port}`, '/')
-    expect(answer).toEqual({ ...expected, sum: 'ERR_UNSUPPORTED_RUNTIME' })
+    const ask = await startServer((port) => `workerd serve worker.capnp --socket-addr http=127.0.0.1:${port}`)
+    expect(JSON.parse(await ask('/'))).toEqual({ ...expected, sum: 'ERR_UNSUPPORTED_RUNTIME' })
   })
 
   test('Firefox runs the program', async () => {

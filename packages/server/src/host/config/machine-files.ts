@@ -50,9 +50,8 @@ export async function loadMachine<Definition extends MachineDefinition = Machine
 async function run<Definition>(source: string, path: string) {
   const script = /\.m?ts$/.test(path) ? withoutTypes(source) : source
   const named = `${script}\n//# sourceURL=${pathToFileURL(path).href}`
-  const module = (await import(`data:text/javascript;base64,${Buffer.from(named).toString('base64')}`)) as {
-    default?: Definition
-  }
+  const url = `data:text/javascript;base64,${Buffer.from(named).toString('base64')}`
+  const module = (await import(/* webpackIgnore: true */ /* @vite-ignore */ url)) as { default?: Definition }
   return { script, module }
 }
 
