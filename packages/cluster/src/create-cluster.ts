@@ -8,7 +8,7 @@ import { createKeyringFile } from '@cipherlog/client'
 import { createGenesis, readerOf } from '@cipherlog/client/operator'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
 import { createFolder, moveIntoPlace, unlessMissing } from '@cipherlog/common/files'
-import { ignoreInGit } from '@cipherlog/common/git-ignore'
+import { ignoreInGit, removeLeftGitIgnore } from '@cipherlog/common/git-ignore'
 import { CipherlogError, screenUnknownOptions, systemRandom, toHex, type OptionsOf, type Random } from '@cipherlog/core'
 import { cosignersMax, roles, type modes, type Circuit, type CosignerMember, type NodeKeys } from '@cipherlog/format'
 import { encodeTrustPolicy, possessionOf } from '@cipherlog/registry'
@@ -201,7 +201,9 @@ async function circuitsFor(mode: keyof typeof modes): Promise<Circuit[]> {
   return mode === 'production' ? circuits.filter((circuit) => !isDevelopment(circuit)) : circuits
 }
 
+/** The `.gitignore` of a deleted cluster does not count, and is removed. */
 export async function requireEmpty(directory: string, option = '--dir'): Promise<void> {
+  await removeLeftGitIgnore(directory)
   const names = (await unlessMissing(readdir(directory))) ?? []
   if (names.length > 0) {
     throw new CipherlogError('ERR_DIRECTORY', `${directory} is not empty; choose another folder with ${option}.`)

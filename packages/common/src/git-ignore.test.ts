@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { ignoreInGit, makeSecretFolder } from './git-ignore.ts'
+import { ignoreInGit, makeSecretFolder, removeLeftGitIgnore } from './git-ignore.ts'
 
 let root: string
 beforeEach(async () => {
@@ -31,5 +31,13 @@ test.each([['src'], ['.git', 'me.keyring']])('only the secrets are ignored in a 
 test("a user's own .gitignore stays as it is", async () => {
   await writeFile(join(root, '.gitignore'), 'dist\n')
   await makeSecretFolder(root)
+  await removeLeftGitIgnore(root)
   expect(await patternsIn(root)).toEqual(['dist'])
+})
+
+test('a .gitignore stays while its folder has anything else', async () => {
+  await makeSecretFolder(root)
+  await writeFile(join(root, 'me.keyring'), '')
+  await removeLeftGitIgnore(root)
+  expect(await patternsIn(root)).toEqual(['*'])
 })

@@ -1,6 +1,7 @@
 /** Keeps folders with secrets out of git. They are often made inside an application's repository. */
-import { mkdir, readdir, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { unlessMissing } from './files.ts'
 
 /** Files that mark a folder as one that a command has made. */
 const secretFiles = ['me.keyring', 'node.keys', 'witness.key']
@@ -24,4 +25,11 @@ export async function ignoreInGit(directory: string): Promise<void> {
   } catch (error) {
     if (!['EEXIST', 'EACCES', 'EPERM', 'EROFS'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
   }
+}
+
+/** `rm -rf folder/*` leaves the `.gitignore` behind. Removes it if it is all that the folder has, and is not the user's own. */
+export async function removeLeftGitIgnore(directory: string): Promise<void> {
+  if ((await unlessMissing(readdir(directory)))?.join() !== '.gitignore') return
+  const file = join(directory, '.gitignore')
+  if ((await readFile(file, 'utf8')).startsWith(reason)) await rm(file)
 }

@@ -152,6 +152,20 @@ test.concurrent('a folder can be moved, or deleted and made again, while its nod
   expect(await store('never')).toContain('ERR_PASSPHRASE')
 }, 400_000)
 
+test('after `rm -rf folder/*` a running program closes without an error, and the next one makes a new cluster', async (context) => {
+  const { folder, start, store, pid, ends } = await project(context)
+  const { child, prints, ended } = start([program, folder, 'a', 'stay'])
+  await prints('has a')
+  const node = await pid()
+  for (const name of await readdir(folder))
+    if (!name.startsWith('.')) await rm(join(folder, name), { recursive: true, maxRetries: 10 })
+  await ends(node)
+  child.stdin.end()
+  expect(await ended).toEqual(has('a'))
+  expect(await readdir(folder)).toEqual(['.gitignore'])
+  expect(await store('b')).toEqual(has('b'))
+}, 400_000)
+
 test('Vite does not serve a generated passphrase, and the name that 0.5.0 gave its file still works', async (context) => {
   const { folder, store, cipherlog, cost } = await project(context)
   expect(await store('a')).toEqual(has('a'))

@@ -10,6 +10,7 @@ import { decodeTrustPolicy } from '@cipherlog/registry'
 import type { ClientMemory } from '../verify/trusted-state.ts'
 import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
+import { holdsCluster } from './choose-cluster.ts'
 import { fileMemory } from './file-memory.ts'
 import { generatedPassphraseOf } from './generated-passphrase.ts'
 import type { TlsTrust } from './http2-session.ts'
@@ -93,7 +94,8 @@ function memoryOf({ directory, memoryFile }: Profile): ClientMemory {
   const own = fileMemory(path)
   return {
     load: async (origin) => (await own.load(origin)) ?? (await fileMemory(memoryFile).load(origin)),
-    save: (origin, bytes) => own.save(origin, bytes),
+    // After the folder was deleted, a save would fail. After it was emptied, a save would keep a new cluster out of it.
+    save: (origin, bytes) => (holdsCluster(directory) ? own.save(origin, bytes) : Promise.resolve()),
   }
 }
 
