@@ -77,9 +77,11 @@ const clientKinds: OptionKinds<ClientSchema> = {
 }
 
 /** Gives the functions of a namespace the type that its validator takes. */
-type Typed<T> = { readonly machine: string; readonly value?: StandardSchema<T> | undefined } & ValueFunctions<
-  NoInfer<unknown extends T ? Value : T>
->
+interface Typed<T>
+  extends Omit<NamespaceOptions, keyof ValueFunctions<T>>, ValueFunctions<NoInfer<unknown extends T ? Value : T>> {
+  readonly machine: NamespaceSchema['machine']
+  readonly value?: StandardSchema<T> | undefined
+}
 
 /**
  * Checks a schema, and returns it with the types from which `open` derives names and values.

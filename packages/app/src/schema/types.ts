@@ -29,12 +29,15 @@ export interface NewRecord<T> {
   readonly value: T
 }
 
+/** As a method, a function may name a narrower argument, so that a namespace with the type `NamespaceSchema` fits any validator. */
+type Lenient<Argument, Result> = { method(argument: Argument): Result }['method']
+
 /** The options that are functions of a value. `defineSchema` takes its type from the validator. */
 export interface ValueFunctions<T> {
   /** The subject of each write that names none. It returns null for a record that is about nobody. */
-  readonly subject?: ((record: NewRecord<T>) => string | null) | undefined
+  readonly subject?: Lenient<NewRecord<T>, string | null> | undefined
   /** Returns a stored value in its new form, and a value that has this form unchanged. `apply --after` runs it. */
-  readonly backfill?: ((value: T) => unknown) | undefined
+  readonly backfill?: Lenient<T, unknown> | undefined
 }
 
 /** The options of all machines. */

@@ -55,7 +55,14 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   ],
   apply: [
     { refuse: ['--secret', '--request'], with: ['--plan'], advice: 'Give one of the two.' },
-    { warn: ['--yes'], with: ['--plan'] },
+    {
+      refuse: ['--plan', '--before', '--after', '--secret', '--request'],
+      with: ['--check'],
+      advice: 'Give one of the two.',
+    },
+    { refuse: ['--after'], with: ['--before'], advice: 'Deploy the new version between the two.' },
+    { refuse: ['--no-data'], without: ['--before', '--after'] },
+    { warn: ['--yes'], with: ['--plan', '--check', '--before'] },
     { refuse: ['--out'], without: ['--secret'] },
   ],
   erase: [
@@ -87,7 +94,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
     {
-      refuse: ['--number-field', '--date-field', '--null'],
+      refuse: ['--number-field', '--date-field', '--null', '--schema'],
       with: ['--amount-field'],
       advice: 'A counter stores only amounts.',
     },

@@ -39,7 +39,7 @@ export interface Import<R extends SourceRecord> {
   readonly first?: number | undefined
   /** Names this import in the idempotency keys of records that have none. By default each import has a name of its own. */
   readonly id?: string | undefined
-  /** The options that give types to fields. An import resumes only with the same ones. */
+  /** The options that give types to fields, or check them. An import resumes only with the same ones. */
   readonly types?: string | undefined
   /** @param name - the name of the source, for errors. */
   readonly read: (chunks: AsyncIterable<Uint8Array | string>, name: string) => AsyncIterable<readonly R[]>
@@ -79,7 +79,7 @@ export async function runImport<R extends SourceRecord>(
   const earlier = await stateFile?.read()
   const hasOtherTypes = earlier !== undefined && earlier.types !== types
   if (hasOtherTypes) {
-    const problem = `The import of ${name} began with ${earlier.types ?? 'neither --number-field nor --date-field'}, so its earlier records may have other types.`
+    const problem = `The import of ${name} began with ${earlier.types ?? 'none of --number-field, --date-field and --schema'}, so its earlier records may have other types.`
     if (given === undefined)
       throw new UsageError(`${problem} Resume it as it began, or write all records again with --from-${unit} 1.`)
     output.warn(problem)

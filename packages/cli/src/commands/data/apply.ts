@@ -1,6 +1,6 @@
 /** `cipherlog apply`: shows how a cluster differs from a schema, and changes it. */
 import { existsSync } from 'node:fs'
-import type { Plan, Schema } from '@cipherlog/app'
+import type { Plan, Schema, Step } from '@cipherlog/app'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { exitCodes } from '@cipherlog/common/exit-codes'
 import { requireAbsent, writeNew } from '@cipherlog/common/files'
@@ -12,10 +12,15 @@ import { loadSchema } from '../../session/load-schema.ts'
 import { withLog } from '../../session/session.ts'
 import { confirm } from '../../session/confirm.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
+import { checkStoredData, dataLines, dataProgress } from './apply-data.ts'
 import { hasSecretOf } from './secret-file.ts'
 
 interface ApplyFlags {
   readonly plan?: true
+  readonly check?: true
+  readonly before?: true
+  readonly after?: true
+  readonly data: boolean
   readonly yes?: true
   readonly secret?: string
   readonly out?: string
@@ -28,6 +33,9 @@ const aboutApplying = `
 The command runs the file, so keep the schema apart from your program. Whatever
 the schema does not declare stays. If the command is interrupted, run it again.
 
+To deploy without a pause, run --before, replace the old instances, and then run
+--after. Until --after, a rollback needs no command.
+
 With --request, submit the signed request and run the command again, until it
 writes no further one.
 `
@@ -38,6 +46,16 @@ export function addApply(program: CliCommand): void {
     .description('give the cluster the namespaces and clients of a schema')
     .argument('<file>', 'a JavaScript or TypeScript module that exports the schema, by default or as `schema`')
     .option('--plan', 'only show the steps')
+    .option('--check', 'only compare the stored records with the schema')
+    .option('--before', 'before a deployment: check the records, and take only the steps that add')
+    .option(
+      '--after',
+      'once the old version has stopped: check the records, run the backfills, and take the other steps',
+    )
+    .option(
+      '--no-data',
+      'with --before or --after: neither check nor rewrite records, for a client that may not read them',
+    )
     .option('--yes', 'do not ask before steps that can lose data or access')
     .option('--secret <client>', 'add this declared client, and print its keys as one line, for CIPHERLOG_SECRET')
     .option('--out <file>', 'with --secret: write the line to this new file; a repeated command keeps the file')
@@ -47,7 +65,9 @@ export function addApply(program: CliCommand): void {
       if (context.requestFile !== undefined) await requireAbsent(context.requestFile)
       await refuseUnnamedLocalNode(context)
       await noteCluster(context)
-      await withLog(context, (log) => apply(context, log, schema, flags))
+      await withLog(context, (log) =>
+        flags.check ? checkStoredData(context, log, schema) : apply(context, log, schema, flags),
+      )
     })
 }
 
@@ -63,28 +83,52 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   let keyring = client === undefined ? undefined : ((await stored.find(client)) ?? new Keyring())
   const keyrings = (): Record<string, Keyring> | undefined => keyring && { [client!]: keyring }
 
-  const plan = await planSchema(log, schema, { keyrings: keyrings() })
+  const phase = flags.before ? 'before' : flags.after ? 'after' : undefined
+  const skipped = flags.data ? undefined : false
+  const plan = await planSchema(log, schema, {
+    keyrings: keyrings(),
+    phase,
+    data: skipped,
+    onProgress: dataProgress(output),
+  })
   const has = (risk: string): boolean => plan.steps.some((step) => step.risk === risk)
+  const { obstaclesOf } = await import('@cipherlog/app/plan/phases')
+  const isStopped = has('impossible') || obstaclesOf(phase, plan.data).length > 0
   if (flags.plan) {
-    output.result({ cluster: log.cluster, ...plan }, linesOf(plan).join('\n'))
-    throw new CommandEnded(has('impossible') ? exitCodes.refused : exitCodes.done)
+    output.result(
+      { cluster: log.cluster, ...plan },
+      [...(plan.data ? dataLines(plan.data) : []), ...linesOf(plan)].join('\n'),
+    )
+    throw new CommandEnded(isStopped ? exitCodes.refused : exitCodes.done)
   }
   for (const line of linesOf(plan)) output.note(line)
-  const agrees =
-    has('destructive') &&
-    !has('impossible') &&
-    (flags.yes ?? (await confirm(context, 'Take the destructive steps too?')))
-  const { request, steps, left, undeclared } = await withSetupLock(directory, async () => {
-    if (client !== undefined && !has('impossible')) keyring = await stored.findOrCreate(client)
+  const filled = Object.keys(schema.namespaces).filter((name) => schema.namespaces[name]!.backfill !== undefined)
+  if (phase === undefined && filled.length > 0) output.warn(`Only --after runs the backfill of ${filled.join(', ')}.`)
+  const question = `${flags.after ? 'This ends the rollback to the old version, which must have stopped. ' : ''}Take the destructive steps too?`
+  const agrees = has('destructive') && !isStopped && (flags.yes ?? (await confirm(context, question)))
+  const begun: Step[] = []
+  const { request, steps, left, undeclared, later, data } = await withSetupLock(directory, async () => {
+    if (client !== undefined && !isStopped) keyring = await stored.findOrCreate(client)
     return applySchema(log, schema, {
       keyrings: keyrings(),
+      phase,
+      data: skipped ?? plan.data,
       allowDestructive: agrees && plan.steps,
       draft: requestFile !== undefined,
-      onStep: ({ action, target }) => output.progress(`${action} ${target} …`),
+      onStep: (step) => {
+        begun.push(step)
+        output.progress(`${step.action} ${step.target} …`)
+      },
+      onProgress: dataProgress(output, plan.data),
       onWarning: ({ message }) => output.warn(message),
+    }).catch((error: unknown) => {
+      const taken = begun.slice(0, -1).map(({ action, target }) => `${action} ${target}`)
+      if (taken.length > 0 && requestFile === undefined)
+        output.warn(`These steps were taken before the failure: ${taken.join(', ')}.`)
+      throw error
     })
   })
-  const result = { cluster: log.cluster, steps, left, undeclared }
+  const result = { cluster: log.cluster, steps, left, undeclared, later, data }
   if (request !== undefined) {
     await writeNew(requestFile!, request)
     return output.result(
@@ -114,8 +158,9 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   await stored.remove(client)
 }
 
-function linesOf({ steps, undeclared }: Plan): string[] {
+function linesOf({ steps, later = [], undeclared }: Plan): string[] {
   const lines = steps.map(({ risk, message }) => `${risk.padEnd(11)}  ${message}`)
+  for (const { message } of later) lines.push(`--after      ${message}`)
   for (const [kind, all] of Map.groupBy(undeclared, (each) => each.kind)) {
     const more = all.length > namedMax ? `, and ${all.length - namedMax} more, which --json lists` : ''
     lines.push(
@@ -125,5 +170,5 @@ function linesOf({ steps, undeclared }: Plan): string[] {
         .join(', ')}${more}.`,
     )
   }
-  return [...(steps.length === 0 ? ['The cluster has this schema.'] : []), ...lines].map(onOneLine)
+  return [...(steps.length + later.length === 0 ? ['The cluster has this schema.'] : []), ...lines].map(onOneLine)
 }

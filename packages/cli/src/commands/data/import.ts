@@ -8,6 +8,7 @@ import type { CliCommand } from '../../session/context.ts'
 import { dateOrders, parseTimeZone } from '../../import/date-text.ts'
 import { checkTypePlan, typeOptionsOf } from '../../import/field-types.ts'
 import { runImport } from '../../import/import-run.ts'
+import { loadImportSchema } from '../../import/import-schema.ts'
 import { decimalMarks } from '../../import/number-text.ts'
 import {
   decimalsMax,
@@ -23,6 +24,7 @@ import { withPartitionAndTags } from './partition.ts'
 
 interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
   readonly sumBy?: string
+  readonly schema?: string
   readonly fromRecord?: number
   readonly idempotencyKey?: string
 }
@@ -60,6 +62,10 @@ export function addImport(program: CliCommand): void {
       'log, kv: the text that stands for a missing value, such as NA or NULL; repeatable',
       collect,
     )
+    .option(
+      '--schema <file>',
+      'log, kv: a module with a schema, which checks each record and gives it its subject and expiry',
+    )
     .option('--skip-files', 'leave out the records of files in an export, instead of failing')
     .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
     .option('--subject-field <name>', 'log, kv: the field that holds the subject of each record')
@@ -90,6 +96,10 @@ export function addImport(program: CliCommand): void {
         notes.add(note)
         onWarning(note)
       }
+      const schema =
+        options.schema === undefined || machine === 'counter'
+          ? undefined
+          : await loadImportSchema(options.schema, namespace, machine, onWarning)
       const subjectClusters = new Set<string>()
       const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
         namespace,
@@ -97,15 +107,17 @@ export function addImport(program: CliCommand): void {
         unit: 'record',
         first: options.fromRecord,
         id: options.idempotencyKey,
-        types: typeOptionsOf(plan),
+        types: [typeOptionsOf(plan), schema && '--schema'].filter(Boolean).join(' ') || undefined,
         async *read(chunks, name) {
           for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning, onOmission)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
+            for (const record of records) schema?.check(record, name)
             yield records
           }
         },
         begin: async (log, count, proofThreads) => {
           await requireMachine(log, namespace, machine)
+          schema?.bind(log)
           if (machine !== 'counter') {
             requireOwnSubjects(log, subjectClusters)
             return undefined

@@ -1,0 +1,204 @@
+/** The obvious programs, with and without the declarations that keep them right. */
+import type { Cipherlog, Warning } from '@cipherlog/client'
+import { isIdOfSubject } from '@cipherlog/client/stored-data'
+import { testWorld } from '@cipherlog/client/test-world'
+import * as v from 'valibot'
+import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
+import { z } from 'zod'
+import { z as z3 } from 'zod/v3'
+import { bindSchema } from '../handle.ts'
+import { defineSchema, type NamespaceSchema, type Schema } from '../index.ts'
+import { checkSchema } from './define-schema.ts'
+import { indexFieldWarnings } from './index-fields.ts'
+
+const day = 86_400_000
+
+async function bound<S extends Schema>(schema: S) {
+  const world = await testWorld()
+  const warnings: string[] = []
+  const warn = ({ code }: Warning) => void warnings.push(code)
+  const app = bindSchema<S>(await world.connect(), { schema: checkSchema(schema), grants: [], warn })
+  const plain = await world.connect({ onWarning: warn })
+  onTestFinished(async () => void (await Promise.all([app.close(), plain.close()])))
+  return { app, plain, warnings }
+}
+
+/** The subject among the candidates, and the days until the expiry. */
+async function factsOf(log: Cipherlog, name: string, partition?: string) {
+  const { subjectId, expiresAt } = (await log.kv('orders', { partition }).get(name))!
+  const subject = ['acme/a', 'a', 'ada', 'bob'].find((each) => subjectId && isIdOfSubject(log, subjectId, each))
+  return [subjectId && subject, expiresAt && Math.round((expiresAt - log.clock.now()) / day)]
+}
+
+test('the functions of a namespace get the type of its validator', () => {
+  const value = z.object({ mail: z.string(), plan: z.enum(['free', 'pro']).optional() })
+  const schema = defineSchema({
+    namespaces: {
+      users: {
+        machine: 'kv',
+        value,
+        partitioned: true,
+        subject: (record) => expectTypeOf(record.value).toEqualTypeOf<z.input<typeof value>>() && record.value.mail,
+        backfill: (user) => ({ plan: 'free', ...user }),
+      },
+      // @ts-expect-error: no such field
+      events: { machine: 'log', value, subject: ({ value: event }) => event.email as string },
+      plain: { machine: 'kv', subject: ({ partition, name }) => `${partition}/${name}` },
+      sums: { machine: 'counter' },
+    },
+    clients: { api: { read: ['users'] } },
+  })
+  expectTypeOf<keyof typeof schema.namespaces>().toEqualTypeOf<'users' | 'events' | 'plain' | 'sums'>()
+  expectTypeOf(schema.namespaces.users.partitioned).toEqualTypeOf<true>()
+  expect(Object.keys(schema.namespaces)).toHaveLength(4)
+})
+
+test('defineSchema still takes namespaces of a general type', () => {
+  const generic = <N extends Schema['namespaces']>(namespaces: N) => defineSchema({ namespaces }).namespaces satisfies N
+  const general: Schema = { namespaces: { a: { machine: 'kv' } } }
+  const one: NamespaceSchema = { machine: 'log' }
+  const either = [z.string(), z.number()][0]!
+  const mixed = defineSchema({ namespaces: { one, two: { machine: 'kv', value: either } } })
+  expect([generic(general.namespaces), defineSchema(general), mixed.namespaces.one]).toEqual([
+    general.namespaces,
+    general,
+    one,
+  ])
+})
+
+test.each<[object, string]>([
+  [{ machine: 'log', expiresIn: '1d' }, 'no option expiresIn'],
+  [{ machine: 'log', backfill: () => 1 }, 'no option backfill'],
+  [{ machine: 'counter', subject: () => 'a' }, 'no option subject'],
+  [{ machine: 'kv', subject: 'name' }, 'must be a function'],
+  [{ machine: 'kv', expiresIn: 'soon' }, 'expiresIn must be'],
+  [{ machine: 'kv', expiresIn: '1d', noDelete: true }, 'cannot expire'],
+  [{ machine: 'kv', value: z.string(), store: 'parsed' }, 'User.parse(input)'],
+  [{ machine: 'kv', store: 'given' }, 'declare value too'],
+])('%o is refused', (orders, message) => {
+  expect(() => checkSchema({ namespaces: { orders: orders as NamespaceSchema } })).toThrow(message)
+})
+
+test('every way of writing has the declared subject and expiry, unless an option names its own', async () => {
+  const { app, plain, warnings } = await bound(
+    defineSchema({
+      namespaces: {
+        orders: { machine: 'kv', subject: ({ partition, name }) => `${partition}/${name}`, expiresIn: '400d' },
+      },
+    }),
+  )
+  const kv = app.kv('orders', { partition: 'acme' })
+  const ways = [
+    (options: object) => kv.put('a', 1, options),
+    (options: object) => kv.update('a', () => 1, options),
+    (options: object) => app.atomic([kv.toPut('a', 1, options)]),
+    (options: object) => app.transaction((tx) => tx.put(kv, 'a', 1, options)),
+  ]
+  for (const write of ways) {
+    for (const [options, facts] of [
+      [{}, ['acme/a', 400]],
+      [{ subject: 'ada' }, ['ada', 400]],
+      [{ expiresIn: '2d' }, ['acme/a', 2]],
+      [{ subject: null, expiresAt: null }, [undefined, undefined]],
+    ] as const) {
+      await kv.delete('a')
+      await write(options)
+      expect(await factsOf(plain, 'a', 'acme')).toEqual(facts)
+    }
+  }
+  expect(warnings).toEqual([])
+})
+
+test('an update and a transaction keep a stored subject and expiry, and give the declared ones to a value without', async () => {
+  const { app, plain } = await bound(
+    defineSchema({ namespaces: { orders: { machine: 'kv', subject: ({ name }) => name, expiresIn: '400d' } } }),
+  )
+  const kv = app.kv('orders')
+  for (const write of [() => kv.update('a', () => 2), () => app.transaction((tx) => tx.put(kv, 'a', 2))]) {
+    await plain.kv('orders').put('a', 1, { subject: 'bob', expiresIn: '3d' })
+    await write()
+    expect(await factsOf(plain, 'a')).toEqual(['bob', 3])
+    await plain.kv('orders').put('a', 1, { subject: null, expiresAt: null })
+    await write()
+    expect(await factsOf(plain, 'a')).toEqual(['a', 400])
+  }
+})
+
+test('a subject that is undefined refuses the write, and null stands for nobody', async () => {
+  const value = z.object({ buyer: z.string().nullish() })
+  const { app, plain } = await bound(
+    defineSchema({ namespaces: { orders: { machine: 'kv', value, subject: ({ value: { buyer } }) => buyer! } } }),
+  )
+  await expect(app.kv('orders').put('a', {})).rejects.toThrow('the subject that the schema gives a record of orders')
+  await app.kv('orders').put('a', { buyer: null })
+  expect(await factsOf(plain, 'a')).toEqual([undefined, undefined])
+  await app.kv('orders').delete('a')
+  await expect(app.lowLevel.sealPut('orders', 'a', { buyer: 'ada' })).rejects.toThrow('lowLevel cannot give')
+})
+
+test('without a declaration, a put warns once if it drops the subject or the expiry that was read', async () => {
+  const { plain, warnings } = await bound({ namespaces: {} })
+  const kv = plain.kv('orders')
+  const overwrite = async (read: () => Promise<unknown>, options: object) => {
+    await kv.put('a', 1, { subject: 'ada', expiresIn: '1d' })
+    await read()
+    await kv.put('a', 2, options)
+  }
+  await overwrite(() => kv.get('a'), { subject: null, expiresAt: null })
+  await overwrite(() => kv.get('a'), { subject: 'ada', expiresIn: '1d' })
+  await overwrite(() => kv.get('a').then(() => kv.delete('a')), {})
+  await kv.put('b', 1)
+  await kv.update('b', () => 2)
+  expect(warnings).toEqual([])
+  await overwrite(() => kv.get('a'), { expiresAt: null })
+  expect(warnings).toEqual(['subject-dropped'])
+  await overwrite(() => kv.get('a'), {})
+  expect(warnings).toEqual(['subject-dropped', 'expiry-dropped'])
+})
+
+test('a field that the validator strips is stored with one warning, unless the schema accepts that', async () => {
+  const value = z.object({ name: z.string(), since: z.date().optional() })
+  const input = { name: 'Ada', isAdmin: true }
+  for (const store of [undefined, 'given'] as const) {
+    const { app, warnings } = await bound({ namespaces: { orders: { machine: 'kv', value, store } } })
+    await app.kv('orders').put('a', { since: new Date(5), ...value.parse(input) })
+    expect(warnings).toEqual([])
+    for (const name of ['b', 'c']) await app.kv('orders').put(name, input)
+    expect(warnings).toEqual(store === undefined ? ['value-not-parsed'] : [])
+  }
+})
+
+test('an update warns of the fields that it changes, and not of those of a newer deployment', async () => {
+  const value = z.object({ items: z.array(z.object({ name: z.string().trim() })) })
+  const { app, plain, warnings } = await bound({ namespaces: { orders: { machine: 'kv', value } } })
+  await plain.kv('orders').put('a', { items: [{ name: 'lamp', colour: 'red' }], phone: '1' })
+  const rename = (name: string) =>
+    app.kv('orders').update('a', (order) => ({ ...order, items: [{ ...order!.items[0]!, name }] }))
+  await rename('desk')
+  expect(warnings).toEqual([])
+  await rename(' desk ')
+  expect(warnings).toEqual(['value-not-parsed'])
+})
+
+const owner = z.object({ id: z.string() })
+test.each<[string, NonNullable<NamespaceSchema['value']>, declared: string[], undeclared: string[]]>([
+  [
+    'an object',
+    z.object({ mail: z.string(), at: z.date(), owner }),
+    ['mail', 'at', 'owner.id'],
+    ['email', 'owner.di', 'mail.x'],
+  ],
+  ['a list', z.object({ owners: z.array(owner).nullable() }), ['owners.id'], ['owners.name', 'id']],
+  ['a union', z.union([owner, z.object({ mail: z.string() })]), ['id', 'mail'], ['email']],
+  ['a map', z.object({ meta: z.record(z.string(), z.string()), any: z.any() }), ['meta.x', 'any.x'], ['x']],
+  ['a name with a dot', z.object({ 'a.b': z.string() }), ['a.b'], ['a']],
+  ['zod 3', z3.object({ mail: z3.string() }), ['mail'], ['email']],
+  ['Valibot', v.object({ mail: v.string() }), ['mail'], ['email']],
+  ['a validator that says nothing of its fields', v.any(), ['mail'], []],
+])('an index warns of the fields that %s lacks', (_, value, declared, undeclared) => {
+  const warns = (field: string) =>
+    indexFieldWarnings(
+      checkSchema({ namespaces: { a: { machine: 'kv', value, indexes: { by: { fields: [field] } } } } }),
+    ).length > 0
+  expect([...declared, ...undeclared].filter(warns)).toEqual(undeclared)
+})

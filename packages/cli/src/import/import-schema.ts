@@ -1,0 +1,61 @@
+/** `import --schema`: judges each record before the first one is sent, and gives each the declared subject and expiry. */
+import type { Cipherlog } from '@cipherlog/client'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { loadSchema } from '../session/load-schema.ts'
+import type { PlannedRecord } from './planned-records.ts'
+
+export interface ImportSchema {
+  /** @param source - the name of the file. @throws UsageError with the location of the record. */
+  check(record: PlannedRecord, source: string): void
+  bind(log: Cipherlog): void
+}
+
+const issuesShownMax = 5
+
+/** @throws UsageError unless the schema declares the namespace with this machine. */
+export async function loadImportSchema(
+  file: string,
+  namespace: string,
+  machine: 'kv' | 'log',
+  onWarning: (message: string) => void,
+): Promise<ImportSchema> {
+  const schema = await loadSchema(file)
+  const { Cipherlog } = await import('@cipherlog/client')
+  const { declaredSubjectOf } = await import('@cipherlog/client/stored-data')
+  const { InvalidValueError, pathText } = await import('@cipherlog/app/schema/check-record')
+  const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
+  const { declarationsOf } = await import('@cipherlog/app/schema/declarations')
+  const declarations = declarationsOf(checkSchema(schema), () =>
+    onWarning(
+      `The validator of ${namespace} strips, adds or changes a field, but the records are stored as the file has them. If that is intended, declare store: 'given'.`,
+    ),
+  )
+  const declared = declarations.get(namespace)
+  if (declared === undefined) throw new UsageError(`${file} declares no namespace ${namespace}. Check its spelling.`)
+  if (declared.machine !== machine) {
+    const need =
+      { kv: 'Give --name-field.', log: 'Leave out --name-field.' }[declared.machine] ?? 'It takes no records.'
+    throw new UsageError(`${file} gives ${namespace} the machine ${declared.machine}. ${need}`)
+  }
+  const reasonOf = (error: unknown): string => {
+    if (!(error instanceof InvalidValueError)) return `the function subject or the validator fails: ${String(error)}.`
+    const issues = error.issues.slice(0, issuesShownMax).map(({ path, message }) => `${pathText(path)} (${message})`)
+    return `the record does not fit the schema: ${issues.join(', ')}. Correct it, or give its fields their types with --number-field, --date-field and --null.`
+  }
+  return {
+    check({ name, value, partition, about, location }, source) {
+      if (declared.partitioned === true && partition === undefined)
+        throw new UsageError(
+          `${source}, ${location} names no partition, and ${namespace} is partitioned. Give --partition.`,
+        )
+      try {
+        declared.check(partition, value, undefined)
+        if ((about?.subject ?? about?.subjectId) === undefined)
+          declaredSubjectOf(namespace, declared, { partition, name, value })
+      } catch (error) {
+        throw new UsageError(`${source}, ${location}: ${reasonOf(error)}`)
+      }
+    },
+    bind: (log) => void (Cipherlog.safeguardsOf(log).declarations = declarations),
+  }
+}
