@@ -373,6 +373,14 @@ test('min(distinct) gives the least time although a value repeats', () => {
   expect(view.cells("select min(distinct value->>'at') from trips where value->>'user' = 1")).toEqual([times[1]])
 })
 
+test('a calendar that uses a Date as text is refused with advice that works', () => {
+  using view = openTrips()
+  const months = `${days} select substr(day, 1, 7) from days limit 1`
+  expect(() => view.cells(months, new Date(start))).toThrow('write date(?) or datetime(?)')
+  for (const time of ['date(?)', 'datetime(?)'])
+    expect(view.cells(months.replace('?', time), new Date(start))).toEqual(['2033-03'])
+})
+
 test('distinct does not wait for the end of a table that only a limit ends', () => {
   using view = openCounting(byAt)
   // The malformed JSON stands for a table without an end.

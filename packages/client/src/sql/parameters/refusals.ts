@@ -29,7 +29,8 @@ const besideEpoch =
 
 /** A `Date` has no spelling of its own. @throws TypeError */
 export function useAsText(draft: Draft, { parameters }: Facts): void {
-  const reason = 'is a Date, but is used as text; declare the column with the type date, or pass text'
+  const reason =
+    'is a Date, but is used as text; write date(?) or datetime(?), declare the column with the type date, or pass text'
   for (const index of parameters) if (draft.isDate(index)) throw new TypeError(aboutParameter(index, reason))
 }
 
