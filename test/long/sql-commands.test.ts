@@ -35,6 +35,7 @@ async function sql(words: string[], input: string | Buffer = '', isTTY = false) 
 test.each([
   [[], 'name  km\n────  ────────────────\n=a,b  9007199254740993\n'],
   [['--format', 'csv'], 'name,km\n"\t=a,b",9007199254740993\n'],
+  [['--format', 'excel'], '\ufeffname,km\n"\t=a,b",9007199254740993\n'],
   [['--format', 'json'], '[{"name":"=a,b","km":9007199254740993}]\n'],
   [['--json'], '{"name":"=a,b","km":"9007199254740993"}\n'],
 ])('the command prints a result with %j', async (flags, out) => {

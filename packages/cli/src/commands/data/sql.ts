@@ -18,7 +18,7 @@ import { forTerminal, printError } from '../../terminal/output.ts'
 import { table } from '../../terminal/table.ts'
 import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-columns.ts'
 
-const formats = ['table', 'csv', 'json'] as const
+const formats = ['table', 'csv', 'excel', 'json'] as const
 /** Rows are printed in pieces of about this length. */
 const pieceLength = 65_536
 
@@ -93,6 +93,8 @@ async function runSql(context: Context, query: string | undefined, texts: string
     const acceptedLosses = await longLosses(log, flags.acceptLoss)
     const view = await log.sql(namespaces, { file: flags.file, columns, search, schema, acceptedLosses, ...callbacks })
     output.progress(undefined)
+    // Excel takes CSV without a byte order mark for Windows-1252. Programs that read `csv` expect none.
+    if (flags.format === 'excel') context.stdout.write('\ufeff')
     const run = (text: string) =>
       print(
         context,
@@ -139,19 +141,19 @@ async function print({ output, stdout }: Context, each: Rows, { format = 'table'
   }
   // Readers of CSV skip an empty line.
   const csvLine = (row: readonly SqlValue[]): string => `${row.map(csvCell).join() || '""'}\n`
-  const beginningOf = (columns: SqlTable['columns']): string => (format === 'csv' ? csvLine(columns) : '[')
+  const beginningOf = (columns: SqlTable['columns']): string => (format !== 'json' ? csvLine(columns) : '[')
   let [piece, isFirst] = ['', true]
   // A query cannot wait for a slow pipe. Bytes that wait there take no room in the heap.
   const write = (text: string) => stdout.write(Buffer.from(forTerminal(stdout, text)))
   const columns = await each((row, names) => {
     if (isFirst) piece = beginningOf(names)
-    piece += format === 'csv' ? csvLine(row) : `${isFirst ? '' : ','}${toStrictJson(objectOf(row, names))}`
+    piece += format !== 'json' ? csvLine(row) : `${isFirst ? '' : ','}${toStrictJson(objectOf(row, names))}`
     isFirst = false
     if (piece.length < pieceLength) return
     write(piece)
     piece = ''
   })
-  write(`${isFirst ? beginningOf(columns) : piece}${format === 'csv' ? '' : ']\n'}`)
+  write(`${isFirst ? beginningOf(columns) : piece}${format !== 'json' ? '' : ']\n'}`)
 }
 
 /** The decoder of `readline` would keep a byte order mark, and replace the bytes of another encoding without an error. */
