@@ -47,6 +47,7 @@ import { scale } from './scale.ts'
 import { files } from './size/files.ts'
 import { follow } from './size/follow.ts'
 import { growth } from './size/growth.ts'
+import { deployments } from './size/deployments.ts'
 import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
 import { million } from './size/million.ts'
@@ -85,6 +86,7 @@ const benches: readonly Bench[] = [
   growth,
   history,
   indexes,
+  deployments,
   tenants,
   newValues,
   steady,

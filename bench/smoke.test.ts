@@ -91,6 +91,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['year', 1],
     ['new-values', 1],
     ['indexes', 4, '--release', 'a354453f'],
+    ['deployments', 2],
     ['tenants', 3, '--release', 'a354453f'],
     ['growth', 8, '--release', '46edb00b'],
     ['history', 2, '--only', 'nodes', '--release', 'a354453f'],

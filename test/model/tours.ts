@@ -138,6 +138,8 @@ export const operatorsTour: readonly Step[] = [
   { op: 'backup', killedAfter },
   { op: 'regrant', reads: ['prices'], keys: 'options', rewraps: true, killedAfter },
   { op: 'applyFile', reads: ['people', 'prices'], days: 30, killedAfter },
+  { op: 'putDeclared', namespace: 'people', name: 'ada', call: 'update' },
+  { op: 'backfill', namespace: 'people', team: 'blue', killedAfter },
   { op: 'writer' },
   { op: 'revokeKey', namespace: 'sorted', meanwhile: 'read' },
   { op: 'restore', survives: 'list' },

@@ -3,9 +3,15 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Operator } from '@cipherlog/client/operator'
-import type { Plan } from '../../../packages/app/src/index.ts'
+import type { Cipherlog, Done, Value } from '@cipherlog/client'
+import { readPolicies } from '@cipherlog/format'
+import { bindSchema } from '../../../packages/app/src/handle.ts'
+import type { DataReport, Plan } from '../../../packages/app/src/index.ts'
+import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'
+import type { Write } from '../model.ts'
 import { checkAccess, grantsFor } from './access.ts'
-import { killedAfter, oneOf, operation } from './operation.ts'
+import { killedAfter, kvNamespace, kvOf, oneOf, operation, target } from './operation.ts'
+import { putOf, record, send } from './writes.ts'
 import { parseGrants } from '../entrances.ts'
 
 export const schema = {
@@ -30,6 +36,70 @@ export const schema = {
       assert.equal(registry.namespace('declared')?.retention?.keepMs, step.days * 86_400_000)
       assert.deepEqual((await scene.cluster.command<Plan>('apply', file)).steps, [], 'the steps of a second run')
       await checkAccess(scene)
+    },
+  ),
+
+  /** A program writes without options, under a schema that declares the subject `bob` and an expiry. An update keeps the stored ones. */
+  putDeclared: operation('write', 5, { ...target, call: oneOf('put', 'update') }, async (scene, step) => {
+    const stored = step.call === 'update' ? scene.model.get(step) : undefined
+    const declared = putOf(scene, { ...step, subject: 'bob', hours: 72 })
+    const write = { ...declared, subject: stored?.subject ?? 'bob', expiresAt: stored?.expiresAt ?? declared.expiresAt }
+    const namespaces = { [step.namespace]: { machine: 'kv', subject: () => 'bob', expiresIn: '72h' } } as const
+    const binding = {
+      schema: checkSchema({ namespaces }),
+      grants: [],
+      warn: ({ message }: { message: string }) => assert.fail(message),
+    }
+    const app: Cipherlog = bindSchema(await scene.cluster.open(), binding)
+    const [kv, value] = [kvOf(app, step), write.value as Value]
+    await send(scene, { by: 'fresh' }, [write], async () => [
+      step.call === 'put' ? await kv.put(step.name, value) : (await kv.update(step.name, () => value))!,
+    ]).finally(() => scene.cluster.close([app]))
+  }),
+
+  /** `cipherlog apply --after` moves all records into one team. It rewrites the others once, and keeps subjects and expiry. */
+  backfill: operation(
+    'alone',
+    4,
+    { namespace: kvNamespace, team: oneOf('red', 'blue'), killedAfter },
+    async (scene, step) => {
+      const { namespace, team } = step
+      const log = await scene.handle('fresh')
+      const { ordered, noDelete, readPolicy } = (await log.view.refresh()).registry.namespace(namespace)!
+      const options = {
+        machine: 'kv',
+        ordered,
+        noDelete,
+        readPolicy: readPolicy === readPolicies.public ? 'public' : 'granted',
+      }
+      const file = join(scene.folder, `schema-${scene.next()}.mjs`)
+      const declared = `{ ...${JSON.stringify(options)}, backfill: (value) => ({ ...value, team: '${team}' }) }`
+      writeFileSync(file, `export default { namespaces: { ${namespace}: ${declared} } }`)
+      const values = scene.model.values(namespace)
+      const writes = values
+        .filter(({ value }) => (value as { team: string }).team !== team)
+        .map((old): Write => scene.model.updateOf(old, { ...(old.value as object), team }))
+      const checked = async () =>
+        (await scene.cluster.command<{ data: DataReport }>('apply', file, '--check')).data.namespaces
+      const counts = { namespace, records: values.length, awaitingIndexes: [] }
+      assert.deepEqual(await checked(), [{ ...counts, pending: writes.length }], 'the check before a backfill')
+      await scene.cluster.run(step, 'apply', file, '--after', '--yes')
+      assert.deepEqual(await checked(), [{ ...counts, pending: 0 }], 'the check after a backfill')
+      const reads = await Promise.all(writes.map(async (write) => (await kvOf(log, write).get(write.name))!))
+      assert.deepEqual(
+        reads.map(({ value }) => value),
+        writes.map(({ value }) => value),
+        'the rewritten values',
+      )
+      // The command has sent these bytes among others.
+      scene.cluster.wire.take()
+      record(
+        scene,
+        { by: 'fresh', hasNoOrder: true },
+        writes,
+        reads.map(({ position }) => ({ position }) as Done),
+      )
+      for (const { position } of reads) scene.kept.concurrent.add(position)
     },
   ),
 
