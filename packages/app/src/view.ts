@@ -44,7 +44,8 @@ export async function openView(
   })
   const search = view.search.bind(view)
   view.search = async (table, words, options) => {
-    if (namespaces.get(table)?.partitioned === true && options?.partition === undefined) throw partitionMissing(table)
+    const isScoped = options?.partition !== undefined || options?.allPartitions === true
+    if (namespaces.get(table)?.partitioned === true && !isScoped) throw partitionMissing(table)
     return search(table, words, options)
   }
   return view

@@ -1,6 +1,6 @@
 /** Describes the tables and views that a query names. A catalog holds for one schema. All names are in lower case. */
-import type { DatabaseSync } from 'node:sqlite'
 import { foldCase, type Column, type DeclaredColumns } from './columns.ts'
+import type { Connection } from './connection.ts'
 import type { Form } from './parameters/forms.ts'
 import { quoted } from './query.ts'
 import { tokensOf, unquoted } from './tokens.ts'
@@ -30,12 +30,15 @@ interface SchemaObject {
 /** The names of the objects that a view makes for a namespace. */
 const ownName = /^(?:search|_keys|_gone|_delete|_index|_unindex|_note_\w+) (.+)/
 
+/** Whether a name means one of SQLite's functions that read JSON as a table, unless the view has such a table. */
+export const isJsonTable = (name: string): boolean => /^jsonb?_(?:each|tree)$/.test(name)
+
 export class Catalog {
-  readonly #db: DatabaseSync
+  readonly #db: Pick<Connection, 'prepare'>
   readonly #objects: readonly SchemaObject[]
   readonly #descriptions = new Map<string, Description>()
 
-  constructor(db: DatabaseSync) {
+  constructor(db: Pick<Connection, 'prepare'>) {
     const objectsIn = (schema: string) =>
       `select '${schema}' schema, type, lower(name) name, sql from ${schema}.sqlite_schema where type != 'index'`
     this.#db = db
@@ -70,6 +73,10 @@ export class Catalog {
     }
     if (columns.length > 0) this.#descriptions.set(table, description)
     return description
+  }
+
+  has(table: string): boolean {
+    return this.#find(table) !== undefined
   }
 
   /** Whether the records of a namespace can decide the rows of a table. */

@@ -22,7 +22,15 @@ export interface CheckedQuery {
   readonly columns: DeclaredColumns
   /** The statement only shows the plan of a query. */
   readonly isExplain: boolean
+  /** If the query sees only one partition: its spellings. */
+  readonly partitions?: Partitions | undefined
 }
+
+/** A partition in NFC, and as it was given, which is how early versions stored it. */
+export type Partitions = readonly [composed: string, given: string]
+
+/** @throws RangeError on an invalid partition. */
+export const spellingsOf = (partition: string): Partitions => [checkedPartition(partition), partition]
 
 export interface CheckedText extends Pick<CheckedQuery, 'isExplain'> {
   /** The number of parameters. */
@@ -46,8 +54,7 @@ export function searchQueryOf(
   words: string,
   { partition, limit = -1 }: Pick<SearchOptions, 'partition' | 'limit'> = {},
 ): [text: string, parameters: SqlParameter[]] {
-  // Early versions stored a partition as it was given.
-  const forms = partition === undefined ? [] : [checkedPartition(partition), partition]
+  const forms = partition === undefined ? [] : spellingsOf(partition)
   const where = partition === undefined ? '' : 'where t.partition in (?, ?)'
   // A cross join keeps SQLite from searching once for each row of the partition.
   const rows = `${textIndexNameOf(namespace)}(?) s cross join ${quoted(namespace)} t on t.id = s.rowid`

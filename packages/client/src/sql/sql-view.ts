@@ -51,13 +51,18 @@ export interface SqlOptions extends CallOptions {
 export interface QueryOptions extends CallOptions {
   /** If true, the query sees every write that was acknowledged before the call. Default: true. */
   readonly linearizable?: boolean | undefined
+  /**
+   * The tables of the namespaces have only the rows of this partition, also in joins and subqueries. A query that reads any other
+   * table or view fails with `ERR_SQL`. Default: the rows of all partitions.
+   */
+  readonly partition?: string | undefined
+  /** Says that the query is meant to see all tenants. Without it or `partition`, a table that a schema calls `partitioned` warns. */
+  readonly allPartitions?: boolean | undefined
   /** Gets the warnings about this query's times in every call. Default: the view's `onWarning` gets each of them once. */
   readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 export interface SearchOptions extends QueryOptions {
-  /** Finds only the rows of this partition. Default: those of all partitions. */
-  readonly partition?: string | undefined
   /** The maximum number of rows. Default: all. */
   readonly limit?: number | undefined
 }

@@ -140,6 +140,9 @@ export class Table {
       nextExpiry: database.prepare(`select cast(min(expires) as real) time from ${keys} where expires not null`),
       lastDue: database.prepare(`select max(expires) time from ${keys} where expires <= ?`),
       expire: removing('expires <= ?'),
+      lacksPartitions: database.prepare(
+        `select exists (select 1 from ${rows}) and not exists (select 1 from ${rows} where partition >= '') lacks`,
+      ),
       problems: database.prepare(`select problem from ${keys} where problem not null limit ?`),
     }
     this.unseen = new Set(unseen)
@@ -180,6 +183,11 @@ export class Table {
   problems(limit = -1): UnreadableValue[] {
     const found = this.#statements.problems.all(limit)
     return found.map(({ problem }) => unreadableOf(JSON.parse(problem as string) as Problem))
+  }
+
+  /** Whether the table has rows, and none of them has a partition. */
+  lacksPartitions(): boolean {
+    return this.#statements.lacksPartitions.get()!['lacks'] === 1
   }
 
   remove(key: Row['key']): void {

@@ -14,7 +14,7 @@ const pattern = new RegExp(
     // A parameter, a number, or a word.
     /\?\d*|(?:\d[\d_]*\.?|\.\d)[\d_]*(?:[eE][+-]\d)?\w*|[\w$\x80-\uffff]+/,
     // An operator, or any other character.
-    /->>?|[<>=!]=|<[<>]|>>|\|\||[^ \t\n\f\r]/,
+    /->>?|[<>=!]=|<[<>]|>>|\|\||[^ \t\n\v\f\r]/,
   ]
     .map(({ source }) => source)
     .join('|'),

@@ -69,6 +69,8 @@ export class Draft {
   readonly rewrite: Rewrite
   readonly indexes: Indexes
   readonly givesTime: Surroundings['givesTime']
+  /** The query sees only one partition. */
+  readonly isFiltered: boolean
   readonly warnings = new Set<WarningCode>()
   /** For each operand that has any. */
   readonly refusals: Refusal[][] = []
@@ -81,6 +83,7 @@ export class Draft {
     this.rewrite = new Rewrite(query.text)
     this.indexes = indexes
     this.givesTime = givesTime
+    this.isFiltered = query.partitions !== undefined
     this.#query = query
     this.#spellings = spellings
   }
@@ -108,7 +111,9 @@ export class Draft {
   /** The facts of values whose forms the stored rows show. */
   stored(kind: 'text' | 'field' | 'unknown', source: Source): Facts {
     const key = JSON.stringify([source.table, source.through, source.sql])
-    return { ...withLookup(factsOf(kind), key, () => this.#assume(() => this.#spellings.of(key, source))), source }
+    // Tenants whose times are spelled alike share a plan.
+    const lookUp = () => this.#assume(({ partitions }) => this.#spellings.of(key, source, partitions), haveSameMembers)
+    return { ...withLookup(factsOf(kind), key, lookUp), source }
   }
 
   convert(operand: Operand, conversion: Conversion | undefined, layer: Layer = 'conversion'): void {
@@ -154,9 +159,12 @@ export class Draft {
     )
   }
 
-  #assume<T>(question: (query: CheckedQuery) => T): T {
+  #assume<T>(question: (query: CheckedQuery) => T, areSame = (a: T, b: T): boolean => a === b): T {
     const answer = question(this.#query)
-    this.assumptions.push((query) => question(query) === answer)
+    this.assumptions.push((query) => areSame(question(query), answer))
     return answer
   }
 }
+
+const haveSameMembers = <T>(a: ReadonlySet<T>, b: ReadonlySet<T>): boolean =>
+  a === b || (a.size === b.size && [...a].every((each) => b.has(each)))

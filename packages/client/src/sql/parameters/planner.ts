@@ -6,10 +6,12 @@ import type { StatementSync } from 'node:sqlite'
 import { isBytes } from '../../model/realm.ts'
 import type { Catalog } from '../catalog.ts'
 import { columnTypes } from '../column-types.ts'
+import { foldCase } from '../columns.ts'
 import { isFaultOfSql, type Connection } from '../connection.ts'
+import { cannotFilter, isNamespace, PartitionFilter } from '../partition-filter.ts'
 import { cacheOfQueries, weightOf, type CheckedQuery } from '../query.ts'
 import type { SqlValue } from '../sql-view.ts'
-import { tokensOf } from '../tokens.ts'
+import { tokensOf, unquoted } from '../tokens.ts'
 import { wordFormIn, type TextIndexes, type WordForm } from '../words.ts'
 import { convert } from './conversions.ts'
 import { aboutParameter, Draft, type Surroundings } from './draft.ts'
@@ -24,11 +26,13 @@ import { NotUnderstood } from './syntax.ts'
 
 export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions'> {
   readonly statement: StatementSync
+  /** With a partition: a slower statement that evaluates nothing on the rows of other partitions. */
+  readonly fenced: (() => StatementSync) | undefined
   readonly bindings: readonly Binding[]
   /** The names of the results in the query as it was written. */
   readonly columns: readonly string[]
-  /** The tables that the query reads, in lower case. Undefined if they are not known. */
-  readonly tables: ReadonlySet<string> | undefined
+  /** The namespaces whose records can decide the rows. All of them if the tables of the query are not known. */
+  readonly namespaces: readonly string[]
   readonly textIndexes: TextIndexes
   readonly wordForm: WordForm
   /** SQLite may ask for the conversion of one value many times. */
@@ -37,6 +41,9 @@ export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions
 
 /** The parameters of one query can come in several spellings. */
 const plansPerQueryMax = 4
+
+/** No query has the character U+0000. */
+const keyOf = ({ text, partitions }: CheckedQuery): string => (partitions === undefined ? text : `\0${text}`)
 
 export const valuesFor = ({ bindings }: Plan, { values }: CheckedQuery): SqlValue[] =>
   bindings.map(({ index, conversions }) =>
@@ -48,11 +55,13 @@ export class Planner {
   readonly spellings: Spellings
   readonly #surroundings: Surroundings
   readonly #connection: Connection
+  readonly #filter: PartitionFilter
   readonly #plans = cacheOfQueries<readonly Plan[]>()
 
   constructor(connection: Connection, catalog: Catalog) {
     this.#connection = connection
     this.catalog = catalog
+    this.#filter = new PartitionFilter(connection, catalog)
     this.spellings = new Spellings(connection)
     const julianDay = connection.prepare('select julianday(?, ?) day')
     this.#surroundings = {
@@ -64,35 +73,60 @@ export class Planner {
 
   /** As {@link Planner.plan}, but it may return the plan of an earlier call. */
   reuse(query: CheckedQuery): Plan {
-    const earlier = this.#plans.get(query.text) ?? []
+    const earlier = this.#plans.get(keyOf(query)) ?? []
     const kept = earlier.find(({ assumptions }) => assumptions.every((holds) => holds(query)))
     if (kept !== undefined) return kept
     const plan = this.plan(query)
-    this.#plans.set(query.text, [plan, ...earlier].slice(0, plansPerQueryMax), weightOf(query.text))
+    this.#plans.set(keyOf(query), [plan, ...earlier].slice(0, plansPerQueryMax), weightOf(query.text))
     return plan
   }
 
   /** A statement whose step has failed would report that error again at its next use. */
-  forget({ text }: CheckedQuery): void {
-    this.#plans.delete(text)
+  forget(query: CheckedQuery): void {
+    this.#plans.delete(keyOf(query))
   }
 
   /** @throws TypeError if a parameter cannot be compared rightly; the errors of SQLite for a mistake in the query. */
   plan(query: CheckedQuery, reliesOnTwins = true): Plan {
     const original = this.#connection.prepare(query.text)
     const columns = original.columns().map(({ name }) => name)
+    const isFiltered = query.partitions !== undefined
+    for (const name of isFiltered ? new Set(tokensOf(query.text).map(({ text }) => foldCase(unquoted(text)))) : [])
+      if (isNamespace(name, query.columns)) this.#filter.addIndex(name, query.columns)
     const finish = (
       { rewrite, warnings, refusals, assumptions }: Draft,
       tables?: ReadonlySet<string>,
       hasJoins = false,
     ): Plan => {
       const { text, bindings } = rewrite.finish()
-      const statement = text === query.text ? original : this.#connection.prepare(text)
-      statement.setReadBigInts(true)
-      statement.setReturnArrays(true)
+      const prepare = (isFenced: boolean): StatementSync => {
+        const sql = isFiltered ? this.#filter.apply(text, query.columns, isFenced) : text
+        const prepared = sql === query.text ? original : this.#connection.prepare(sql)
+        prepared.setReadBigInts(true)
+        prepared.setReturnArrays(true)
+        return prepared
+      }
+      const statement = prepare(false)
+      let slow: StatementSync | undefined
+      const fenced = isFiltered ? () => (slow ??= prepare(true)) : undefined
       const textIndexes = this.catalog.textIndexesAmong(tables)
+      const namespaces = [...query.columns.keys()].filter(
+        (name) => tables === undefined || [...tables].some((table) => this.catalog.dependsOn(table, foldCase(name))),
+      )
       const wordForm = wordFormIn(rewrite.allWritten)
-      return { statement, bindings, columns, tables, textIndexes, wordForm, hasJoins, warnings, refusals, assumptions }
+      return {
+        statement,
+        fenced,
+        bindings,
+        columns,
+        namespaces,
+        textIndexes,
+        wordForm,
+        hasJoins,
+        warnings,
+        refusals,
+        assumptions,
+      }
     }
     try {
       const draft = new Draft(query, this.#surroundings)
@@ -105,6 +139,7 @@ export class Planner {
     } catch (cause) {
       // The conversions can take a statement past one of SQLite's limits.
       if (!(cause instanceof NotUnderstood || isFaultOfSql(cause))) throw cause
+      if (isFiltered) throw cannotFilter(`what the view cannot follow (${cause.message})`)
       const parameter = query.values.findIndex((value) => mayNeedConversion(value, query))
       const reason = `may need a conversion, and the view cannot tell what it is compared with; reword the query (${cause.message})`
       if (parameter !== -1) throw new TypeError(aboutParameter(parameter, reason), { cause })

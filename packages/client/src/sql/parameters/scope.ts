@@ -62,6 +62,22 @@ export function resolve(table: string | undefined, name: string, innermost: Scop
   throw new NotUnderstood(name)
 }
 
+/** The column `id`, if the name means the `rowid` of one of these tables. */
+export function idOfRowid(
+  table: string | undefined,
+  name: string,
+  innermost: Scope,
+  tables: ReadonlySet<Use>,
+): Column | undefined {
+  if (!['rowid', 'oid', '_rowid_'].includes(name)) return undefined
+  for (let scope: Scope | undefined = innermost; scope !== undefined; scope = scope.outer) {
+    const columns = scope.columns.filter((each) => table === undefined || each.table === table)
+    if (columns.some((each) => each.name === name)) return undefined
+    if (columns.length > 0) return columns.find((each) => each.name === 'id' && tables.has(each.use!))
+  }
+  return undefined
+}
+
 /** SQLite numbers the repeated names of a subquery, as in `id:1`. */
 export function distinctNames(columns: readonly Column[]): Column[] {
   const taken = new Set<string>()

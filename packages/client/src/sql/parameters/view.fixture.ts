@@ -47,9 +47,15 @@ export function openTrips(types: Readonly<Record<string, ColumnType>> = {}, sche
     reset,
     rows,
     cells: (text: string, ...parameters: SqlParameter[]): SqlValue[] => rows(text, ...parameters).flat(),
-    put: (name: string, value: Value, time = 0, expires?: number): void => {
-      const record = { name, value, position: 'log#1.0', client: new Uint8Array(16) }
-      store.change(() => store.tables.get('trips')!.put({ key: name, record, time, expires }))
+    put: (name: string, value: Value, time = 0, expires?: number, partition?: string): void => {
+      const record = {
+        name,
+        value,
+        ...(partition !== undefined && { partition }),
+        position: 'log#1.0',
+        client: new Uint8Array(16),
+      }
+      store.change(() => store.tables.get('trips')!.put({ key: (partition ?? '') + name, record, time, expires }))
     },
     remove: (name: string): void => store.change(() => store.tables.get('trips')!.remove(name)),
     [Symbol.dispose]: (): void => database.close(),
