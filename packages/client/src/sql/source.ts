@@ -13,6 +13,13 @@ import type { TableLayout } from './table.ts'
 /** Raise it when the tables change. A file of another version is loaded again. */
 const layoutVersion = 5
 
+/** Rows of one table have changed. */
+export interface Change {
+  readonly namespace: string
+  /** Undefined if the rows have no partition, or if it is not known. */
+  readonly partition?: string | undefined
+}
+
 export interface Source extends Pick<SqlOptions, 'onProblem' | 'onMisfit' | 'onWarning'> {
   readonly context: LogContext
   readonly namespaces: readonly string[]
@@ -21,6 +28,8 @@ export interface Source extends Pick<SqlOptions, 'onProblem' | 'onMisfit' | 'onW
   readonly expiryRewriteMs: number
   /** Whether the runtime cannot return text with U+0000, so that such records do not fit. */
   readonly cutsText: boolean
+  /** Without a change, any query may now give other rows, or fail. It can be called within a transaction. */
+  readonly onChange: (change?: Change) => void
 }
 
 /** @throws PolicyError `ERR_POLICY_NAMESPACE` unless each namespace has records of the application. */

@@ -92,6 +92,17 @@ export interface SqlView extends AsyncDisposable {
     parameters?: readonly SqlParameter[],
     options?: QueryOptions,
   ): Promise<Row[]>
+  /**
+   * Yields the rows of {@link SqlView.query} at once, and again whenever a write, an erasure or an expiry has changed them. A slow
+   * reader gets only the newest result. `timeoutMs` and `linearizable` apply to the first result; later ones wait through outages.
+   * The `signal` or `close` ends the iteration without an error.
+   * @throws as {@link SqlView.query}.
+   */
+  live<Row = Record<string, SqlValue>>(
+    text: string,
+    parameters?: readonly SqlParameter[],
+    options?: QueryOptions,
+  ): AsyncGenerator<Row[], void>
   /** As {@link SqlView.query}, but returns the names of the columns, and an array for each row. */
   table(text: string, parameters?: readonly SqlParameter[], options?: QueryOptions): Promise<SqlTable>
   /**

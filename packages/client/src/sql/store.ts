@@ -96,16 +96,18 @@ export class Store {
     this.#commit({ ...this.#state }, work)
   }
 
-  expire(now: number): void {
+  /** @returns whether a row has expired. */
+  expire(now: number): boolean {
     const tables = [...this.tables.values()]
     this.#known.nextExpiry ??= this.#database.use('read', () => Math.min(...tables.map((table) => table.nextExpiry())))
-    if (now < this.#known.nextExpiry) return
+    if (now < this.#known.nextExpiry) return false
     const due = this.#database.use('read', () => Math.max(...tables.map((table) => table.lastDue(now))))
     this.change((state) => {
       for (const table of tables) table.expire(now)
       state.expiredUntil = Math.max(due, state.expiredUntil ?? 0)
       state.hasExpired = true
     })
+    return true
   }
 
   removeRemains(): void {
