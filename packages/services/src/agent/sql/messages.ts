@@ -13,7 +13,7 @@ export interface ViewSettings {
 
 export interface ViewQuery {
   readonly statement:
-    | { readonly text: string; readonly parameters: readonly SqlParameter[] }
+    | { readonly text: string; readonly parameters: readonly SqlParameter[]; readonly partition?: string | undefined }
     | {
         readonly table: string
         readonly words: string

@@ -27,6 +27,10 @@ export const sqlRoutes = [
     body: z.strictObject({
       query: z.string().describe('One `select` of SQLite.'),
       parameters: z.array(anyValue).default([]).describe('A text, a number, a boolean or null for each `?`.'),
+      partition: z
+        .string()
+        .optional()
+        .describe('The query sees only the rows of this partition, in every table. Default: those of all partitions.'),
     }),
     answer: answer.extend({
       warnings: z
@@ -37,7 +41,7 @@ export const sqlRoutes = [
         ),
     }),
     handle({ sql, query: { timeoutMs, linearizable }, body }) {
-      const statement = { text: body.query, parameters: body.parameters as SqlParameter[] }
+      const statement = { text: body.query, parameters: body.parameters as SqlParameter[], partition: body.partition }
       return ask(sql, { statement, timeoutMs, linearizable })
     },
   }),

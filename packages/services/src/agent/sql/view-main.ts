@@ -52,7 +52,11 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
   }
   try {
     const rows = await ('text' in statement
-      ? view.query(statement.text, statement.parameters, { linearizable: false, onWarning })
+      ? view.query(statement.text, statement.parameters, {
+          partition: statement.partition,
+          linearizable: false,
+          onWarning,
+        })
       : view.search(statement.table, statement.words, {
           limit: statement.limit,
           partition: statement.partition,
