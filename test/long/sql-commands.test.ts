@@ -1,7 +1,7 @@
 /** `cipherlog sql`, and the limits of the agent's view. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { request } from 'node:http'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -130,6 +130,32 @@ test('the command and the agent keep misfits, warn of absent fields, and search 
   const body = { table: 'cars', words: 'ete', partition: 'north' }
   expect((await agent.call('POST', '/v1/sql/search', { body })).json).toMatchObject({ rows })
   expect(agent.printed()).toMatch(/cars\.km.*hue/s)
+})
+
+test('the command and the agent confine a query to a partition, and the command takes a schema module', async () => {
+  const south = cluster.log.kv('cars', { partition: 'south' })
+  await south.put('bus', { seats: '40', doors: 'some', line: 'Harbour' })
+  onTestFinished(async () => void (await south.delete('bus')))
+  const [module, statements] = [join(cluster.directory, 'schema.mts'), join(cluster.directory, 'schema.sql')]
+  const cars = { machine: 'kv', columns: { seats: 'integer', doors: 'integer' }, search: ['line'] }
+  writeFileSync(module, `export default ${JSON.stringify({ namespaces: { cars, vans: { machine: 'kv' } } })}`)
+  writeFileSync(statements, 'create view fleet as select * from cars')
+  const within = (...words: string[]) => sql([...words, '--partition', 'south', '--format', 'json'])
+  expect(
+    await within('select seats, doors, kind from cars', '--schema', module, '--column', 'cars.kind=text:line'),
+  ).toEqual({
+    code: 0,
+    out: '[{"seats":40,"doors":null,"kind":"Harbour"}]\n',
+    err: expect.stringContaining('cars.doors') as string,
+  })
+  expect(JSON.parse((await within('--words', 'harbour', '--schema', module)).out)).toMatchObject([{ name: 'bus' }])
+  expect((await sql(['select count(*) n from fleet', '--schema', statements, '--json'])).out).toBe('{"n":2}\n')
+  expect((await within('select * from fleet', '--schema', statements)).err).toContain('cannot filter "fleet"')
+  const agent = await startAgent(cluster.directory, '--sql', 'cars')
+  onTestFinished(async () => void (await agent.stop()))
+  const ask = (partition: string) =>
+    agent.call('POST', '/v1/sql', { body: { query: 'select name from cars', partition } })
+  expect([(await ask('south')).json, (await ask('')).status]).toEqual([{ rows: [{ name: 'bus' }] }, 400])
 })
 
 test('with --sql-expiry-rewrite, an expired value leaves the queries at once, and the file when the agent stops', async () => {

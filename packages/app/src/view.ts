@@ -19,10 +19,6 @@ export async function openView(
   const tables = chosen ?? readable.map(([name]) => name)
   checkArgument('the namespaces of sql()', tables, 'Array')
   checkArgument('the options of sql()', given, 'object')
-  // Merging would hide the mistakes in the caller's own columns.
-  const added = declaredColumns(tables, given)
-  const byTable = <T>(of: (table: string) => T) => Object.fromEntries(tables.map((table) => [table, of(table)]))
-  const searched = (table: string) => added.get(table)!.flatMap(({ name, isSearched }) => (isSearched ? [name] : []))
   const { onWarning = warn } = given
   const warned = new Set<unknown>()
   // A record from before a change of the schema must not stop the queries of its table.
@@ -37,8 +33,7 @@ export async function openView(
   }
   const view = await Cipherlog.prototype.sql.call(log, tables, {
     ...given,
-    columns: byTable((table) => ({ ...namespaces.get(table)?.columns, ...given.columns?.[table] })),
-    search: byTable((table) => [...(namespaces.get(table)?.search ?? []), ...searched(table)]),
+    ...withColumnsOf(namespaces, tables, given),
     onMisfit: given.onMisfit ?? (given.onProblem === undefined ? keepRow : undefined),
     onWarning,
   })
@@ -49,4 +44,20 @@ export async function openView(
     return search(table, words, options)
   }
   return view
+}
+
+/** The columns and searched fields that a schema declares for these tables, together with the caller's own. */
+export function withColumnsOf(
+  namespaces: Binding['schema']['namespaces'],
+  tables: readonly string[],
+  given: Pick<SqlOptions, 'columns' | 'search'>,
+): Pick<SqlOptions, 'columns' | 'search'> {
+  // Merging would hide the mistakes in the caller's own columns.
+  const added = declaredColumns(tables, given)
+  const byTable = <T>(of: (table: string) => T) => Object.fromEntries(tables.map((table) => [table, of(table)]))
+  const searched = (table: string) => added.get(table)!.flatMap(({ name, isSearched }) => (isSearched ? [name] : []))
+  return {
+    columns: byTable((table) => ({ ...namespaces.get(table)?.columns, ...given.columns?.[table] })),
+    search: byTable((table) => [...(namespaces.get(table)?.search ?? []), ...searched(table)]),
+  }
 }

@@ -95,7 +95,6 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--drop-subjects'], with: ['--amount-field'] },
     { warn: ['--idempotency-key'], with: ['--key-field'], advice: 'The fields alone identify each record.' },
   ],
-  sql: [{ refuse: ['--partition'], without: ['--words'], advice: 'In a query, write `where partition = ?`.' }],
   resume: [{ refuse: ['--receipt'], with: ['--look-up'], advice: 'Give one of the two.' }],
   restore: [
     {

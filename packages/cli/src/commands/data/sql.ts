@@ -2,7 +2,8 @@
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import type { ReadStream } from 'node:tty'
-import type { SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
+import type { Schema } from '@cipherlog/app'
+import type { SqlOptions, SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
 import { csvCell } from '@cipherlog/client/fields/output'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -12,6 +13,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { collect, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { readLines } from '../../import/lines.ts'
+import { loadSchema } from '../../session/load-schema.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { forTerminal, printError } from '../../terminal/output.ts'
@@ -21,6 +23,7 @@ import { columnHelp, columnOptionsOf, misfitsHelp, searchHelp } from './sql-colu
 const formats = ['table', 'csv', 'json'] as const
 /** Rows are printed in pieces of about this length. */
 const pieceLength = 65_536
+const moduleName = /\.[cm]?[jt]sx?$/i
 
 interface SqlFlags {
   readonly namespace?: readonly string[]
@@ -56,10 +59,13 @@ export function addSql(program: CliCommand): void {
     .option('--column <column>', columnHelp, collect)
     .option('--search <column>', searchHelp, collect)
     .option('--words <words>', 'instead of a query: print the rows that have all these words, the best match first')
-    .option('--partition <name>', 'with --words: search only this partition; default: all')
+    .option('--partition <name>', 'see only the rows of this partition, in every table; default: all')
     .option('--format <format>', `${formats.join(', ')}; default: table`, (text) => oneOf(text, formats, 'format'))
     .option('--file <file>', 'keep the copy in this file, which is not encrypted, so that the next run starts faster')
-    .option('--schema <file>', 'a file of SQL statements that create indexes and views')
+    .option(
+      '--schema <file>',
+      'a schema module (.ts, .js) with columns and search fields, or a file of SQL statements that create indexes and views',
+    )
     .option(
       '--skip-unreadable',
       'leave out the records that cannot be opened or do not fit a column, with a warning for each',
@@ -73,21 +79,30 @@ export function addSql(program: CliCommand): void {
 async function runSql(context: Context, query: string | undefined, texts: string[], flags: SqlFlags): Promise<void> {
   const { output } = context
   if (output.json && flags.format !== undefined) throw new UsageError('Give --json or --format, not both.')
-  const { checkQuery, realParameter, searchQueryOf } = await importQueries()
+  const { checkQuery, realParameter, searchQueryOf, spellingsOf } = await importQueries()
+  const module = moduleName.test(flags.schema ?? '') ? await loadSchema(flags.schema!) : undefined
   const namespaces = flags.namespace ?? (await (await import('./sql-tables.ts')).findTables(context))
-  const { columns, search = {} } = columnOptionsOf(namespaces, flags.column, flags.search)
+  const given = columnOptionsOf(namespaces, flags.column, flags.search)
+  const { columns, search = {} } = module === undefined ? given : await withSchema(module, namespaces, given)
   let parameters = texts.map((text) => parameterOf(text, realParameter))
   if (flags.words !== undefined) {
     const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
     if (query !== undefined || searched.length !== 1)
-      throw new UsageError('With --words, give no query, and name the columns of one table with --search.')
+      throw new UsageError(
+        'With --words, give no query, and search one table: name its columns with --search, or choose it with --namespace.',
+      )
     ;[query, parameters] = searchQueryOf(searched[0]!, flags.words, { partition: flags.partition })
   }
   // A slip is reported before the load, which can take minutes.
   if (query !== undefined) checkQuery(query, parameters)
-  const schema = flags.schema === undefined ? undefined : await readText(flags.schema)
+  if (flags.partition !== undefined) spellingsOf(flags.partition)
+  // The query of a search has its own condition.
+  const partition = flags.words === undefined ? flags.partition : undefined
+  const schema = flags.schema === undefined || module !== undefined ? undefined : await readText(flags.schema)
   const { callbacksOf } = await import('@cipherlog/services/agent/sql/warnings')
-  const callbacks = callbacksOf(flags, 'Skipped', (message) => output.warn(message))
+  // As in `app.sql`, a record from before a change of the schema keeps its row.
+  const { skipUnreadable, keepMisfits = module !== undefined && !skipUnreadable } = flags
+  const callbacks = callbacksOf({ skipUnreadable, keepMisfits }, 'Skipped', (message) => output.warn(message))
   await withReadOnlyLog(context, async (log) => {
     output.progress('Loading …')
     const acceptedLosses = await longLosses(log, flags.acceptLoss)
@@ -96,12 +111,19 @@ async function runSql(context: Context, query: string | undefined, texts: string
     const run = (text: string) =>
       print(
         context,
-        (visit) => view.each(text, parameters, visit, { onWarning: callbacks.onWarning }).catch(blameParameters),
+        (visit) =>
+          view.each(text, parameters, visit, { partition, onWarning: callbacks.onWarning }).catch(blameParameters),
         flags,
       ).finally(() => output.flush())
     await (query === undefined ? readStatements(context, run) : run(query))
     await view.close()
   })
+}
+
+async function withSchema(schema: Schema, tables: readonly string[], given: Pick<SqlOptions, 'columns' | 'search'>) {
+  const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
+  const { withColumnsOf } = await import('@cipherlog/app/view')
+  return withColumnsOf(checkSchema(schema).namespaces, tables, given)
 }
 
 /** The SDK refuses a parameter with a TypeError, which the command would show as a fault of its own. */
