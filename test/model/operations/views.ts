@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import type { Cipherlog, SqlView } from '@cipherlog/client'
 import { failureOf, lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
 import type { Scene } from '../scene.ts'
+import { eventually } from '../world/sleep.ts'
 import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation, skipped } from './operation.ts'
 import { isOwed } from './reads.ts'
 import { writeEverywhere } from './writes.ts'
@@ -35,13 +36,28 @@ type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & {
 const optionsOf = ({ model }: Scene) => ({ ...declared, acceptedLosses: model.acceptedLosses() })
 const fileOf = ({ folder }: Scene): string => join(folder, 'view.db')
 /** By handle, because a view ends with its handle. */
-const running = new WeakMap<object, SqlView>()
+const running = new WeakMap<object, { readonly view: SqlView; readonly live: readonly Live[] }>()
+
+/** Undefined stands for all tenants. */
+const tenants = [undefined, 'acme', 'bank']
+/** Writes to other tables do not run these again, so each one shows a change that the view has failed to report. */
+const liveTexts = namespaces.map((name) => `select partition, value, position from ${name} order by position`)
+
+interface Live {
+  readonly text: string
+  readonly partition: string | undefined
+  rows?: unknown
+  error?: unknown
+}
 
 export const views = {
   view: operation('write', 5, {}, async (scene) => {
     const log = await scene.handle('veteran')
-    if (!running.has(log)) running.set(log, await log.sql(namespaces, optionsOf(scene)))
-    await checkView(scene, running.get(log)!)
+    if (!running.has(log)) {
+      const view = await log.sql(namespaces, optionsOf(scene))
+      running.set(log, { view, live: liveTexts.flatMap((text) => tenants.map((each) => follow(view, text, each))) })
+    }
+    await checkRunning(scene, log)
   }),
 
   /** No team is an integer. Each record must keep its row, and each with a team must be reported. */
@@ -104,9 +120,36 @@ export const views = {
 
 /** Checks the views that the steps have begun. */
 export async function checkViews(scene: Scene): Promise<void> {
-  const view = running.get(await scene.handle('veteran'))
-  if (view !== undefined) await checkView(scene, view)
+  const log = await scene.handle('veteran')
+  if (running.has(log)) await checkRunning(scene, log)
   if (existsSync(fileOf(scene))) await checkFile(scene, await scene.handle('veteran'))
+}
+
+/** Reads a live query beside all later steps. */
+function follow(view: SqlView, text: string, partition: string | undefined): Live {
+  const live: Live = { text, partition }
+  const read = async (): Promise<void> => {
+    for await (const rows of view.live(text, [], { partition, timeoutMs: 90_000 })) {
+      assert.notDeepEqual(rows, live.rows, 'a live query repeats its result')
+      live.rows = rows
+    }
+  }
+  read().catch((error: unknown) => (live.error = error))
+  return live
+}
+
+async function checkRunning(scene: Scene, log: Cipherlog): Promise<void> {
+  const { view, live } = running.get(log)!
+  await checkView(scene, view)
+  for (const each of live) {
+    const { text, partition } = each
+    await eventually(async () => {
+      const fresh = await view.query(text, [], { partition, linearizable: false })
+      if (each.error === undefined)
+        assert.deepEqual(each.rows, fresh, `the live query ${text} of ${partition ?? 'all'}`)
+    })
+    assert.ifError(each.error)
+  }
 }
 
 async function checkFile(scene: Scene, log: Cipherlog): Promise<void> {
@@ -148,6 +191,14 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
   )
   // The retention of a record can end between two queries.
   const isKept = (row: Row): boolean => !appends.some((each) => each.position === row.position && !isOwed(each))
+  for (const partition of new Set(['nobody', ...rows.flatMap((row) => row.partition ?? [])])) {
+    const own = await view.query<Row>(everyRow, [], { partition, linearizable: false })
+    assert.deepEqual(
+      inOrder(own.filter(isKept)),
+      inOrder(rows.filter((row) => row.partition === partition && isKept(row))),
+      `the rows of ${partition} in a view`,
+    )
+  }
   for (const namespace of namespaces) {
     const found = await view.search<Row>(namespace, 'RED', { linearizable: false })
     const red = rows.filter((row) => row.namespace === namespace && row.team?.toLowerCase() === 'red')
