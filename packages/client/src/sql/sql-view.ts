@@ -51,13 +51,18 @@ export interface SqlOptions extends CallOptions {
 export interface QueryOptions extends CallOptions {
   /** If true, the query sees every write that was acknowledged before the call. Default: true. */
   readonly linearizable?: boolean | undefined
+  /**
+   * The tables of the namespaces have only the rows of this partition, also in joins and subqueries. A query that reads any other
+   * table or view fails with `ERR_SQL`. Default: the rows of all partitions.
+   */
+  readonly partition?: string | undefined
+  /** Says that the query is meant to see all tenants. Without it or `partition`, a table that a schema calls `partitioned` warns. */
+  readonly allPartitions?: boolean | undefined
   /** Gets the warnings about this query's times in every call. Default: the view's `onWarning` gets each of them once. */
   readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 export interface SearchOptions extends QueryOptions {
-  /** Finds only the rows of this partition. Default: those of all partitions. */
-  readonly partition?: string | undefined
   /** The maximum number of rows. Default: all. */
   readonly limit?: number | undefined
 }
@@ -87,6 +92,17 @@ export interface SqlView extends AsyncDisposable {
     parameters?: readonly SqlParameter[],
     options?: QueryOptions,
   ): Promise<Row[]>
+  /**
+   * Yields the rows of {@link SqlView.query} at once, and again whenever a write, an erasure or an expiry has changed them. A slow
+   * reader gets only the newest result. `timeoutMs` and `linearizable` apply to the first result; later ones wait through outages.
+   * The `signal` or `close` ends the iteration without an error.
+   * @throws as {@link SqlView.query}.
+   */
+  live<Row = Record<string, SqlValue>>(
+    text: string,
+    parameters?: readonly SqlParameter[],
+    options?: QueryOptions,
+  ): AsyncGenerator<Row[], void>
   /** As {@link SqlView.query}, but returns the names of the columns, and an array for each row. */
   table(text: string, parameters?: readonly SqlParameter[], options?: QueryOptions): Promise<SqlTable>
   /**
