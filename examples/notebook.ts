@@ -13,24 +13,28 @@ const notebook = own.log.kv<Notes>('notebook')
 
 type Notes = merging.MergingMap<merging.Register<string>>
 const notes = merging.mapOf<merging.Register<string>>(merging.register)
-const write = (copy: Notes, device: string, title: string, text: string): Notes =>
-  notes.change(copy, device, title, (note) => merging.register.set(note, device, text))
-const online = (copy: Notes): Promise<Notes> => merging.sync(notebook, 'shared', notes, copy)
+const write = (copy: merging.Copy<Notes>, title: string, text: string): Notes =>
+  copy.change((all, writer) => notes.change(all, writer, title, (note) => merging.register.set(note, writer, text)))
+const online = (copy: merging.Copy<Notes>): Promise<Notes> => copy.sync(notebook, 'shared')
 
 // Both devices begin with the same notes.
-let laptop = await online(write(write(notes.empty, 'laptop', 'shopping', 'tea'), 'laptop', 'ideas', 'a log'))
-let phone = await online(notes.empty)
+const [laptop, phone] = [merging.createCopy(notes), merging.createCopy(notes)]
+write(laptop, 'shopping', 'tea')
+write(laptop, 'ideas', 'a log')
+await online(laptop)
+await online(phone)
 
 // Offline, the phone changes one note and writes another, while the laptop removes one.
-phone = write(write(phone, 'phone', 'shopping', 'tea, milk'), 'phone', 'trip', 'pack a tent')
-laptop = notes.remove(laptop, 'ideas')
+write(phone, 'shopping', 'tea, milk')
+write(phone, 'trip', 'pack a tent')
+laptop.change((all) => notes.remove(all, 'ideas'))
 
 // Online again, in any order.
-laptop = await online(laptop)
-phone = await online(phone)
-laptop = await online(laptop)
+await online(laptop)
+await online(phone)
+await online(laptop)
 
-for (const title of notes.names(laptop).sort()) {
-  console.log(`${title}: ${merging.register.value(notes.get(laptop, title)!)}`)
+for (const title of notes.names(laptop.state).sort()) {
+  console.log(`${title}: ${merging.register.value(notes.get(laptop.state, title)!)}`)
 }
-console.log('both devices have the same notes:', isDeepStrictEqual(laptop, phone))
+console.log('both devices have the same notes:', isDeepStrictEqual(laptop.state, phone.state))

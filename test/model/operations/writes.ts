@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { CommandOutcomeUnknownError, Keyring, type Cipherlog, type Done, type Value } from '@cipherlog/client'
 import { encodeSecret } from '@cipherlog/client/client-secret'
-import { set, sync, type MergingSet } from '@cipherlog/client/merging'
+import { createCopy, set, sync, type MergingSet } from '@cipherlog/client/merging'
 import { subjectOfSet, targetOf, type Keyed, type Target, type Write } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
 import {
@@ -134,20 +134,24 @@ export const writes = {
     { by, device: oneOf('phone', 'laptop'), add: oneOf(undefined, 'milk', 'jam'), remove: oneOf(undefined, 'milk') },
     async (scene, { by, device, add, remove }) => {
       const { model, kept } = scene
-      let copy = kept.copies.get(device) ?? set.empty
+      // The phone starts again for each step. The laptop names its own writer.
+      const copy = createCopy(set, kept.copies.get(device))
       if (remove !== undefined) {
         model.removeItem(device, remove)
-        copy = set.remove(copy, remove)
+        copy.change((state) => set.remove(state, remove))
       }
       if (add !== undefined) {
         model.addItem(device, add)
-        copy = set.add(copy, device, add)
+        copy.change((state, writer) => set.add(state, device === 'phone' ? writer : device, add))
       }
       const notes = (await scene.handle(by)).kv<MergingSet>('notes')
       if (model.stored.sharedSet === undefined) {
         await notes.put('list', set.empty, { subject: subjectOfSet, ifAbsent: true })
       }
-      kept.copies.set(device, await sync(notes, 'list', set, copy))
+      kept.copies.set(
+        device,
+        await (device === 'phone' ? copy.sync(notes, 'list') : sync(notes, 'list', set, copy.state)),
+      )
       assert.deepEqual(set.values(kept.copies.get(device)!).sort(), model.sync(device), 'the merged set')
     },
   ),

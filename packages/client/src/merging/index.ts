@@ -1,4 +1,5 @@
-/** Types whose copies are changed offline and merged later: see `sync`. */
+/** Types whose copies are changed offline and merged later: see `createCopy`. */
+export { createCopy, type Copy } from './copy.ts'
 export { balance, tally, type Balance, type BalanceType, type Tally, type TallyType } from './counters.ts'
 export { mapOf, type MapType, type MergingMap, type Versions } from './map.ts'
 export type { Mergeable } from './mergeable.ts'

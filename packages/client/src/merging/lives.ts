@@ -15,6 +15,9 @@ const otherLife = `${separator}-`
 /** The name under which the clock of a map counts the removals of an entry. */
 export const removalsOf = (name: string): string => `${separator}${name}${separator}removed`
 
+/** The name that the application gave a writer, without its lives. */
+export const plainWriter = (writer: string): string => writer.split(separator)[0]!
+
 /** Applies a change in which the writers of this life have their plain names. */
 export function changeInLife<State>(
   type: Mergeable<State>,

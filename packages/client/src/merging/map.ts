@@ -7,7 +7,8 @@
  * removed entries take no space, except for one number where their type counts for each writer (lives.ts). Versions are
  * merged only when they are read: merged earlier, a version would bring back parts of another one that was removed meanwhile.
  */
-import { changeInLife, removalsOf } from './lives.ts'
+import { isPlain } from '../model/realm.ts'
+import { changeInLife, plainWriter, removalsOf } from './lives.ts'
 import type { Mergeable } from './mergeable.ts'
 import { advanced, countOf, joinClocks, renamed, type VectorClock } from './vector-clock.ts'
 
@@ -74,7 +75,42 @@ export function mapOf<State>(type: Mergeable<State>): MapType<State> {
         clock: joinClocks(a.clock, b.clock),
       }
     },
+    reusedWriter(a, b) {
+      const byDot = new Map(changesOf(a).map((change) => [`${change.dot} ${change.writer}`, change]))
+      for (const { name, writer, dot, state } of changesOf(b)) {
+        const other = byDot.get(`${dot} ${writer}`)
+        if (other !== undefined && (other.name !== name || differ(other.state, state))) return plainWriter(writer)
+        if (countOf(a.clock, writer) >= dot) continue
+        // Only concurrent versions are merged. One that replaces another may begin again from the empty state.
+        for (const [rival, version] of Object.entries(own(a.entries, name) ?? {})) {
+          const reused = countOf(b.clock, rival) < version.dot ? type.reusedWriter?.(version.state, state) : undefined
+          if (reused !== undefined) return reused
+        }
+      }
+      return undefined
+    },
   }
+}
+
+const changesOf = <State>({ entries }: MergingMap<State>) =>
+  Object.entries(entries).flatMap(([name, versions]) =>
+    Object.entries(versions).map(([writer, version]) => ({ name, writer, ...version })),
+  )
+
+/**
+ * Whether two states cannot come from one change. Values of different types prove nothing, because storage changes types: JSON
+ * turns a date into text, and a log under rules 2 returns a small bigint as a number.
+ */
+function differ(a: unknown, b: unknown): boolean {
+  if (typeof a !== typeof b || a === null || b === null) return false
+  if (typeof a !== 'object') return a !== b && !Object.is(a, b)
+  if (Array.isArray(a) && Array.isArray(b)) return a.length !== b.length || a.some((item, i) => differ(item, b[i]))
+  if (!isPlain(a) || !isPlain(b as object)) return false
+  const [ofA, ofB] = [a, b] as [Record<string, unknown>, Record<string, unknown>]
+  return Object.keys({ ...ofA, ...ofB }).some((key) => {
+    const [x, y] = [own(ofA, key), own(ofB, key)]
+    return (x === undefined) !== (y === undefined) || differ(x, y)
+  })
 }
 
 /** Versions that the other copy has too, or does not know yet. */

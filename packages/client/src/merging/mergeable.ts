@@ -11,4 +11,9 @@ export interface Mergeable<State> {
    * counts from 0 again in an entry that was removed, and would otherwise reuse its old numbers.
    */
   renameWriters?(state: State, rename: (writer: string) => string): State
+  /**
+   * Returns a writer that has given one number to two different changes, one in each state. A merge would lose at least one of
+   * them, so `sync` refuses it. It must return undefined for all states that correct writers can make.
+   */
+  reusedWriter?(a: State, b: State): string | undefined
 }

@@ -193,3 +193,80 @@ describe('a map keeps changes that are concurrent with a removal', () => {
     expect(tally.value(tallies.get(merged, 'a')!)).toBe(453)
   })
 })
+
+describe('reusedWriter()', () => {
+  const deep = mapOf(nested)
+  const tallies = mapOf(tally)
+  const add = (map: typeof nested.empty, writer: string, item: string) =>
+    nested.change(map, writer, 'a', (of) => set.add(of, writer, item))
+  const changeOf = (name: string) => types.find((each) => each[0] === name)![2]
+  const cases = [
+    ...types.filter(([, type]) => type.reusedWriter !== undefined),
+    [
+      'map of tallies',
+      tallies,
+      (map, writer, n) =>
+        n < 7
+          ? tallies.change(map, writer, names[n % 2]!, (of) => tally.increment(of, writer, n))
+          : tallies.remove(map, names[n % 2]!),
+    ],
+    [
+      'map of maps of sets',
+      deep,
+      (map, writer, n) =>
+        n < 9
+          ? deep.change(map, writer, 'a', (of) => changeOf('map of sets')(of as never, writer, n) as never)
+          : deep.remove(map, 'a'),
+    ],
+  ] as typeof types
+  const longHistory = fc.array(fc.record({ copy: fc.nat(2), from: fc.nat(999), merges: fc.boolean(), n: fc.nat(9) }), {
+    maxLength: 30,
+    size: 'max',
+  })
+
+  test.each(cases)('names nobody for any two states in a correct history of a %s', (_name, type, change) => {
+    const { merge, empty, reusedWriter } = type as unknown as Mergeable<unknown>
+    const isCorrect = fc.property(longHistory, (steps) => {
+      const copies = [empty, empty, empty]
+      // A sync can meet any earlier state, because copies stay offline and logs are restored.
+      const stored = [empty]
+      for (const { copy, from, merges, n } of steps) {
+        const state = merges
+          ? merge(stored[from % stored.length], copies[copy])
+          : change(copies[copy] as never, `writer ${copy}`, n)
+        copies[copy] = state
+        stored.push(decodeContent(encodeContent('x', state as Value, rulesVersionMax)).value)
+        if (stored.some((other) => (reusedWriter!(other, state) ?? reusedWriter!(state, other)) !== undefined))
+          return false
+      }
+      return true
+    })
+    fc.assert(isCorrect, { seed: 90, numRuns: 400 })
+  })
+
+  test('names nobody if a writer replaces an entry by a new state', () => {
+    const first = add(nested.empty, 'ann', 'tea')
+    const second = nested.change(first, 'ann', 'a', () => set.add(set.empty, 'ann', 'milk'))
+    expect([nested.reusedWriter!(first, second), nested.reusedWriter!(second, first)]).toEqual([undefined, undefined])
+  })
+
+  test('names nobody if storage has changed the types in a value', () => {
+    const note = (value: unknown) =>
+      notes.change(notes.empty, 'ann', 'a', (of) => register.set(of, 'ann', value as never, 1))
+    const saved = note({ due: new Date(0), count: 5n, share: NaN, zero: -0, none: undefined })
+    expect(notes.reusedWriter!(saved, note({ due: '1970', count: 5, share: NaN, zero: 0 }))).toBeUndefined()
+  })
+
+  test('names a writer whose number has two contents in one entry', () => {
+    expect(nested.reusedWriter!(add(nested.empty, 'ann', 'tea'), add(nested.empty, 'ann', 'milk'))).toBe('ann')
+    const count = (by: number) => tallies.change(tallies.empty, 'ann', 'a', (of) => tally.increment(of, 'ann', by))
+    expect(tallies.reusedWriter!(count(1), count(2))).toBe('ann')
+  })
+
+  test('names a writer that two copies share only inside an entry, also after its removal', () => {
+    const removed = nested.remove(add(nested.empty, 'ann', 'jam'), 'a')
+    const addAs = (device: string, item: string) =>
+      nested.change(removed, device, 'a', (of) => set.add(of, 'ann', item))
+    expect(nested.reusedWriter!(addAs('laptop', 'tea'), addAs('phone', 'milk'))).toBe('ann')
+  })
+})

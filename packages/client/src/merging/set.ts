@@ -12,15 +12,11 @@ export interface SetType extends Mergeable<MergingSet> {
   remove(set: MergingSet, name: string): MergingSet
 }
 
-const { empty, merge, renameWriters, has, names, change, remove } = mapOf<null>({ empty: null, merge: () => null })
+const { names, change, get: _, ...common } = mapOf<null>({ empty: null, merge: () => null })
 
 /** A set of names. An addition wins over a removal that did not know of it. */
 export const set: SetType = {
-  empty,
-  merge,
-  renameWriters,
-  has,
-  remove,
+  ...common,
   values: names,
   add: (of, writer, name) => change(of, writer, name, () => null),
 }

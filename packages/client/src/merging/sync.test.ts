@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { balance, mapOf, register, set, sync } from './index.ts'
+import { balance, createCopy, mapOf, register, set, sync, tally, type MergingSet, type Tally } from './index.ts'
 
 test('devices that were offline converge, in whatever order they sync', async () => {
   const world = await testWorld()
@@ -35,4 +35,64 @@ test('sync() writes nothing if the log already has all changes, and keeps the lo
     code: expect.stringMatching(/^ERR_POLICY/) as string,
   })
   await log.close()
+})
+
+test('sync() refuses the second run of a program with a fixed writer name, and keeps the first item', async () => {
+  const world = await testWorld()
+  await using log = await world.connect()
+  const lists = log.kv<MergingSet>('orders')
+  const run = (item: string) => sync(lists, 'list', set, set.add(set.empty, 'laptop', item))
+  await run('tea')
+  const size = world.testLog.size
+  await expect(run('milk')).rejects.toMatchObject({ code: 'ERR_WRITER_REUSED', details: { writer: 'laptop' } })
+  expect(world.testLog.size).toBe(size)
+  expect(set.values(await run('tea'))).toEqual(['tea'])
+})
+
+test('a program that creates its copy keeps the items and the counts of all its runs', async () => {
+  await using log = await (await testWorld()).connect()
+  const [lists, counts] = [log.kv<MergingSet>('orders'), log.kv<Tally>('orders')]
+  for (const item of ['tea', 'milk', 'jam']) {
+    const [list, runs] = [createCopy(set), createCopy(tally)]
+    list.change((state, writer) => set.add(state, writer, item))
+    runs.change((state, writer) => tally.increment(state, writer))
+    await Promise.all([list.sync(lists, 'list'), runs.sync(counts, 'runs')])
+  }
+  expect(set.values(await createCopy(set).sync(lists, 'list')).sort()).toEqual(['jam', 'milk', 'tea'])
+  expect(tally.value(await createCopy(tally).sync(counts, 'runs'))).toBe(3)
+})
+
+test('a copy of a state that was saved before the last sync counts each change once', async () => {
+  await using log = await (await testWorld()).connect()
+  const counts = log.kv<Tally>('orders')
+  const first = createCopy(tally)
+  const saved = first.change((state, writer) => tally.increment(state, writer))
+  first.change((state, writer) => tally.increment(state, writer, 10))
+  await first.sync(counts, 'runs')
+  const second = createCopy(tally, saved)
+  second.change((state, writer) => tally.increment(state, writer, 100))
+  expect(tally.value(await second.sync(counts, 'runs'))).toBe(111)
+})
+
+test('a copy keeps the changes that are made during a sync, or before one that fails', async () => {
+  await using log = await (await testWorld()).connect()
+  const lists = log.kv<MergingSet>('orders')
+  await sync(lists, 'list', set, set.add(set.empty, 'phone', 'jam'))
+  const copy = createCopy(set)
+  copy.change((state, writer) => set.add(state, writer, 'tea'))
+  await expect(copy.sync(lists, 'list', { signal: AbortSignal.abort() })).rejects.toThrow(/abort/i)
+  const syncing = copy.sync(lists, 'list')
+  copy.change((state, writer) => set.add(set.remove(state, 'tea'), writer, 'milk'))
+  expect(set.values(await syncing).sort()).toEqual(['jam', 'milk'])
+  await copy.sync(lists, 'list')
+  expect(set.values(await sync(lists, 'list', set)).sort()).toEqual(['jam', 'milk'])
+})
+
+test('a copy refuses a change that returns no state, and an unknown option', async () => {
+  await using log = await (await testWorld()).connect()
+  const copy = createCopy(set)
+  expect(() => copy.change((() => {}) as never)).toThrow('must return the new state')
+  expect(() => copy.change((async () => set.empty) as never)).toThrow('cannot be async')
+  expect(copy.state).toBe(set.empty)
+  await expect(copy.sync(log.kv('orders'), 'list', { colour: 1 } as object)).rejects.toThrow('has no option colour')
 })

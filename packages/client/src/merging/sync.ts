@@ -1,5 +1,5 @@
 /** Joins a copy that was changed offline with the one on the log. */
-import { equalBytes } from '@cipherlog/core'
+import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { encodeContent, type Sealable, type Value } from '../model/content.ts'
 import type { Kv } from '../values/kv.ts'
@@ -12,21 +12,30 @@ import type { Mergeable } from './mergeable.ts'
  * state.
  * @param type - the type of the copy, such as `merging.set`.
  * @param options - as for `Kv.update`: the value keeps its subject and its expiry unless others are given.
+ * @throws CipherlogError `ERR_WRITER_REUSED` if the type sees that two copies have used one writer name. Nothing is written.
  * @throws as `Kv.get` and `Kv.put`. The copy is then not on the log, and can be passed again.
  */
 export async function sync<State>(
   values: Kv<State>,
   name: string,
-  { empty, merge }: Mergeable<State>,
+  { empty, merge, reusedWriter }: Mergeable<State>,
   copy: State = empty,
   options: UpdateOptions = {},
 ): Promise<State> {
   const bytesOf = (state: State): Uint8Array => encodeContent(name, state as Value, rulesVersionMax)
   let merged = copy
   const change = (there: State | undefined): Sealable<State> | undefined => {
+    const writer = there === undefined ? undefined : reusedWriter?.(there, copy)
+    if (writer !== undefined) throw writerReused(values.namespace, writer)
     merged = there === undefined ? copy : merge(there, copy)
     return equalBytes(bytesOf(merged), bytesOf(there ?? empty)) ? undefined : (merged as Sealable<State>)
   }
   await values.update(name, change, options)
   return merged
+}
+
+/** The writer's name is part of the encrypted value, so the message does not quote it. */
+function writerReused(namespace: string, writer: string): CipherlogError {
+  const message = `This copy and the value in ${namespace} have different changes under one writer's name and number, so a merge would lose data. Nothing was written. A restarted program is another writer: repeat the change in a copy from createCopy().`
+  return new CipherlogError('ERR_WRITER_REUSED', message, { details: { namespace, writer } })
 }
