@@ -50,7 +50,13 @@ async function vote(poll: Poll, choice: string, trustPolicy: TrustPolicy): Promi
   say('Waiting for the receipt…')
   const { bytes, bundle } = await done.receipt()
   // `receipt()` has verified it already. This is the check that anybody can repeat later, offline.
-  const { leafIndex, checkpoint } = verifyReceipt({ receipt: bytes, bundle, command: done.command, trustPolicy })
+  const { leafIndex, checkpoint } = verifyReceipt({
+    receipt: bytes,
+    bundle,
+    command: done.command,
+    trustPolicy,
+    requireApplied: true,
+  })
   say('')
   find('#receipt p').textContent =
     `This browser has verified the receipt: your ballot is leaf ${leafIndex} of ${checkpoint.size} that the nodes have signed. The receipt does not show your choice.`

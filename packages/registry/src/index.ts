@@ -19,7 +19,15 @@ export {
   type StaleCause,
   type UnprovenReason,
 } from './registry-proof.ts'
-export { encodeReceipt, openReceipt, receiptBytesMax, verifyReceipt, type VerifiedReceipt } from './verify/receipt.ts'
+export {
+  checkApplied,
+  encodeReceipt,
+  notApplied,
+  openReceipt,
+  receiptBytesMax,
+  verifyReceipt,
+  type VerifiedReceipt,
+} from './verify/receipt.ts'
 export {
   openEntry,
   openRootAttestation,

@@ -96,7 +96,7 @@ export const reads = {
     if (done === undefined) return skipped
     const { bytes, bundle, position } = await done.receipt({ published: write % 2 === 1 })
     const { trustPolicy } = await scene.handle('admin')
-    verifyReceipt({ receipt: bytes, bundle, command: done.command, trustPolicy })
+    verifyReceipt({ receipt: bytes, bundle, command: done.command, trustPolicy, requireApplied: true })
     assert.equal(position, done.position, 'the position of a receipt')
   }),
 

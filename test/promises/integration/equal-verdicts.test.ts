@@ -6,7 +6,14 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
-import { Cipherlog, createKeyringFile, decodeTrustPolicy, encodeTrustPolicy, inMemory } from '@cipherlog/client'
+import {
+  Cipherlog,
+  createKeyringFile,
+  decodeTrustPolicy,
+  encodeTrustPolicy,
+  inMemory,
+  RejectedError,
+} from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
 import { verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
 import { errorCode, toHex } from '@cipherlog/core'
@@ -42,6 +49,7 @@ interface Row {
   readonly writerKey?: string
   readonly policyChain?: string
   readonly requireSignature?: true
+  readonly requireApplied?: true
 }
 
 const withGap = 'valid, but 1 expired record may have been cut out, because the file shows an older one'
@@ -73,6 +81,10 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
   ['valid', { exported: 'retention.jsonl', trail: 'erased' }],
   [withGap, { exported: 'retention.cut.jsonl', trail: 'erased' }],
   ['valid', { receipt: 'kept.receipt', bundle: 'kept.bundle' }],
+  ['valid', { receipt: 'kept.receipt', requireApplied: true }],
+  ['valid', { receipt: 'rejected.receipt' }],
+  ['ERR_VERIFY_NOT_APPLIED', { receipt: 'rejected.receipt', requireApplied: true }],
+  ['valid', { disclosure: 'kept.disclosure', requireApplied: true }],
   ['ERR_VERIFY_BUNDLE', { receipt: 'kept.receipt', bundle: 'lost.bundle' }],
   ['ERR_VERIFY_INCLUSION', { receipt: 'changed.receipt' }],
   ['ERR_POLICY_GENESIS', { receipt: 'kept.receipt', policy: 'other.policy' }],
@@ -117,6 +129,7 @@ async function byCommand({ trail, exported, policy = 'own.policy', ...row }: Row
     ...(row.namespace === undefined ? [] : ['--namespace', row.namespace]),
     ...(row.writerKey === undefined ? [] : ['--writer-key', toHex(read(row.writerKey))]),
     ...(row.requireSignature ? ['--require-signature'] : []),
+    ...(row.requireApplied ? ['--require-applied'] : []),
   )
   if (code !== 0) return /ERR_\w+/.exec(out + err)?.[0]
   return exported === undefined ? 'valid' : verdictOfExport(JSON.parse(out) as { expiredAfterShown: number })
@@ -129,10 +142,11 @@ const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
 })
 
 async function byLibrary(row: Row): Promise<string | undefined> {
-  const { trail, exported, receipt, disclosure, namespace } = row
+  const { trail, exported, receipt, disclosure, namespace, requireApplied } = row
   const trustPolicy = decodeTrustPolicy(read(row.policy ?? 'own.policy'))
   const earlier = row.earlier === undefined ? [] : checkpointsIn(read(row.earlier), trustPolicy)
-  if (receipt !== undefined) verifyReceipt({ receipt: read(receipt), trustPolicy, bundle: optional(row.bundle) })
+  if (receipt !== undefined)
+    verifyReceipt({ receipt: read(receipt), trustPolicy, bundle: optional(row.bundle), requireApplied })
   else if (disclosure !== undefined) verifyDisclosure({ disclosure: read(disclosure), trustPolicy, ...demandsOf(row) })
   else if (exported !== undefined)
     return verdictOfExport(await auditExport(at(exported), at(trail!), { trustPolicy, earlier, namespace }))
@@ -190,6 +204,9 @@ async function byPage(row: Row): Promise<string | undefined> {
     row.receipt === undefined
       ? auditor.disclosure(found.disclosures[0]!.bytes, request.policy, demandsOf(row))
       : auditor.receipt(found.receipts[0]!.bytes, request.policy, found.others[0]?.bytes)
+  // The page has no exit code to demand. It always lists the rejected commands.
+  if (row.requireApplied && 'verdicts' in checked && checked.verdicts.some(({ applied }) => !applied))
+    return 'ERR_VERIFY_NOT_APPLIED'
   return checked.valid ? 'valid' : codeIn(checked)
 }
 
@@ -242,6 +259,15 @@ async function exportAndErase(): Promise<void> {
   await cipherlog('backup', at('erased'))
 }
 
+async function keepRejection(): Promise<void> {
+  await cipherlog('namespaces', 'create', 'seats', '--machine', 'kv')
+  await using log = await Cipherlog.open(at('cluster'), { passphrase, memory: inMemory() })
+  await log.kv('seats').put('1a', 'ada')
+  await expect(log.kv('seats').put('1a', 'bob', { ifAbsent: true })).rejects.toThrow(RejectedError)
+  const { entries } = await log.read({ namespace: 'seats' })
+  await writeFile(at('rejected.receipt'), (await entries.at(-1)!.receipt()).bytes)
+}
+
 /** @param offset - of the byte whose lowest bit is flipped. */
 function change(from: string, to: string, offset: (bytes: Buffer) => number): void {
   const bytes = readFileSync(at(from))
@@ -264,6 +290,7 @@ beforeAll(async () => {
   await cipherlog('cluster', 'status', '--wait')
   await record('new', 'new')
   await exportAndErase()
+  await keepRejection()
 
   const trustPolicy = decodeTrustPolicy(read('own.policy'))
   writeFileSync(at('other.key'), new Uint8Array(32).fill(9))

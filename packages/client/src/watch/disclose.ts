@@ -12,16 +12,11 @@ import {
   keyChangesMax,
   type ClientKeyProof,
 } from '@cipherlog/format/disclosure'
-import { hasRule, routingKeyOf } from '@cipherlog/registry'
+import { hasRule, notApplied, routingKeyOf } from '@cipherlog/registry'
 import { proveKeyOfBundle } from '@cipherlog/registry/client-key-proof'
 import type { Reader } from '../read/reader.ts'
 import { BehindError } from '../transport/replicas.ts'
-import {
-  disclosableOperation,
-  notApplied,
-  notDisclosable,
-  verifyDisclosure,
-} from '../verify/disclosure/verify-disclosure.ts'
+import { disclosableOperation, notDisclosable, verifyDisclosure } from '../verify/disclosure/verify-disclosure.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { locate } from '../verify/positions.ts'

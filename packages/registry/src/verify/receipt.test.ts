@@ -60,8 +60,10 @@ const parts = {
 }
 const receipt = encodeReceipt(parts)
 const trustPolicy = trustPolicyOf()
-const refusal = (changes: Partial<typeof parts>, more: { bundle?: Uint8Array; command?: number } = {}) =>
-  codeOf(() => verifyReceipt({ receipt: encodeReceipt({ ...parts, ...changes }), trustPolicy, ...more }))
+const refusal = (
+  changes: Partial<typeof parts>,
+  more: { bundle?: Uint8Array; command?: number; requireApplied?: boolean } = {},
+) => codeOf(() => verifyReceipt({ receipt: encodeReceipt({ ...parts, ...changes }), trustPolicy, ...more }))
 
 describe('verifyReceipt()', () => {
   test('returns the position and the leaf under a trusted checkpoint', () => {
@@ -76,6 +78,22 @@ describe('verifyReceipt()', () => {
     const verified = verifyReceipt({ receipt, trustPolicy, bundle, command: 1 })
     expect(verified).toMatchObject({ position: `${origin}#${leafIndex}.1`, verdict: 3, head: head('second') })
     expect(verifyReceipt({ receipt, trustPolicy, command: 0 })).toMatchObject({ verdict: 0 })
+  })
+
+  test('with requireApplied refuses a rejected command, also among others if none is named', () => {
+    expect(refusal({}, { command: 0, requireApplied: true })).toBeUndefined()
+    expect(refusal({}, { command: 1, requireApplied: true })).toBe('ERR_VERIFY_NOT_APPLIED')
+    expect(refusal({}, { command: 1, requireApplied: false })).toBeUndefined()
+    expect(() => verifyReceipt({ receipt, trustPolicy, requireApplied: true })).toThrow(`#${leafIndex}.1 was rejected`)
+    expect(() => verifyReceipt({ receipt, trustPolicy, requireApplied: 'yes' as never })).toThrow(TypeError)
+  })
+
+  test('with requireApplied refuses a leaf without commands', () => {
+    const genesis = { leafRecord: example.leaves[0]!, leafIndex: 0, inclusionProof: example.inclusionProof(0) }
+    expect([refusal(genesis), refusal(genesis, { requireApplied: true })]).toEqual([
+      undefined,
+      'ERR_VERIFY_NOT_APPLIED',
+    ])
   })
 
   test('refuses a bundle that does not belong to the leaf', () => {

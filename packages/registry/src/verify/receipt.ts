@@ -17,6 +17,8 @@ import {
   receipt as receiptCodec,
   signedCommandBundle,
   trustPolicy as trustPolicyCodec,
+  verdictName,
+  verdicts,
   type CommandHead,
   type GroupReceipt,
   type LeafRecord,
@@ -63,25 +65,69 @@ export function encodeReceipt(parts: {
  * that command's verdict.
  * @param parts.bundle - the signed CBOR array of the leaf (bundle, opening, key event), as it was sent.
  * @param parts.command - counted from 0.
+ * @param parts.requireApplied - also demands that the command took effect, because a rejected one has a valid receipt too.
+ *   Without `command`, it demands that of every command in the leaf.
  * @throws TypeError on a demand that only a disclosure can meet, such as `writerKey`.
  * @throws {@link DecodeError} `ERR_DECODE_*`.
  * @throws as {@link openPolicyChain} and {@link PolicyView.verifyCheckpoint}.
  * @throws {@link VerificationError} `ERR_VERIFY_INCLUSION`; `ERR_VERIFY_LEAF` if the leaf is of another group or its
  *   parts contradict each other, or it has no such command; `ERR_VERIFY_BUNDLE` if it is not about this bundle.
+ * @throws with `requireApplied`: {@link VerificationError} `ERR_VERIFY_NOT_APPLIED`; {@link PolicyError} `ERR_POLICY_RESTORED`
+ *   if the receipt shows that a restore has removed the leaf.
  */
 export function verifyReceipt(parts: {
   readonly receipt: Uint8Array
   readonly trustPolicy: TrustPolicy
   readonly bundle?: Uint8Array
   readonly command?: number
+  readonly requireApplied?: boolean | undefined
 }): VerifiedReceipt {
   screenUnknownOptions('verifyReceipt', parts, {
     receipt: true,
     trustPolicy: trustPolicyCodec,
     bundle: true,
     command: true,
+    requireApplied: true,
   })
-  return openReceipt(parts)(parts.command)
+  const { command, requireApplied = false } = parts
+  if (typeof requireApplied !== 'boolean')
+    throw new TypeError('requireApplied of verifyReceipt() must be true or false')
+  const verified = openReceipt(parts)(command)
+  if (requireApplied) checkApplied(verified, 'receipt')
+  return verified
+}
+
+/**
+ * Checks that the named command took effect, or else every command of the leaf.
+ * @throws {@link VerificationError} `ERR_VERIFY_NOT_APPLIED`; {@link PolicyError} `ERR_POLICY_RESTORED`.
+ */
+export function checkApplied(verified: VerifiedReceipt, evidence: 'receipt' | 'disclosure'): void {
+  const { position, leafRecord, lostInRestore } = verified
+  const advice = `do not accept this ${evidence}.`
+  const concerned =
+    verified.verdict === undefined
+      ? (leafRecord.verdicts ?? []).map((verdict, command) => ({ position: `${position}.${command}`, verdict }))
+      : [{ position, verdict: verified.verdict }]
+  if (concerned.length === 0) {
+    const message = `The leaf at ${position} has no command; ${advice}`
+    throw new VerificationError('ERR_VERIFY_NOT_APPLIED', message, { details: { position } })
+  }
+  const details = concerned.find(({ verdict }) => verdict !== verdicts.applied)
+  if (details !== undefined) {
+    const message = `The command at ${details.position} ${notApplied(details.verdict)}; ${advice}`
+    throw new VerificationError('ERR_VERIFY_NOT_APPLIED', message, { details })
+  }
+  if (lostInRestore === true) {
+    const message = `A restore has removed the command at ${position} from the log; ${advice}`
+    throw new PolicyError('ERR_POLICY_RESTORED', message, { details: { position } })
+  }
+}
+
+/** Continues a sentence about a command whose verdict is not `applied`. */
+export function notApplied(verdict: Verdict): string {
+  return verdict === verdicts.prepared
+    ? 'only prepares a transaction, whose writes have later positions if it has committed'
+    : `was rejected (${verdictName(verdict)}), and has changed nothing`
 }
 
 /**

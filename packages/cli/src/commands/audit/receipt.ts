@@ -20,6 +20,7 @@ interface VerifyOptions {
   readonly policy?: string
   readonly bundle?: string
   readonly command?: number
+  readonly requireApplied?: true
   readonly out?: string
   readonly trustWriter?: true
   readonly requireSignature?: true
@@ -48,6 +49,10 @@ export function addReceipt(program: CliCommand): void {
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--bundle <file>', 'the signed bundle that the receipt is about')
     .option('--command <n>', 'the index of the command in the bundle, from 0', integer(0, 255))
+    .option(
+      '--require-applied',
+      'fail unless the command took effect; without --command, every command of the bundle. A disclosure is always held to that',
+    )
     .option(
       '--trust-writer',
       'accept a disclosed value from before rules 5, whose writer could have prepared a second content',
@@ -89,6 +94,7 @@ export function addReceipt(program: CliCommand): void {
       const input = {
         receipt: bytes,
         trustPolicy,
+        requireApplied: options.requireApplied,
         ...(options.bundle === undefined ? {} : { bundle: await readBytes(options.bundle) }),
         ...(options.command === undefined ? {} : { command: options.command }),
       }

@@ -18,18 +18,11 @@ import {
 } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
-import {
-  commandArguments,
-  expiryTime,
-  suites,
-  trustPolicy as trustPolicyCodec,
-  verdictName,
-  verdicts,
-} from '@cipherlog/format'
-import type { CommandHead, TrustPolicy, Verdict } from '@cipherlog/format'
+import { commandArguments, expiryTime, suites, trustPolicy as trustPolicyCodec } from '@cipherlog/format'
+import type { CommandHead, TrustPolicy } from '@cipherlog/format'
 import { contextBytes } from '@cipherlog/format/command-bundle'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
-import { openPolicyChain, openReceipt, type PolicyView } from '@cipherlog/registry'
+import { checkApplied, openPolicyChain, openReceipt, type PolicyView } from '@cipherlog/registry'
 import { verifyBundleSigner } from '@cipherlog/registry/client-key-proof'
 import { checkArgument, checkOptions } from '../../model/arguments.ts'
 import { decodeContent, type Tags, type Value } from '../../model/content.ts'
@@ -145,14 +138,7 @@ export function verifyDisclosure<T = Value>(parts: {
   if (newer !== undefined) openReceipt({ receipt, trustPolicy }, () => chain)
   const { position, head, leafRecord, checkpoint } = verified
   if (head === undefined) throw notDisclosable(position, 'is not a command')
-  if (verified.verdict !== verdicts.applied) {
-    const message = `The command at ${position} ${notApplied(verified.verdict!)}; do not accept this disclosure.`
-    throw new VerificationError('ERR_VERIFY_NOT_APPLIED', message, { details: { position, verdict: verified.verdict } })
-  }
-  if (verified.lostInRestore === true) {
-    const message = `A restore has removed the command at ${position} from the log; do not accept this disclosure.`
-    throw new PolicyError('ERR_POLICY_RESTORED', message, { details: { position } })
-  }
+  checkApplied(verified, 'disclosure')
   const op = disclosableOperation(position, head)
   const { logTime } = leafRecord
   const client = leafRecord.client?.slice()
@@ -255,11 +241,4 @@ export function notDisclosable(position: string, why: string): CipherlogError {
     `${position} ${why}. Only an applied put, delete or append can be disclosed; use a receipt for any other command.`,
     { details: { position } },
   )
-}
-
-/** Continues a sentence about a command whose verdict is not `applied`. */
-export function notApplied(verdict: Verdict): string {
-  return verdict === verdicts.prepared
-    ? 'only prepares a transaction, whose writes have later positions if it has committed'
-    : `was rejected (${verdictName(verdict)}), and has changed nothing`
 }
