@@ -1,8 +1,8 @@
 /** The instances of a replicated machine have the same state, or stop with an error. */
-import type { Cipherlog, CommandFacts, ReplicatedMachine, ReplicateOptions } from '@cipherlog/client'
+import { Cipherlog, type CommandFacts, type ReplicatedMachine, type ReplicateOptions } from '@cipherlog/client'
 import { PolicyError, systemClock, timed } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { sendRaw } from '../support/dishonest/writer.ts'
 import { interceptedDial } from '../support/intercept.ts'
 import { createWorld, type World } from '../support/world.ts'
@@ -270,6 +270,39 @@ test('close waits for the proposals under way, and the next version applies none
   const apply = vi.fn(unique.apply)
   expect(await (await start({ ...unique, version: 2, apply }, { snapshots })).read(all)).toEqual(['a', 'a', 'b'])
   expect(apply).not.toHaveBeenCalled()
+})
+
+test('a version warns once if it replays older commands without reading their version, unless an option accepts that', async () => {
+  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
+  onTestFinished(() => emit.mockRestore())
+  const first = await start(list)
+  await first.propose('a')
+  await first.propose('a')
+  await start(list)
+  await start({ ...unique, version: 2 })
+  const apply = (state: string[], item: string) => (state.includes(item) ? 'known' : state.push(item))
+  await start({ ...list, version: 3, apply }, { appliesToOlderCommands: true })
+  expect(emit).not.toHaveBeenCalled()
+  for (const _ of [1, 2]) expect(await (await start({ ...list, version: 4, apply })).read(all)).toEqual(['a'])
+  expect(emit.mock.calls).toMatchObject([[expect.stringContaining('Version 4'), { code: 'answers-may-change' }]])
+})
+
+test('a state that keeps the facts of older commands has the hash of its snapshot', async () => {
+  const keeper = {
+    version: 1,
+    initial: (): object[] => [],
+    apply: (state: object[], _: string, facts: CommandFacts) => state.push(facts),
+  }
+  await (await start(keeper)).propose('a')
+  const options = { snapshots, appliesToOlderCommands: true }
+  await (await start({ ...keeper, version: 2, load: (data) => data as object[] }, options)).close()
+  expect(await (await start({ ...keeper, version: 2 }, options)).propose('b')).toBe(2)
+})
+
+test('a namespace whose schema declares a subject runs no machine', async () => {
+  Cipherlog.safeguardsOf(log).declarations = new Map([['audit', { machine: 'log', subject: () => 'ada', check() {} }]])
+  await expect(start(list)).rejects.toMatchObject({ code: 'ERR_POLICY_NAMESPACE', details: { namespace: 'audit' } })
+  expect((await log.log('audit', { partition }).read()).entries).toEqual([])
 })
 
 test.each([snapshots, undefined])(

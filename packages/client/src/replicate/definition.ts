@@ -60,6 +60,11 @@ export interface ReplicateOptions extends CallOptions {
    * and store a snapshot only if the commands since the last one are larger than it.
    */
   readonly every?: number | undefined
+  /**
+   * If true, this version's `apply` is meant for the commands of older versions too, as after a correction. Otherwise a start warns
+   * if it replays such commands and `apply` never reads `facts.version`.
+   */
+  readonly appliesToOlderCommands?: boolean | undefined
 }
 
 export type AnyMachine = ReplicatedMachine<object, unknown, unknown>
@@ -74,7 +79,12 @@ const machineKinds: OptionKinds<AnyMachine> = {
   save: ['function'],
   load: ['function'],
 }
-const optionKinds: OptionKinds<ReplicateOptions> = { ...callOptionKinds, snapshots: ['string'], every: ['number'] }
+const optionKinds: OptionKinds<ReplicateOptions> = {
+  ...callOptionKinds,
+  snapshots: ['string'],
+  every: ['number'],
+  appliesToOlderCommands: ['boolean'],
+}
 
 /** As long as the log remembers the key of a write. */
 export const keyLifeMsDefault = 8 * 86_400_000

@@ -38,6 +38,8 @@ export class MachineState {
   readonly start: Pick<Snapshot, 'version' | 'position'> | undefined
   /** The version that governs the next command, with the life of its keys. It is 0 before the first record. */
   governing: { readonly version: number; readonly keyLifeMs: number }
+  /** The number of commands of older versions that `apply` has got, and whether it has read the version of any. */
+  readonly older = { count: 0, isVersionRead: false }
   readonly #machine: AnyMachine
   readonly #keys: KeyUses
 
@@ -70,7 +72,7 @@ export class MachineState {
    * @throws CipherlogError `ERR_MACHINE_STOPPED`.
    */
   apply([, , command, key]: Proposal, { logTime: time, client, position }: WatchEntry): () => unknown {
-    const { version, keyLifeMs } = this.governing
+    const { keyLifeMs } = this.governing
     // Keys end at whole minutes, because each search from the front of a map passes all its deleted entries.
     this.#keys.forget(time - (time % 60_000) - keyLifeMs)
     const commandHash = key === undefined ? '' : hashState(command, 'command')
@@ -83,7 +85,7 @@ export class MachineState {
       }
     }
     // A machine that copies its facts into the state must have the same hash as under release 0.3.0.
-    const facts = Object.defineProperty({ time, client: toHex(client), position }, 'version', { value: version || 1 })
+    const facts = Object.defineProperty({ time, client: toHex(client), position }, 'version', this.#versionOfFacts())
     try {
       const result = this.#machine.apply(this.state, command, facts as CommandFacts)
       if (key === undefined && typeof result !== 'object') return () => result
@@ -119,6 +121,18 @@ export class MachineState {
     const head = { format: snapshotFormat, version: this.#machine.version, position, count, skipped }
     const ofKeys = { keys: this.#keys.byKey, keyLifeMs: this.governing.keyLifeMs }
     return encodeState({ ...head, ...ofKeys, state: this.#data() } satisfies Snapshot, 'snapshot')
+  }
+
+  #versionOfFacts(): PropertyDescriptor {
+    const value = this.governing.version || 1
+    if (value === this.#machine.version) return { value }
+    this.older.count++
+    return {
+      get: () => {
+        this.older.isVersionRead = true
+        return value
+      },
+    }
   }
 
   #data(): unknown {

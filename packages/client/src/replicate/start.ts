@@ -3,7 +3,7 @@
  *
  * Invariant: everything that can refuse a new version is checked before its first record, which stops the older versions.
  */
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, PolicyError } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import type { StoredFile } from '../files/files.ts'
 import { withDeadline } from '../model/deadline.ts'
@@ -38,6 +38,10 @@ export function startMachine(
 ): Promise<Replicated<object, unknown, unknown>> {
   checkArguments(machine, options)
   const { namespace } = records
+  if (writer.safeguards.declarations.get(namespace)?.subject !== undefined) {
+    const message = `The schema declares a subject for ${namespace}, but an erasure could not remove a command from the state of a machine. Replicate it in a namespace without a subject.`
+    throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
+  }
   return withDeadline(log.clock, options, async (deadline) => {
     const { signal } = deadline ?? new AbortController()
     const { retention } = await retryTransient(log.replicas, { timeoutMs: options.timeoutMs, signal }, async () => {
@@ -60,7 +64,7 @@ export function startMachine(
       if (await isErasedByRestore(context, found.held, signal))
         throw partitionErased(found.held.start!.position, partition)
       try {
-        return await run(context, found, signal)
+        return await run(context, found, options, signal)
       } catch (error) {
         if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') {
           if ((await timeOfErasure(log, records, signal)) !== undefined)
@@ -140,7 +144,7 @@ async function load({ machine, snapshots }: InstanceContext, snapshot: StoredSna
   }
 }
 
-async function run(context: InstanceContext, beginning: Beginning, signal: AbortSignal) {
+async function run(context: InstanceContext, beginning: Beginning, options: ReplicateOptions, signal: AbortSignal) {
   const [{ records, machine }, { held, bookmark }] = [context, beginning]
   const [last] = (await records.read({ tags: tagsOfKind.report, backwards: true, limit: 1, signal })).entries
   const report = last === undefined || machine.skip?.includes(last.position) === true ? undefined : last.value
@@ -158,6 +162,13 @@ async function run(context: InstanceContext, beginning: Beginning, signal: Abort
       throw new RangeError(`${unused} is no record of this machine, or a snapshot includes it; remove it from skip`)
     }
     await upkeep.start()
+    // Older instances can propose until the first record of this version.
+    if (options.appliesToOlderCommands !== true && held.older.count > 0 && !held.older.isVersionRead) {
+      context.writer.safeguards.warn({
+        code: 'answers-may-change',
+        message: `Version ${machine.version} of the machine in ${records.namespace} has replayed commands of an older version, and its apply never read facts.version. A changed rule may have changed answers that callers have already received. Let the rule depend on facts.version, or pass appliesToOlderCommands: true.`,
+      })
+    }
   } catch (error) {
     instance.follower.stop(error)
     throw error

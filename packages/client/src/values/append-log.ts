@@ -159,7 +159,8 @@ export class AppendLog<T = Value> {
    * Runs a state machine of the application, whose commands are the records of this handle. Every program that does so has
    * the same state. The call resolves once this instance has caught up. Append nothing else to the partition. Requires rules 5.
    * @throws CipherlogError `ERR_MACHINE_STOPPED`, `ERR_DIVERGED`; PolicyError `ERR_POLICY_NAMESPACE` if the machine would have
-   *   to replay a namespace with a retention time; otherwise as {@link AppendLog.append} and {@link AppendLog.watch}.
+   *   to replay a namespace with a retention time, or the schema declares a subject for it; otherwise
+   *   as {@link AppendLog.append} and {@link AppendLog.watch}.
    */
   async replicate<State extends object, Result, Command = T>(
     machine: ReplicatedMachine<State, Command, Result>,
