@@ -1,7 +1,9 @@
+import { Keyring } from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
 import { testWorld } from '@cipherlog/client/test-world'
 import { utf8ToString } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { feedStream } from './feed-stream.ts'
 
 test('a feed retries the entry that failed, skips rejected entries, and announces one that is too large', async () => {
@@ -38,4 +40,23 @@ test('a feed retries the entry that failed, skips rejected entries, and announce
     [large.position, { problem: 'ERR_BRIDGE_MESSAGE' }],
   ])
   expect(sent[3]![1]).not.toHaveProperty('value')
+})
+
+test('a feed warns once, with the position, that it publishes entries whose key it lacks', async () => {
+  const { testLog, operator, keyset, identity, connect } = await testWorld()
+  const suite = suites.hpkeXwing
+  await operator.createNamespace({ name: 'offsets', machine: 'kv', suite, keyset })
+  const keyring = new Keyring()
+  await using writer = await connect({ identity, keyring })
+  const owner = new Operator(writer, { signers: [testLog.genesis.operator], onWarning: () => {} })
+  const foreign = await owner.createKeyset({ suite, readers: [keyring] })
+  await operator.createNamespace({ name: 'mails', machine: 'log', suite, keyset: foreign.keyset })
+  const [ofLibrary, onWarning, stop] = [vi.fn(), vi.fn(), new AbortController()]
+  await using log = await connect({ identity, onWarning: ofLibrary })
+  const [first, second] = [await writer.log('mails').append(1), await writer.log('mails').append(2)]
+  const publish = async (id: string): Promise<void> => void (id === second.position && stop.abort())
+  const options = { namespace: 'mails', offsets: 'offsets', signal: stop.signal, onPublished: () => {}, onWarning }
+  await feedStream(log, { subject: 'out', identity: 'OUT', dataBytesMax: 500, publish }, options)
+  expect(onWarning.mock.calls).toEqual([[expect.stringContaining(`${first.position} (ERR_KEY_MISSING)`)]])
+  expect(ofLibrary).not.toHaveBeenCalled()
 })

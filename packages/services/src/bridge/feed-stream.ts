@@ -29,11 +29,13 @@ export interface FeedOptions {
 
 /** Runs until the signal aborts. @throws as the publisher and `log.consume`. */
 export async function feedStream(log: Cipherlog, publisher: Publisher, options: FeedOptions): Promise<void> {
-  const { namespace, offsets, signal, onPublished } = options
+  const { namespace, offsets, signal, onPublished, onWarning } = options
   const consumer = `bridge ${namespace} ${publisher.subject}`
   await noteStream(log, consumer, publisher, options)
-  // A publication that is given up throws, so a stop need not repeat a finished one.
-  for await (const entry of log.consume(consumer, { namespace, offsets, signal, finishOnAbort: true })) {
+  const warnedOf = new Set([undefined, 'ERR_ERASED'])
+  // A publication that is given up throws, so a stop need not repeat a finished one. The library's warning advises programs.
+  const consuming = { namespace, offsets, signal, finishOnAbort: true, skipUnreadable: true }
+  for await (const entry of log.consume(consumer, consuming)) {
     if (entry.verdictName !== 'applied') continue
     const { position, logTime, client, op, partition, tags, name, value, transaction } = entry
     const head = { position, logTime, client, namespace, op, transaction }
@@ -46,6 +48,11 @@ export async function feedStream(log: Cipherlog, publisher: Publisher, options: 
     }
     await publisher.publish(position, data)
     onPublished(position, problem)
+    if (warnedOf.has(entry.problem)) continue
+    warnedOf.add(entry.problem)
+    onWarning(
+      `The bridge cannot open the value at ${position} (${entry.problem}), and has published its entry without it. Check the keys and grants of this client. To publish all entries again, name a new namespace with --offsets.`,
+    )
   }
 }
 
