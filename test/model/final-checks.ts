@@ -12,7 +12,7 @@ import { backUp, forceFor, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { provenExport } from './operations/exporting.ts'
-import { checkCatchUp, checkRead, endWatches, resume } from './operations/following.ts'
+import { checkCatchUp, checkChanges, checkRead, endWatches, resume } from './operations/following.ts'
 import { checkLookups } from './operations/indexes.ts'
 import { acceptLossOptions } from './operations/lost-values.ts'
 import { checkTickets } from './operations/machines.ts'
@@ -169,6 +169,7 @@ async function checkReads(scene: Scene): Promise<void> {
   const { sharedSet } = scene.model.stored
   await checkRead(scene, log, {})
   await checkCatchUp(scene, log, { proven: true })
+  for (const namespace of ['people', 'events']) await checkChanges(scene, log, { namespace, partition: 'all' })
   for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
   const targets = await checkValues(scene, log)
   for (const target of targets) {

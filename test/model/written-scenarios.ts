@@ -29,6 +29,37 @@ const stops: Step[] = [
 
 export const stoppedConsumers: Scenario = { nodes: 1, steps: [...stops, { op: 'split', at: 'notes' }, ...stops] }
 
+const changes: Step[] = ['people', 'events'].flatMap((namespace) => [
+  put('people', 'ada', { subject: 'ada', hours: 1 }),
+  put('people', 'bob', { partition: 'bank' }),
+  { op: 'tenantAppend', by: 'admin', namespace: 'events', partition: 'acme', subject: 'bob' },
+  { op: 'changes', by: 'fresh', namespace },
+  { op: 'consumeChanges', by: 'veteran', namespace, partition: 'all', count: 3 },
+  { op: 'consumeChanges', by: 'fresh', namespace, partition: namespace === 'people' ? 'bank' : 'acme', count: 1 },
+])
+
+/** Streams of changes meet erasure, retention, new keys, groups and a restore. */
+export const followedChanges: Scenario = {
+  nodes: 1,
+  steps: [
+    { op: 'watchChanges', namespace: 'people' },
+    ...changes,
+    { op: 'eraseSubject', by: 'admin', subject: 'ada' },
+    { op: 'keep', namespace: 'events', hours: 1 },
+    { op: 'rotate', namespace: 'people', by: 'command' },
+    { op: 'rewrap', namespace: 'people', retires: true },
+    { op: 'split', at: 'prices' },
+    { op: 'rotateNames' },
+    ...changes,
+    { op: 'wait', hours: 2 },
+    { op: 'backup' },
+    ...changes,
+    { op: 'erasePartition', by: 'admin', partition: 'acme', namespaces: ['events'] },
+    { op: 'restore' },
+    ...changes,
+  ],
+}
+
 /** Groups on three nodes meet rot, a lost value, the loss of a disk, and a restore from bases. */
 export const groupsOnThreeNodes: Scenario = {
   nodes: 3,

@@ -7,6 +7,7 @@ import type { Result } from '../model/worker.ts'
 import {
   appendsAfterTransactions,
   erasureOnFollower,
+  followedChanges,
   groupsOnThreeNodes,
   stoppedConsumers,
   tenantsLeave,
@@ -55,6 +56,12 @@ test(
 test(
   'a follower serves no value from before a split right after its erasure',
   () => expectEachStepHolds(erasureOnFollower),
+  runMsMax,
+)
+
+test(
+  'changes() misses nothing through erasure, retention, new keys, groups and a restore',
+  () => expectEachStepHolds(followedChanges),
   runMsMax,
 )
 

@@ -1,6 +1,14 @@
-/** Readers of the log: `read`, `watch` and `consume`, and the cursors that they keep. */
+/** Readers of the log: `read`, `watch`, `consume` and `changes`, and the cursors that they keep. */
 import assert from 'node:assert/strict'
-import type { Cipherlog, ReadOptions, WatchEntry, WatchOptions } from '@cipherlog/client'
+import type {
+  Appended,
+  Change,
+  ChangeOptions,
+  Cipherlog,
+  ReadOptions,
+  WatchEntry,
+  WatchOptions,
+} from '@cipherlog/client'
 import { failureOf, lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
 import { ruledNamespace, type Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
@@ -12,6 +20,11 @@ import { writes } from './writes.ts'
 
 const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
 const proven = oneOf(undefined, true)
+/** `all` stands for `allPartitions`. */
+const followed = {
+  namespace: oneOf('people', 'people', 'events', 'events', 'sorted', 'prices', 'recent'),
+  partition: oneOf(undefined, undefined, 'all', 'all', 'bank', 'acme'),
+}
 const modelled: readonly string[] = [...kvNamespaces, ...logNamespaces, ruledNamespace]
 
 export const following = {
@@ -56,13 +69,8 @@ export const following = {
 
   /** Begins a watch that runs beside all later steps. */
   watch: operation('write', 2, { namespace, proven }, async (scene, { namespace, proven }) => {
-    const [log, stop, entries] = [await scene.handle('veteran'), new AbortController(), new Array<WatchEntry>()]
-    const running = (async () => {
-      for await (const entry of log.watch({ namespace, ...proofs(scene, proven), signal: stop.signal }))
-        entries.push(entry)
-      assert.ok(stop.signal.aborted, 'a watch has ended by itself')
-    })().catch(scene.fail)
-    scene.kept.watches.push({ namespace, entries, stop: () => (stop.abort(), running) })
+    const log = await scene.handle('veteran')
+    keepWatching(scene, namespace, (signal) => log.watch({ namespace, ...proofs(scene, proven), signal }))
   }),
 
   /** A consumer takes some of its entries, and stops gracefully. None of them comes again, and none is left out. */
@@ -70,35 +78,28 @@ export const following = {
     'write',
     3,
     { by, namespace: oneOf('people', 'events'), count: oneOf(1, 3, 100), proven },
-    async (scene, step) => {
-      const { consumed } = scene.model.stored
-      const done = consumed.get(step.namespace) ?? new Set()
-      consumed.set(step.namespace, done)
-      const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
-      const stop = new AbortController()
-      const options = {
-        namespace: step.namespace,
-        offsets: 'offsets',
-        ...proofs(scene, step.proven),
-        signal: stop.signal,
-      }
-      const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
-      const given: WatchEntry[] = []
-      const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
-      for (;;) {
-        // An entry counts as done when the next one is asked for.
-        const isLast = given.length >= step.count || missing().length === 0
-        const timer = setTimeout(() => stop.abort(), isLast ? 3000 : 90_000)
-        const next = await consumer.next().finally(() => clearTimeout(timer))
-        if (next.done === true || isLast) break
-        given.push(next.value)
-      }
-      await consumer.return(undefined)
-      const isWhole = given.length < step.count
-      checkEntries(scene, given, isWhole ? pending : pending.filter((command) => given.some(isAt(command))))
-      for (const { position } of given) done.add(position)
+    async (scene, { by, namespace, count, proven }) => {
+      const [log, options] = [await scene.handle(by), { namespace, offsets: 'offsets', ...proofs(scene, proven) }]
+      const start = (signal: AbortSignal) => log.consume(namespace, { ...options, signal })
+      await checkConsumer(scene, namespace, commandsOf(scene, namespace), count, start)
     },
   ),
+
+  changes: operation('read', 4, { by, ...followed }, async (scene, { by, ...handle }) =>
+    checkChanges(scene, await scene.handle(by), handle),
+  ),
+
+  consumeChanges: operation('write', 4, { by, ...followed, count: oneOf(1, 3, 100) }, async (scene, step) => {
+    const [log, consumer] = [await scene.handle(step.by), `changes of ${step.namespace} ${step.partition}`]
+    const start = (signal: AbortSignal) => changesOf(scene, log, step, { consumer, offsets: 'offsets', signal })
+    await checkConsumer(scene, consumer, commandsIn(scene, step), step.count, start)
+  }),
+
+  /** As `watch`, for the changes of a whole namespace. */
+  watchChanges: operation('write', 2, { namespace: followed.namespace }, async (scene, { namespace }) => {
+    const log = await scene.handle('veteran')
+    keepWatching(scene, namespace, (signal) => changesOf(scene, log, { namespace, partition: 'all' }, { signal }))
+  }),
 
   /** A consumer is stopped within its second handler. The next start gets that entry again, unless `finishOnAbort` was set. */
   stopInHandler: operation('alone', 2, { by, finishOnAbort: oneOf(undefined, true), proven }, async (scene, step) => {
@@ -156,6 +157,92 @@ export const following = {
       checkEntries(scene, given, commands)
     },
   ),
+}
+
+type Start = (signal: AbortSignal) => AsyncGenerator<WatchEntry>
+
+function keepWatching(scene: Scene, namespace: string | undefined, start: Start): void {
+  const [stop, entries] = [new AbortController(), new Array<WatchEntry>()]
+  const running = (async () => {
+    for await (const entry of start(stop.signal)) entries.push(entry)
+    assert.ok(stop.signal.aborted, 'a watch has ended by itself')
+  })().catch(scene.fail)
+  scene.kept.watches.push({ namespace, entries, stop: () => (stop.abort(), running) })
+}
+
+async function checkConsumer(
+  scene: Scene,
+  name: string,
+  commands: Command[],
+  count: number,
+  start: Start,
+): Promise<void> {
+  const { consumed } = scene.model.stored
+  const done = consumed.get(name) ?? new Set()
+  consumed.set(name, done)
+  const pending = commands.filter(({ position }) => !done.has(position))
+  const stop = new AbortController()
+  const consumer = start(stop.signal)
+  const given: WatchEntry[] = []
+  const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
+  for (;;) {
+    // An entry counts as done when the next one is asked for.
+    const isLast = given.length >= count || missing().length === 0
+    const timer = setTimeout(() => stop.abort(), isLast ? 3000 : 90_000)
+    const next = await consumer.next().finally(() => clearTimeout(timer))
+    if (next.done === true || isLast) break
+    given.push(next.value)
+  }
+  await consumer.return(undefined)
+  const isWhole = given.length < count
+  checkEntries(scene, given, isWhole ? pending : pending.filter((command) => given.some(isAt(command))))
+  for (const { position } of given) done.add(position)
+}
+
+interface Followed {
+  readonly namespace: string
+  readonly partition?: string | undefined
+}
+
+const partitionOf = ({ namespace, partition }: Followed): string | undefined =>
+  partition === 'all' || namespace === 'sorted' ? undefined : partition
+
+const commandsIn = (scene: Scene, handle: Followed): Command[] =>
+  commandsOf(scene, handle.namespace).filter(
+    (each) => handle.partition === 'all' || each.partition === partitionOf(handle),
+  )
+
+/** Yields the changes of a handle as entries. It ends at the marker. */
+async function* changesOf(
+  scene: Scene,
+  log: Cipherlog,
+  handle: Followed,
+  more: ChangeOptions & { readonly caughtUp?: true },
+): AsyncGenerator<WatchEntry> {
+  const { namespace } = handle
+  const options: ChangeOptions = {
+    allPartitions: handle.partition === 'all',
+    acceptedLosses: scene.model.acceptedLosses(),
+    onProblem: ({ position, error }) => assert.fail(`the changes pass ${position}: ${error.message}`),
+    ...more,
+  }
+  const machine = logNamespaces.some((each) => each === namespace) ? 'log' : 'kv'
+  const changes: AsyncIterable<Change | Appended> = log[machine](namespace, { partition: partitionOf(handle) }).changes(
+    options,
+  )
+  for await (const change of changes) {
+    if (change.caughtUp) return
+    const command = scene.model.stored.commands.find(({ position }) => position === change.position)
+    if (command !== undefined)
+      assert.equal('expiresAt' in change, command.expiresAt !== undefined, 'whether a change has an expiry')
+    yield { namespace, name: '', verdictName: 'applied', ...change } as WatchEntry
+  }
+}
+
+export async function checkChanges(scene: Scene, log: Cipherlog, handle: Followed): Promise<void> {
+  const entries: WatchEntry[] = []
+  for await (const entry of changesOf(scene, log, handle, { caughtUp: true })) entries.push(entry)
+  checkEntries(scene, entries, commandsIn(scene, handle))
 }
 
 export async function checkCatchUp(scene: Scene, log: Cipherlog, { namespace, proven }: WatchOptions): Promise<void> {
