@@ -238,6 +238,8 @@ const table: readonly (readonly [call: string, Read, key: Outcome, grant: Outcom
     'marked',
     'error',
   ],
+  ['changes of a log', library((log) => all(log.log('events', acme).changes(), 2)), 'error', 'error', 'right'],
+  ['changes of values', library((log) => all(log.kv('cars', acme).changes(), 2)), 'error', 'error', 'error'],
   ['sum', library(async (log) => times((await log.counter('spent').read())?.count)), 'error', 'error', 'error'],
   ['total', library(async (log) => times((await log.counter('spent').total(names))?.count)), 'error', 'error', 'error'],
   [

@@ -37,7 +37,7 @@ export interface ChangeOptions extends Omit<
    * Each partition has an offset of its own.
    */
   readonly consumer?: string | undefined
-  /** For a handle without a partition: also yields the changes of every partition. */
+  /** For a handle without a partition: also yields the changes of every partition, apart from the records that store files. */
   readonly allPartitions?: boolean | undefined
   /** Called for a value that nobody can open, which the stream then passes. Default: one warning for each writer and cause. */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined

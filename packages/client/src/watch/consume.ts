@@ -111,13 +111,12 @@ export class Consumers {
       yield* takeTurns(consumer, running, { left, closing })
     }
     const deliveries = eachWithDeadline(context.clock, options, start, { endsQuietly: true, endMsMax })
-    const warnedOf = new Set([undefined, erased, ...(options.proven === true ? [lost] : [])])
+    const warnedOf = new Set<string>()
     for await (const { entry, offset } of deliveries) {
       yield entry
       const isAborted = options.signal?.aborted === true
       if (!isAborted || options.finishOnAbort === true) {
-        if (options.skipUnreadable !== true && !warnedOf.has(entry.problem)) warnOfPassed(consumer, entry)
-        warnedOf.add(entry.problem)
+        if (entry.problem !== undefined) warnOfPassed(consumer, entry, warnedOf)
         offset.advance(entry.resume)
       }
       if (isAborted) await this.#end([offset])
@@ -125,8 +124,14 @@ export class Consumers {
   }
 }
 
-function warnOfPassed({ context, name, options }: Consumer, { namespace, position, problem }: WatchEntry): void {
-  const { onWarning = context.safeguards.onWarning, proven } = options
+/** Warns once for each namespace and problem. A proven stream passes only the losses that its caller has accepted. */
+function warnOfPassed({ context, name, options }: Consumer, entry: WatchEntry, warnedOf: Set<string>): void {
+  const { namespace, position, problem } = entry
+  const { onWarning = context.safeguards.onWarning, proven, skipUnreadable } = options
+  const cause = `${namespace} ${problem}`
+  if (skipUnreadable === true || problem === erased || (problem === lost && proven === true) || warnedOf.has(cause))
+    return
+  warnedOf.add(cause)
   const orGone = problem === notGranted && proven !== true ? ', or the value is gone' : ''
   onWarning({
     code: 'value-passed',

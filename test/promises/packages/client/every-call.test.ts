@@ -287,6 +287,9 @@ const followers: typeof calls = {
   'AppendLog.watch': (options) => next(log.log('audit', { partition: 'p' }).watch(options)),
   'Cipherlog.watch, from a time on': (options) => next(log.watch({ since: 1, ...options })),
   'Cipherlog.watch, proven': (options) => next(log.watch({ proven: true, ...options })),
+  'Kv.changes': (options) => next(log.kv('orders').changes(options)),
+  'AppendLog.changes': (options) =>
+    next(log.log('audit').changes({ consumer: 'mailer', offsets: 'orders', ...options })),
   'Cipherlog.consume': (options) => next(log.consume('billing', { offsets: 'orders', ...options })),
 }
 

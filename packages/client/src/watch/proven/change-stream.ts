@@ -8,6 +8,7 @@
 import { CipherlogError, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
+import { isPartitionOfFiles } from '../../files/layout.ts'
 import { withDeadline } from '../../model/deadline.ts'
 import { retryUntilAborted } from '../../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum } from '../../verify/namespaces.ts'
@@ -36,13 +37,15 @@ export async function* followChanges(
     }
     const entry = found as StoredEntry
     if (!concerns(context, query, entry) || entry.problem === erased || entry.problem === lost) continue
-    if (machine === 'kv' && hasNewerNameKey(context, entry)) {
+    // An old registry would lack the key version to which the value was rewrapped, so that it seemed to open for nobody.
+    if (entry.problem === 'ERR_KEY_MISSING' || (machine === 'kv' && hasNewerNameKey(context, entry))) {
       const { view } = whole
       const refresh = () => refreshByQuorum(view, () => view.logs.newestOf(namespace)).then(() => true)
       if ((await persistently(whole, options, refresh)) === undefined) return
     }
     const problem = entry.problem ?? problemOfName(context, query, entry)
     if (problem === undefined) {
+      if (machine === 'kv' && options.allPartitions === true && isPartitionOfFiles(entry.partition ?? '')) continue
       const change = changeOf(entry)
       if (change.op !== 'append')
         whole.safeguards.noteRead(entry, change.name, change.op === 'put' ? change : undefined)
@@ -81,7 +84,8 @@ async function contextOf(whole: LogContext, query: ChangeQuery): Promise<LogCont
   // As in a get, an ordered namespace refuses a partition.
   if (machine === 'kv' && partition !== undefined) names.keyOf(namespace, 'any', partition)
   const isSelective = machine === 'kv' ? partition !== undefined : options.allPartitions !== true
-  return { ...whole, withStored: true, ...(isSelective && { selection: names.selectionOf(query, tags) }) }
+  const selected = isSelective && { selection: names.selectionOf(query, tags) }
+  return { ...whole, withStored: true, needsEveryLog: true, ...selected }
 }
 
 function entriesOf(
