@@ -12,9 +12,7 @@ import { checkedName, type Value } from '../model/content.ts'
 import { nameBytesMax } from '../model/unicode-forms.ts'
 import type { Kv } from '../values/kv.ts'
 
-/** Whether a partition holds the records of files, which are valid only together and only as this folder writes them. */
-export const isPartitionOfFiles = (partition: string): boolean =>
-  /^cipherlog\/(?:loose$|files\/|uploads\/|parts\/)/.test(partition)
+export { isPartitionOfFiles } from '../model/content.ts'
 
 export type FileHost = Pick<
   Cipherlog,

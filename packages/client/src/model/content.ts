@@ -212,6 +212,10 @@ export function checkedPartition(partition: string): string {
   return checkedName(partition, 'a partition')
 }
 
+/** Whether a partition holds the records of files, which are valid only together and only as `Files` writes them. */
+export const isPartitionOfFiles = (partition: string): boolean =>
+  /^cipherlog\/(?:loose$|files\/|uploads\/|parts\/)/.test(partition)
+
 /** As {@link checkedName}, but also accepts the empty name, which means the namespace's default cell. */
 export function checkedCellName(name: string): string {
   return name === '' ? '' : checkedName(name)

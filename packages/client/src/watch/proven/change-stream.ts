@@ -8,8 +8,9 @@
 import { CipherlogError, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
-import { isPartitionOfFiles } from '../../files/layout.ts'
+import { isPartitionOfFiles } from '../../model/content.ts'
 import { withDeadline } from '../../model/deadline.ts'
+import { isProblemOfValue, wrongName } from '../../model/value-problems.ts'
 import { retryUntilAborted } from '../../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum } from '../../verify/namespaces.ts'
 import type { Appended, Change, ChangeQuery, StreamContext } from '../changes.ts'
@@ -37,8 +38,7 @@ export async function* followChanges(
     }
     const entry = found as StoredEntry
     if (!concerns(context, query, entry) || entry.problem === erased || entry.problem === lost) continue
-    // An old registry would lack the key version to which the value was rewrapped, so that it seemed to open for nobody.
-    if (entry.problem === 'ERR_KEY_MISSING' || (machine === 'kv' && hasNewerNameKey(context, entry))) {
+    if (machine === 'kv' && hasNewerNameKey(context, entry)) {
       const { view } = whole
       const refresh = () => refreshByQuorum(view, () => view.logs.newestOf(namespace)).then(() => true)
       if ((await persistently(whole, options, refresh)) === undefined) return
@@ -118,12 +118,14 @@ function hasNewerNameKey({ reader: { names } }: LogContext, { namespace, key }: 
 
 /** A faulty writer can seal one name and store it under another. The reader has compared the partition of an append already. */
 function problemOfName({ reader }: LogContext, { machine }: ChangeQuery, entry: StoredEntry): string | undefined {
-  if (entry.name === undefined) return 'ERR_OPEN_FAILED'
+  const { name, key } = entry
   try {
-    return machine === 'log' || reader.names.isKeyOf(entry, entry.name, entry.key!) ? undefined : 'ERR_VERIFY_NAME'
+    if (name !== undefined && (machine === 'log' || reader.names.isKeyOf(entry, name, key!))) return undefined
+    return wrongName(entry).code
   } catch (error) {
-    if (errorCode(error) !== 'ERR_KEY_MISSING') throw error
-    return 'ERR_KEY_MISSING'
+    // The keyring lacks the name key.
+    if (!isProblemOfValue(error)) throw error
+    return error.code
   }
 }
 
