@@ -71,7 +71,6 @@ const methods: Record<string, Record<string, unknown[]>> = {
     erase: ['a'],
     get: ['a'],
     history: ['a'],
-    changes: [],
     listAt: [0],
     changes: [],
     find: ['a', 1],
