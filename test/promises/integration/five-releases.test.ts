@@ -53,7 +53,7 @@ async function deploy(release: number) {
   const { schema, create, address } = releases[release]!
   const app: Cipherlog = await open(schema, { secret, onWarning: (warning) => failures.push(warning) })
   const users = app.kv<User>('users')
-  let [requests, isStopped] = [0, false]
+  let requests = 0
   const serve = async (): Promise<void> => {
     const name = `new-${crypto.randomUUID()}`
     await users.put(name, create(`${name}@example.org`))
@@ -68,20 +68,19 @@ async function deploy(release: number) {
     }
     if (release < 4) await app.kv('carts').put(name, 1)
   }
-  const serving = (async () => {
-    for (; !isStopped; requests++)
-      await serve().then(
-        () => setTimeout(200),
-        (error: unknown) => failures.push(error) && setTimeout(200),
-      )
-  })()
   const stop = async (): Promise<void> => {
     stops.delete(stop)
-    isStopped = true
     await serving
     await app.close()
   }
   stops.add(stop)
+  const serving = (async () => {
+    while (stops.has(stop)) {
+      await serve().catch((error: unknown) => failures.push(error))
+      requests++
+      await setTimeout(200)
+    }
+  })()
   const served = async (): Promise<void> => {
     const before = requests
     await expect.poll(() => requests).toBeGreaterThan(before + 1)

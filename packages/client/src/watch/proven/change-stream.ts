@@ -8,7 +8,9 @@
 import { CipherlogError, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
+import { isPartitionOfFiles } from '../../model/content.ts'
 import { withDeadline } from '../../model/deadline.ts'
+import { isProblemOfValue, wrongName } from '../../model/value-problems.ts'
 import { retryUntilAborted } from '../../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum } from '../../verify/namespaces.ts'
 import type { Appended, Change, ChangeQuery, StreamContext } from '../changes.ts'
@@ -43,6 +45,7 @@ export async function* followChanges(
     }
     const problem = entry.problem ?? problemOfName(context, query, entry)
     if (problem === undefined) {
+      if (machine === 'kv' && options.allPartitions === true && isPartitionOfFiles(entry.partition ?? '')) continue
       const change = changeOf(entry)
       if (change.op !== 'append')
         whole.safeguards.noteRead(entry, change.name, change.op === 'put' ? change : undefined)
@@ -81,7 +84,8 @@ async function contextOf(whole: LogContext, query: ChangeQuery): Promise<LogCont
   // As in a get, an ordered namespace refuses a partition.
   if (machine === 'kv' && partition !== undefined) names.keyOf(namespace, 'any', partition)
   const isSelective = machine === 'kv' ? partition !== undefined : options.allPartitions !== true
-  return { ...whole, withStored: true, ...(isSelective && { selection: names.selectionOf(query, tags) }) }
+  const selected = isSelective && { selection: names.selectionOf(query, tags) }
+  return { ...whole, withStored: true, needsEveryLog: true, ...selected }
 }
 
 function entriesOf(
@@ -114,12 +118,14 @@ function hasNewerNameKey({ reader: { names } }: LogContext, { namespace, key }: 
 
 /** A faulty writer can seal one name and store it under another. The reader has compared the partition of an append already. */
 function problemOfName({ reader }: LogContext, { machine }: ChangeQuery, entry: StoredEntry): string | undefined {
-  if (entry.name === undefined) return 'ERR_OPEN_FAILED'
+  const { name, key } = entry
   try {
-    return machine === 'log' || reader.names.isKeyOf(entry, entry.name, entry.key!) ? undefined : 'ERR_VERIFY_NAME'
+    if (name !== undefined && (machine === 'log' || reader.names.isKeyOf(entry, name, key!))) return undefined
+    return wrongName(entry).code
   } catch (error) {
-    if (errorCode(error) !== 'ERR_KEY_MISSING') throw error
-    return 'ERR_KEY_MISSING'
+    // The keyring lacks the name key.
+    if (!isProblemOfValue(error)) throw error
+    return error.code
   }
 }
 
