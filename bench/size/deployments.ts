@@ -66,7 +66,7 @@ async function measure(context: BenchContext, kind: keyof typeof kinds): Promise
           value: User,
           indexes: { mail: { fields: ['mail'], unique } },
           subject: kind === 'subjects' ? ({ name }) => name : undefined,
-          backfill: (user) => ({ plan: 'free', ...user }),
+          backfill: (user: z.input<typeof User>) => ({ plan: 'free', ...user }),
         },
       },
     })

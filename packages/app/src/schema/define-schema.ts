@@ -77,8 +77,7 @@ const clientKinds: OptionKinds<ClientSchema> = {
 }
 
 /** Gives the functions of a namespace the type that its validator takes. */
-interface Typed<T>
-  extends Omit<NamespaceOptions, keyof ValueFunctions<T>>, ValueFunctions<NoInfer<unknown extends T ? Value : T>> {
+interface Typed<T> extends Omit<NamespaceOptions, keyof ValueFunctions<T>>, ValueFunctions<NoInfer<T>> {
   readonly machine: NamespaceSchema['machine']
   readonly value?: StandardSchema<T> | undefined
 }
