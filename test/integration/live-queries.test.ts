@@ -159,3 +159,9 @@ test('the error for a record that does not fit does not name it to another tenan
     /^A record of misfits does not fit its table\./,
   )
 })
+
+test('a partition that is undefined opens no rows', async () => {
+  const { db } = await start('seats')
+  await expect(db.query('select * from seats', [], { partition: undefined })).rejects.toThrow('is undefined')
+  expect(() => db.live('select * from seats', [], { partition: undefined })).toThrow('is undefined')
+})

@@ -9,4 +9,4 @@ export { applySchema, type AppliedSchema, type ApplyOptions } from './plan/apply
 export type { Plan, Step } from './plan/step.ts'
 export { checkData, type DataOptions, type DataProgress, type DataReport } from './data/check-data.ts'
 export { backfill, type BackfillReport } from './data/backfill.ts'
-export type { DataFinding } from './data/findings.ts'
+export type { DataFinding, FoundRecord } from './data/findings.ts'

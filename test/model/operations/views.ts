@@ -129,7 +129,7 @@ export async function checkViews(scene: Scene): Promise<void> {
 function follow(view: SqlView, text: string, partition: string | undefined): Live {
   const live: Live = { text, partition }
   const read = async (): Promise<void> => {
-    for await (const rows of view.live(text, [], { partition, timeoutMs: 90_000 })) {
+    for await (const rows of view.live(text, [], { partition, allPartitions: !partition, timeoutMs: 90_000 })) {
       assert.notDeepEqual(rows, live.rows, 'a live query repeats its result')
       live.rows = rows
     }
@@ -144,7 +144,7 @@ async function checkRunning(scene: Scene, log: Cipherlog): Promise<void> {
   for (const each of live) {
     const { text, partition } = each
     await eventually(async () => {
-      const fresh = await view.query(text, [], { partition, linearizable: false })
+      const fresh = await view.query(text, [], { partition, allPartitions: !partition, linearizable: false })
       if (each.error === undefined)
         assert.deepEqual(each.rows, fresh, `the live query ${text} of ${partition ?? 'all'}`)
     })

@@ -12,7 +12,7 @@ import { plainKv } from '../handle.ts'
 import { declarationsOf } from '../schema/declarations.ts'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
-import { dataOptionKinds, recordsPerProgress, type DataOptions } from './check-data.ts'
+import { dataOptionKinds, isOfFile, recordsPerProgress, type DataOptions } from './check-data.ts'
 import { Findings, type DataFindings } from './findings.ts'
 import { BackfillFault, newFormOf } from './new-form.ts'
 
@@ -21,6 +21,8 @@ export interface BackfillReport extends DataFindings {
   readonly records: number
   readonly rewritten: number
 }
+
+type Place = Pick<Listed, 'name' | 'partition' | 'position'>
 
 /** The rewrites that are under way at one time. They fill a few bundles. */
 const [rewritesMax, rewriteBytesMax] = [1024, 32 * 2 ** 20]
@@ -53,7 +55,11 @@ export async function backfill(
   if (checked.namespaces.get(namespace)?.backfill === undefined)
     throw new RangeError(`the schema declares no backfill for ${namespace}`)
   return withDeadline(log.clock, options, (deadline) =>
-    rewriteAll(log, checked, namespace, { signal: deadline?.signal, onProgress: options.onProgress }),
+    rewriteAll(log, checked, namespace, {
+      signal: deadline?.signal,
+      onProgress: options.onProgress,
+      onRecord: options.onRecord,
+    }),
   )
 }
 
@@ -61,22 +67,23 @@ export async function rewriteAll(
   log: Cipherlog,
   schema: CheckedSchema,
   namespace: string,
-  { signal, onProgress }: Omit<DataOptions, 'timeoutMs'>,
+  { signal, onProgress, onRecord }: Omit<DataOptions, 'timeoutMs'>,
 ): Promise<BackfillReport> {
   const fill = schema.namespaces.get(namespace)!.backfill!
   // The fields that the validator strips are already stored, so they are no news.
   const declarations = declarationsOf(schema, () => undefined)
-  const findings = new Findings(namespace)
+  const findings = new Findings(namespace, onRecord)
   const report = { records: 0, rewritten: 0 }
-  const noteRefusal = (error: unknown, position: string): void => {
-    if (error instanceof BackfillFault) findings.note('backfill-fails', error.message, position)
-    else if (isOfRecord(error)) findings.note('write-refused', errorCode(error) ?? (error as Error).name, position)
+  const noteRefusal = (error: unknown, record: Place): void => {
+    if (error instanceof BackfillFault) findings.note('backfill-fails', error.message, record)
+    else if (isOfRecord(error)) findings.note('write-refused', errorCode(error) ?? (error as Error).name, record)
     else throw error
   }
-  const rewrite = async ({ name, partition, position }: Pick<Listed, 'name' | 'partition' | 'position'>) => {
+  const rewrite = async (record: Place) => {
+    const { name, partition } = record
     let wasSent = false
     const change = (value: Value | undefined): Value | undefined => {
-      if (value === undefined && wasSent) findings.note('gone-during-rewrite', '', position)
+      if (value === undefined && wasSent) findings.note('gone-during-rewrite', '', record)
       const next = value === undefined ? undefined : newFormOf(fill, value)
       wasSent ||= next !== undefined
       return next
@@ -85,27 +92,28 @@ export async function rewriteAll(
       const kv = Kv.declare(plainKv(log, namespace, partition), declarations)
       if ((await kv.update(name, change, { signal })) !== undefined) report.rewritten++
     } catch (error) {
-      noteRefusal(error, position)
+      noteRefusal(error, record)
     }
   }
 
   const records = plainKv(log, namespace).list({
     allPartitions: true,
     confirmed: true,
-    onProblem: ({ position, error }) => findings.note('unreadable', error.code, position),
+    onProblem: ({ position, error }) => findings.note('unreadable', error.code, { position }),
     signal,
   })
   const running: { readonly done: Promise<void>; readonly bytes: number }[] = []
   let runningBytes = 0
   try {
     for await (const record of records) {
+      if (isOfFile(record)) continue
       if (++report.records % recordsPerProgress === 0)
         onProgress?.({ work: 'backfill', namespace, records: report.records })
       let next: Value | undefined
       try {
         next = newFormOf(fill, record.value)
       } catch (error) {
-        noteRefusal(error, record.position)
+        noteRefusal(error, record)
       }
       if (next === undefined) continue
       const [done, bytes] = [rewrite(record), encodedAlone(next).length + encodedAlone(record.value).length]

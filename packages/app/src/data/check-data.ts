@@ -1,5 +1,6 @@
 /** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
 import type { CallOptions, Cipherlog, Value } from '@cipherlog/client'
+import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
@@ -7,7 +8,7 @@ import { plainKv } from '../handle.ts'
 import { findNewerRegistry } from '../plan/plan.ts'
 import { checkSchema, type CheckedNamespace } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
-import type { DataFindings } from './findings.ts'
+import { Findings, lacksAccess, type DataFindings, type FoundRecord } from './findings.ts'
 import { NamespaceCheck } from './namespace-check.ts'
 
 /** The progress of a check or a backfill. */
@@ -21,6 +22,8 @@ export interface DataProgress {
 /** Options of `checkData` and `backfill`. `timeoutMs` limits the whole call. */
 export interface DataOptions extends CallOptions {
   readonly onProgress?: ((progress: DataProgress) => void) | undefined
+  /** Gets each record of each finding, with its name, so that you can correct it. */
+  readonly onRecord?: ((record: FoundRecord) => void) | undefined
 }
 
 /** The result of {@link checkData}. The data fits the schema if `problems` is empty. */
@@ -36,9 +39,16 @@ export interface DataReport extends DataFindings {
   }[]
 }
 
-export const dataOptionKinds: OptionKinds<DataOptions> = { ...callOptionKinds, onProgress: ['function'] }
+export const dataOptionKinds: OptionKinds<DataOptions> = {
+  ...callOptionKinds,
+  onProgress: ['function'],
+  onRecord: ['function'],
+}
 
 export const recordsPerProgress = 256
+
+/** A program without the schema can store files in any `kv` namespace. A rewrite of their records would destroy them. */
+export const isOfFile = ({ partition = '' }: { readonly partition?: string }): boolean => isPartitionOfFiles(partition)
 
 /**
  * Reads every record of the declared `kv` and `log` namespaces, and reports those that do not fit the schema. The report has counts,
@@ -50,30 +60,48 @@ export async function checkData(log: Cipherlog, schema: Schema, options: DataOpt
   const { namespaces } = checkSchema(schema)
   return withDeadline(log.clock, options, async (deadline) => {
     await findNewerRegistry(log)
-    return checkNamespaces(log, [...namespaces.values()], { signal: deadline?.signal, onProgress: options.onProgress })
+    const report = await checkNamespaces(log, [...namespaces.values()], {
+      signal: deadline?.signal,
+      onProgress: options.onProgress,
+      onRecord: options.onRecord,
+    })
+    // In a phase, the plan reports these. Here the data of a wrong cluster would seem to fit.
+    const unread = [...namespaces].map(([name, { wanted }]) => {
+      const [findings, present] = [new Findings(name), log.view.current.registry.namespace(name)?.machine]
+      if (present === undefined) findings.note('not-checked', 'the namespace does not exist yet', 0)
+      else if (present !== wanted.machine) findings.note('other-machine', present, 0)
+      return { namespaces: [], ...findings.split() }
+    })
+    return joined([report, ...unread])
   })
 }
+
+const joined = (reports: readonly DataReport[]): DataReport => ({
+  namespaces: reports.flatMap(({ namespaces }) => namespaces),
+  problems: reports.flatMap(({ problems }) => problems),
+  warnings: reports.flatMap(({ warnings }) => warnings),
+})
 
 export async function checkNamespaces(
   log: Cipherlog,
   all: readonly CheckedNamespace[],
-  { signal, onProgress }: Omit<DataOptions, 'timeoutMs'>,
+  { signal, onProgress, onRecord }: Omit<DataOptions, 'timeoutMs'>,
 ): Promise<DataReport> {
   const reports: DataReport[] = []
   for (const declared of all) {
     const { machine, wanted } = declared
     const namespace = wanted.name
-    // A plan reports a namespace with another machine.
     if (log.view.current.registry.namespace(namespace)?.machine !== wanted.machine || !hasRules(declared)) continue
-    const check = new NamespaceCheck(log, declared)
+    const check = new NamespaceCheck(log, declared, onRecord)
     const report = () => onProgress?.({ work: 'check', namespace, records: check.records })
-    const onRecord = () => check.records % recordsPerProgress === 0 && report()
+    const onRead = () => check.records % recordsPerProgress === 0 && report()
     try {
-      if (machine === 'files') check.findings.note('not-checked', '', undefined, 0)
-      else await (machine === 'kv' ? readValues : readAppends)(log, namespace, check, onRecord, signal)
+      if (machine === 'files')
+        check.findings.note('not-checked', 'the subjects and the expiry of files are not read', 0)
+      else await (machine === 'kv' ? readValues : readAppends)(log, namespace, check, onRead, signal)
     } catch (error) {
-      if (errorCode(error) !== 'ERR_POLICY_READ' && errorCode(error) !== 'ERR_KEY_MISSING') throw error
-      check.findings.note('unreadable', errorCode(error)!, undefined, 0)
+      if (!lacksAccess(errorCode(error))) throw error
+      check.findings.note('unreadable', errorCode(error)!, 0)
     }
     report()
     check.finish()
@@ -81,11 +109,7 @@ export async function checkNamespaces(
     const namespaces = machine === 'files' ? [] : [{ namespace, records, pending, awaitingIndexes }]
     reports.push({ namespaces, ...check.findings.split(machine === 'log') })
   }
-  return {
-    namespaces: reports.flatMap(({ namespaces }) => namespaces),
-    problems: reports.flatMap(({ problems }) => problems),
-    warnings: reports.flatMap(({ warnings }) => warnings),
-  }
+  return joined(reports)
 }
 
 function hasRules({
@@ -109,30 +133,31 @@ type Scan = (
   log: Cipherlog,
   namespace: string,
   check: NamespaceCheck,
-  onRecord: () => unknown,
+  onRead: () => unknown,
   signal: AbortSignal | undefined,
 ) => Promise<void>
 
 /** The list is confirmed, because one replica must not be able to hide a record from the check. */
-const readValues: Scan = async (log, namespace, check, onRecord, signal) => {
+const readValues: Scan = async (log, namespace, check, onRead, signal) => {
   const records = plainKv(log, namespace).list({
     allPartitions: true,
     confirmed: true,
-    onProblem: ({ position, error }) => check.findings.note('unreadable', error.code, position),
+    onProblem: ({ position, error }) => check.findings.note('unreadable', error.code, { position }),
     signal,
   })
   for await (const record of records) {
+    if (isOfFile(record)) continue
     for (const clash of check.judge(record)) await check.confirm(clash, signal)
-    onRecord()
+    onRead()
   }
 }
 
-const readAppends: Scan = async (log, namespace, check, onRecord, signal) => {
+const readAppends: Scan = async (log, namespace, check, onRead, signal) => {
   for await (const entry of log.watch({ namespace, proven: true, caughtUp: true, signal })) {
     if (entry.caughtUp === true) return
     const { op, verdictName, problem, value, partition, position, subjectId } = entry
     if (op !== 'append' || verdictName !== 'applied' || problem === 'ERR_ERASED') continue
-    if (problem !== undefined) check.findings.note('unreadable', problem, position)
+    if (problem !== undefined) check.findings.note('unreadable', problem, { position })
     // The validator of a replicated machine judges its commands, and not the records that wrap them.
     if (problem !== undefined || isRequest(value) || isReport(value)) continue
     const command = (unpackProposal(value)?.[2] ?? value) as Value
@@ -143,7 +168,7 @@ const readAppends: Scan = async (log, namespace, check, onRecord, signal) => {
       ...(partition && { partition }),
       ...(subjectId && { subjectId }),
     })
-    onRecord()
+    onRead()
   }
   // A watch ends quietly when its signal aborts.
   signal?.throwIfAborted()

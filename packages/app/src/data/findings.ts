@@ -22,6 +22,7 @@ export interface DataFinding {
     | 'subject-fails'
     | 'expiry-missing'
     | 'field-absent'
+    | 'other-machine'
     | 'not-checked'
   readonly namespace: string
   /** The path of the field, the name of the index, or the cause. */
@@ -30,6 +31,15 @@ export interface DataFinding {
   /** The positions of the first few records. */
   readonly positions: readonly string[]
   readonly message: string
+}
+
+/** One record of a finding. Its name can be personal data, so keep it out of build logs. */
+export interface FoundRecord extends Pick<DataFinding, 'kind' | 'namespace' | 'about'> {
+  readonly partition?: string | undefined
+  /** Undefined if the record cannot be opened. Empty in a log. */
+  readonly name?: string | undefined
+  /** Undefined for the first of two duplicates. */
+  readonly position?: string | undefined
 }
 
 export interface DataFindings {
@@ -59,13 +69,14 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
   'gone-during-rewrite': () =>
     'the value vanished while it was rewritten. If its name or its partition was erased, erase that again, because the rejected write stays on the log.',
   'subject-missing': () =>
-    'the declared subject is missing, so eraseSubject() misses them. Write them again, and erase their older versions by name or let a retention drop them.',
+    'the declared subject is missing, so eraseSubject() misses them. An update or a backfill gives each the subject. Its present version then stays in the history, out of reach of eraseSubject(), until a retention drops it.',
   'subject-differs': () =>
     'the subject is not the declared one, so eraseSubject() with that one misses them. If that is not intended, write them again with the option subject.',
   'subject-fails': () => 'the function subject fails, and so would a write that needs it. Correct the function.',
   'expiry-missing': () => 'the declared expiry is missing, so they stay until their next write gives them one.',
   'field-absent': (what) => `none has ${what}. Unless that is new, check the spelling and the letter case.`,
-  'not-checked': () => 'the subjects and the expiry of files are not checked.',
+  'other-machine': (machine) => `the cluster gives it the machine ${machine}. Check the schema and the cluster.`,
+  'not-checked': (reason) => `${reason}, so nothing was checked there.`,
 }
 
 const warningKinds: ReadonlySet<Kind> = new Set([
@@ -77,11 +88,16 @@ const warningKinds: ReadonlySet<Kind> = new Set([
   'not-checked',
 ])
 
+export const lacksAccess = (code: string | undefined): boolean =>
+  code === 'ERR_POLICY_READ' || code === 'ERR_KEY_MISSING'
+
 export class Findings {
   readonly #namespace: string
+  readonly #onRecord: ((record: FoundRecord) => void) | undefined
   readonly #all = new Map<string, { kind: Kind; about: string; count: number; positions: string[] }>()
 
-  constructor(namespace: string) {
+  constructor(namespace: string, onRecord?: (record: FoundRecord) => void) {
+    this.#onRecord = onRecord
     this.#namespace = namespace
   }
 
@@ -89,25 +105,36 @@ export class Findings {
     return this.#all.has(`${kind} ${about}`)
   }
 
-  /** @param position - undefined if the finding is about the whole namespace, whose records `count` then gives. */
-  note(kind: Kind, about: string, position: string | undefined, count = 1): void {
+  /** @param of - a record, or the number of records if the finding is about the whole namespace. */
+  note(kind: Kind, about: string, of: Omit<FoundRecord, 'kind' | 'about' | 'namespace'> | number): void {
+    if (typeof of !== 'number') this.name(kind, about, of)
     if (kind.startsWith('misfit') && this.#all.size >= findingsMax && !this.has(kind, about)) about = 'another field'
     const found = this.#all.get(`${kind} ${about}`) ?? { kind, about, count: 0, positions: [] }
     this.#all.set(`${kind} ${about}`, found)
-    found.count += count
-    if (position !== undefined && found.positions.length < positionsMax) found.positions.push(position)
+    found.count += typeof of === 'number' ? of : 1
+    if (typeof of !== 'number' && found.positions.length < positionsMax) found.positions.push(of.position!)
   }
 
-  /** @param onlyWarns - for records that nobody can correct. */
+  /** Tells the caller of a record, and does not count it. */
+  name(
+    kind: Kind,
+    about: string,
+    { partition, name, position }: Omit<FoundRecord, 'kind' | 'about' | 'namespace'>,
+  ): void {
+    this.#onRecord?.({ kind, about, namespace: this.#namespace, partition, name, position })
+  }
+
+  /** @param onlyWarns - for records that nobody can correct. A client that cannot read them has still checked nothing. */
   split(onlyWarns = false): DataFindings {
     const namespace = this.#namespace
     const all = Array.from(this.#all.values(), (found): DataFinding => {
       const { kind, about, count, positions } = found
       const records = count === 0 ? '' : `, ${counted(count, 'record')}`
-      const where = positions.length === 0 ? '' : ` See ${positions.join(', ')}.`
+      const where =
+        positions.length === 0 ? '' : ` See ${positions.join(', ')}, or list the names with --check --names.`
       return { namespace, ...found, message: `${namespace}${records}: ${texts[kind](about)}${where}` }
     })
-    const warns = ({ kind }: DataFinding) => onlyWarns || warningKinds.has(kind)
+    const warns = ({ kind, about }: DataFinding) => warningKinds.has(kind) || (onlyWarns && !lacksAccess(about))
     return { problems: all.filter((each) => !warns(each)), warnings: all.filter(warns) }
   }
 }

@@ -5,7 +5,7 @@ import { declaredSubjectOf, indexedRowsOf, isIdOfSubject } from '@cipherlog/clie
 import { plainKv } from '../handle.ts'
 import { checkRecord, InvalidValueError, pathText } from '../schema/check-record.ts'
 import type { CheckedNamespace } from '../schema/define-schema.ts'
-import { Findings } from './findings.ts'
+import { Findings, type FoundRecord } from './findings.ts'
 import { BackfillFault, newFormOf } from './new-form.ts'
 
 export type StoredRecord = Pick<Listed, 'name' | 'value' | 'partition' | 'position' | 'subjectId' | 'expiresAt'>
@@ -35,8 +35,8 @@ export class NamespaceCheck {
   readonly #indexes: readonly IndexCheck[]
   readonly #absentColumns: Set<Column>
 
-  constructor(log: Cipherlog, declared: CheckedNamespace) {
-    this.findings = new Findings(declared.wanted.name)
+  constructor(log: Cipherlog, declared: CheckedNamespace, onRecord?: (record: FoundRecord) => void) {
+    this.findings = new Findings(declared.wanted.name, onRecord)
     this.#log = log
     this.#declared = declared
     this.#absentColumns = new Set(declared.allColumns)
@@ -52,28 +52,28 @@ export class NamespaceCheck {
 
   /** @returns the clashes, for {@link confirm}. */
   judge(record: StoredRecord): Clash[] {
-    const { value, position } = record
+    const { value } = record
     this.records++
-    const next = this.#newFormOf(value, position)
+    const next = this.#newFormOf(value, record)
     if (next !== undefined) this.pending++
     const forms = next === undefined ? [value] : [value, next]
     if (this.#declared.partitioned === true && record.partition === undefined)
-      this.findings.note('partition-missing', '', position)
+      this.findings.note('partition-missing', '', record)
     const [before, after] = forms.map((form) => this.#misfitOf(form))
     if (before !== undefined && next !== undefined && after === undefined)
-      this.findings.note('misfit-until-backfill', before, position)
-    else if ((after ?? before) !== undefined) this.findings.note('misfit', (after ?? before)!, position)
+      this.findings.note('misfit-until-backfill', before, record)
+    else if ((after ?? before) !== undefined) this.findings.note('misfit', (after ?? before)!, record)
     if (this.#absentColumns.size > 0)
       for (const form of forms) cellsOf(this.#declared.allColumns, form, (found) => this.#absentColumns.delete(found))
     this.#judgeSubject(record, next ?? value)
     if (this.#declared.expiresIn !== undefined && record.expiresAt === undefined)
-      this.findings.note('expiry-missing', '', position)
+      this.findings.note('expiry-missing', '', record)
     return this.#indexes.flatMap((index) => this.#judgeEntries(index, record, forms))
   }
 
   /** A list is no snapshot, so the first record may have given its value up before the second took it. */
   async confirm({ index, key, record }: Clash, signal: AbortSignal | undefined): Promise<void> {
-    const { name, partition, position } = record
+    const { name, partition } = record
     // One true duplicate stops the deployment, so the others need no read.
     if (!this.findings.has('duplicate', index.name)) {
       const kv = plainKv(this.#log, this.#declared.wanted.name, partition)
@@ -82,7 +82,8 @@ export class NamespaceCheck {
       if (!forms.some((form) => keysOf(index, partition, form)?.includes(key)))
         return void index.holders!.set(key, name)
     }
-    this.findings.note('duplicate', index.name, position)
+    this.findings.name('duplicate', index.name, { partition, name: index.holders!.get(key) })
+    this.findings.note('duplicate', index.name, record)
   }
 
   /** Notes the fields that no record has. */
@@ -92,16 +93,16 @@ export class NamespaceCheck {
       ...this.#indexes.flatMap(({ name, isUsed }) => (isUsed ? [] : [`the fields of the index ${name}`])),
       ...Array.from(this.#absentColumns, ({ name }) => `the field of the column ${name}`),
     ]
-    for (const what of absent) this.findings.note('field-absent', what, undefined, this.records)
+    for (const what of absent) this.findings.note('field-absent', what, this.records)
   }
 
-  #newFormOf(value: Value, position?: string): Value | undefined {
+  #newFormOf(value: Value, record?: StoredRecord): Value | undefined {
     const { backfill } = this.#declared
     try {
       return backfill && newFormOf(backfill, value)
     } catch (error) {
       if (!(error instanceof BackfillFault)) throw error
-      if (position !== undefined) this.findings.note('backfill-fails', error.message, position)
+      if (record !== undefined) this.findings.note('backfill-fails', error.message, record)
       return undefined
     }
   }
@@ -113,28 +114,32 @@ export class NamespaceCheck {
       checkRecord(this.#declared, 'any', value)
       return undefined
     } catch (error) {
+      // zod answers with a promise if a transformation throws.
+      if (error instanceof TypeError) return 'value, for which the validator throws or is asynchronous,'
       if (!(error instanceof InvalidValueError)) throw error
       return pathText(error.details['path'] as PropertyKey[]).replaceAll(/\[\d+]/g, '[*]')
     }
   }
 
-  #judgeSubject({ name, partition, position, subjectId }: StoredRecord, value: Value): void {
+  #judgeSubject(record: StoredRecord, value: Value): void {
+    const { name, partition, subjectId } = record
     if (this.#declared.subject === undefined) return
+    let kind: 'subject-missing' | 'subject-differs' | 'subject-fails'
     try {
       const subject = declaredSubjectOf(this.#declared.wanted.name, this.#declared, { partition, name, value })
-      if (subject === undefined) return
-      if (subjectId === undefined) this.findings.note('subject-missing', '', position)
-      else if (!isIdOfSubject(this.#log, subjectId, subject)) this.findings.note('subject-differs', '', position)
+      if (subject === undefined || (subjectId !== undefined && isIdOfSubject(this.#log, subjectId, subject))) return
+      kind = subjectId === undefined ? 'subject-missing' : 'subject-differs'
     } catch {
       // The function is the application's, and its error may quote the value.
-      this.findings.note('subject-fails', '', position)
+      kind = 'subject-fails'
     }
+    this.findings.note(kind, '', record)
   }
 
   #judgeEntries(index: IndexCheck, record: StoredRecord, forms: readonly Value[]): Clash[] {
     const [before, after = before] = forms.map((form) => keysOf(index, record.partition, form) ?? null)
     if (!before || !after) {
-      this.findings.note('too-many-values', index.name, record.position)
+      this.findings.note('too-many-values', index.name, record)
       return []
     }
     const keys = new Set([...before, ...after])

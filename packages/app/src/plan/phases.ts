@@ -2,7 +2,7 @@
  * Orders the steps of a plan, and divides them between the phases of a deployment (docs/reference/deployments.md).
  *
  * Invariant: a step that stored data can fail comes before any removal, so that the previous version can still start after such a
- * failure. The exception is a client that must not get a new key, whose right ends first.
+ * failure. The exception is a pattern that covers a new namespace: it ends first, or its client would get the key.
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, counted } from '@cipherlog/core'
@@ -34,7 +34,7 @@ export function arrange(tasks: readonly Task[], deployment: Deployment): { steps
     else if (phase === 'before' && opened.length > 0) {
       const message = `The client ${task.target} keeps its pattern until --after, and would get the key of the new namespace ${opened.join(', ')}. Narrow the pattern in one release, and add the namespace in the next.`
       early.push(refused(task, message))
-    } else if (phase !== 'before' && (opened.length > 0 || indexed.some(endsReading))) early.push(task)
+    } else if (opened.length > 0) early.push(task)
     else if (parts === undefined || !needsParts) removals.push(task)
     else {
       if (parts[0] !== undefined) early.push(parts[0])
@@ -79,7 +79,7 @@ function planBackfills(deployment: Deployment): Task[] {
     if (declared.backfill === undefined || log.view.current.registry.namespace(target) === undefined) return []
     const step = { action: 'backfill', target, eventsMax: 0 } as const
     if (data === undefined) {
-      const message = `Rewrite the records of ${target} with backfill() in a program that may read and write them.`
+      const message = `Rewrite the records of ${target} with backfill() in a program that may read and write them. That must have finished before you consent to any removal.`
       return [{ ...step, risk: 'manual', message }]
     }
     const { pending = 0 } = data.namespaces.find(({ namespace }) => namespace === target) ?? {}

@@ -191,6 +191,7 @@ test.each<[string, NonNullable<NamespaceSchema['value']>, declared: string[], un
   ['a list', z.object({ owners: z.array(owner).nullable() }), ['owners.id'], ['owners.name', 'id']],
   ['a union', z.union([owner, z.object({ mail: z.string() })]), ['id', 'mail'], ['email']],
   ['a map', z.object({ meta: z.record(z.string(), z.string()), any: z.any() }), ['meta.x', 'any.x'], ['x']],
+  ['a loose object', z.looseObject({}), ['mail'], []],
   ['a name with a dot', z.object({ 'a.b': z.string() }), ['a.b'], ['a']],
   ['zod 3', z3.object({ mail: z3.string() }), ['mail'], ['email']],
   ['Valibot', v.object({ mail: v.string() }), ['mail'], ['email']],
@@ -201,4 +202,51 @@ test.each<[string, NonNullable<NamespaceSchema['value']>, declared: string[], un
       checkSchema({ namespaces: { a: { machine: 'kv', value, indexes: { by: { fields: [field] } } } } }),
     ).length > 0
   expect([...declared, ...undeclared].filter(warns)).toEqual(undeclared)
+})
+
+test('a put warns if the declared subject replaces another one that was read', async () => {
+  const { app, warnings } = await bound(
+    defineSchema({ namespaces: { orders: { machine: 'kv', subject: ({ name }) => name } } }),
+  )
+  const kv = app.kv('orders')
+  for (const subject of [undefined, 'ada']) {
+    expect(warnings).toEqual([])
+    await kv.put('a', 1, { subject })
+    await kv.put('a', 2, { ifPosition: (await kv.get('a'))!.position })
+  }
+  expect(warnings).toEqual(['subject-dropped'])
+})
+
+test.each(['update', 'transaction'])('%s warns if it keeps the subject of a former owner', async (call) => {
+  const value = z.object({ owner: z.string(), n: z.number() })
+  const { app, warnings } = await bound(
+    defineSchema({ namespaces: { orders: { machine: 'kv', value, subject: (record) => record.value.owner } } }),
+  )
+  const kv = app.kv('orders')
+  const change = (owner: string, options = {}) =>
+    call === 'update'
+      ? kv.update('a', () => ({ owner, n: 2 }), options)
+      : app.transaction((tx) => tx.put(kv, 'a', { owner, n: 2 }, options))
+  await kv.put('a', { owner: 'ada', n: 1 })
+  await change('ada')
+  await change('bob', { subject: 'bob' })
+  expect(warnings).toEqual([])
+  await change('ada')
+  expect(warnings).toEqual(['subject-kept'])
+})
+
+test('a record with a stored subject can be changed and deleted although the function fails for its name', async () => {
+  const { app, plain } = await bound({ namespaces: { orders: { machine: 'kv', subject: () => expect.unreachable() } } })
+  await plain.kv('orders').put('a', 1, { subject: 'ada' })
+  await app.transaction((tx) => tx.put(app.kv('orders'), 'a', 2))
+  expect(await factsOf(plain, 'a')).toEqual(['ada', undefined])
+  await app.kv('orders').delete('a')
+  expect(await plain.kv('orders').get('a')).toBeUndefined()
+})
+
+test('a template that has hidden a missing partition warns', async () => {
+  const subject = ({ partition, name }: { partition: string | undefined; name: string }) => `${partition}/${name}`
+  const { app, warnings } = await bound({ namespaces: { orders: { machine: 'kv', subject } } })
+  await app.kv('orders').put('a', 1)
+  expect(warnings).toEqual(['subject-undefined'])
 })

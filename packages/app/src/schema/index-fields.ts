@@ -63,6 +63,6 @@ function mayHave(schema: JsonSchema, path: string): boolean {
   const [first, ...rest] = path.split('.')
   if (Object.hasOwn(properties, path)) return true
   if (Object.hasOwn(properties, first!)) return mayHave(properties[first!]!, rest.join('.'))
-  const isMap = patternProperties !== undefined || (typeof others === 'object' && Object.keys(others).length > 0)
+  const isMap = patternProperties !== undefined || Boolean(others)
   return isMap || branches?.some((branch) => mayHave(branch, path)) === true
 }

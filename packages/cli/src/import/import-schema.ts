@@ -40,7 +40,7 @@ export async function loadImportSchema(
   const reasonOf = (error: unknown): string => {
     if (!(error instanceof InvalidValueError)) return `the function subject or the validator fails: ${String(error)}.`
     const issues = error.issues.slice(0, issuesShownMax).map(({ path, message }) => `${pathText(path)} (${message})`)
-    return `the record does not fit the schema: ${issues.join(', ')}. Correct it, or give its fields their types with --number-field, --date-field and --null.`
+    return `the record does not fit the schema: ${issues.join(', ')}. Correct it, or give its fields their types with --number-field, --date-field and --null.${machine === 'kv' ? ' The value lacks the field of --name-field, unless you give --keep-name-field.' : ''}`
   }
   return {
     check({ name, value, partition, about, location }, source) {

@@ -32,6 +32,7 @@ export interface ImportPlan extends SubjectPlan, TypePlan {
   readonly keyField?: readonly string[] | undefined
   /** For a kv: holds the name. */
   readonly nameField?: string | undefined
+  readonly keepNameField?: boolean | undefined
   /** For records that name no partition of their own. */
   readonly partition?: string | undefined
   /** For a log: tags of all records. An exported record keeps its other tags. */
@@ -99,6 +100,7 @@ export async function* plannedRecords(
     JSON.stringify([nameField, plan.partition, amountField, cellField, decimals, isSummed, round]),
   )
   chain = chainWithSubjects(chain, plan)
+  if (plan.keepNameField === true) chain = nextChain(chain, 'keepNameField')
   if (plan.tag !== undefined) chain = nextChain(chain, JSON.stringify(plan.tag))
   let number = 0
   let overridden = 0
@@ -152,7 +154,9 @@ export async function* plannedRecords(
         expiresAt,
         about: subjectIn(value, subjectId, plan, where),
         key: keyField && keyOfRecord(value, keyField, where),
-        value: importedValue(nameField === undefined ? typed : withoutField(typed, nameField)),
+        value: importedValue(
+          nameField === undefined || plan.keepNameField === true ? typed : withoutField(typed, nameField),
+        ),
         name: nameField === undefined ? '' : nameIn(value, nameField, where),
         cell: cellField === undefined ? '' : nameIn(value, cellField, where),
         amount: amountField === undefined ? 0n : amountIn(value, amountField, exactDecimals, isSummed === true, where),

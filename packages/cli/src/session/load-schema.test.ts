@@ -165,3 +165,26 @@ test.each<[string, Files, RegExp]>([
   await expect(loading).rejects.toThrow(UsageError)
   await expect(loading).rejects.toThrow(message)
 })
+
+test('a misspelt import is refused, and drops no rule', async () => {
+  const schema =
+    "import { subjct } from './a.ts'\nexport default { namespaces: { orders: { machine: 'kv', subject: subjct } } }"
+  await expect(load({ 'schema.ts': schema, 'a.ts': "export const subject = () => 'a'", ...esm })).rejects.toThrow(
+    "export named 'subjct'",
+  )
+})
+
+test('a schema that Node can load keeps the side effects of an unused import', async () => {
+  const schema = schemaAfter(
+    "import { unused } from './env.ts'\nimport { settings } from './settings.ts'\nconst { machine } = settings",
+  )
+  const env = "import { settings } from './settings.ts'\nexport const unused = (settings.machine = 'kv')"
+  expect(
+    await load({
+      'schema.ts': schema,
+      'env.ts': env,
+      'settings.ts': "export const settings = { machine: 'log' }",
+      ...esm,
+    }),
+  ).toEqual(expected)
+})

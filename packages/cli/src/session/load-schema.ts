@@ -1,9 +1,10 @@
 /**
  * Loads the schema that a module of the user exports. Node alone only strips types, whereas projects also have enums, aliases,
- * imports without extensions, and `import` in CommonJS packages. So jiti compiles the project's files in memory.
+ * imports without extensions, and `import` in CommonJS packages. Then jiti compiles the project's files in memory.
  */
 import { realpath } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import type { Schema } from '@cipherlog/app'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -26,17 +27,42 @@ export async function loadSchema(file: string, client?: string): Promise<Schema>
   }
 }
 
+/** Node comes first, because jiti only imitates it. For one, jiti drops an unused import together with its side effects. */
 async function importModule(path: string): Promise<Exports> {
   try {
-    return await importCompiled(path)
+    return await withoutAdvice(() => import(pathToFileURL(path).href) as Promise<Exports>)
   } catch (error) {
-    // jiti only imitates ES modules, and fails on a few that Node runs, such as an import of JSON that is no object.
-    if (!(error instanceof TypeError)) throw error
-    const loaded = (await import(pathToFileURL(path).href).catch(() => ({}))) as Exports
-    if (schemaOf(loaded)?.namespaces === undefined) throw error
+    const isOfLoading =
+      error instanceof SyntaxError || error instanceof ReferenceError || Object.hasOwn(Object(error) as object, 'code')
+    if (!isOfLoading) throw error
+    const loaded = await importCompiled(path)
+    // Node takes the import of a type for a missing export. jiti takes a misspelt one for undefined, which would drop a rule.
+    if (String(error).includes('does not provide an export named') && hasUndefinedOption(schemaOf(loaded))) throw error
     return loaded
   }
 }
+
+/** Node would advise to change the project's package.json, which is needless here. */
+async function withoutAdvice<T>(work: () => Promise<T>): Promise<T> {
+  const listeners = process.listeners('warning')
+  const filter = (warning: Error): void => {
+    if (!warning.message.includes('"type": "module"')) for (const listener of listeners) listener(warning)
+  }
+  process.removeAllListeners('warning').on('warning', filter)
+  try {
+    return await work()
+  } finally {
+    // Some warnings come a tick later.
+    await setImmediate()
+    process.off('warning', filter)
+    for (const listener of listeners) process.on('warning', listener)
+  }
+}
+
+const hasUndefinedOption = (schema: Schema | undefined): boolean =>
+  Object.values({ ...schema?.namespaces, ...schema?.clients }).some((each) =>
+    Object.values({ ...each }).includes(undefined),
+  )
 
 async function importCompiled(path: string): Promise<Exports> {
   const { createJiti } = await import('jiti')

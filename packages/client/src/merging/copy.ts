@@ -6,11 +6,12 @@
  */
 import { systemRandom, toHex } from '@cipherlog/core'
 import { checkArgument } from '../model/arguments.ts'
+import { checkedName, isSameValue, type Value } from '../model/content.ts'
 import { kindOf } from '../model/realm.ts'
 import type { Kv } from '../values/kv.ts'
 import type { UpdateOptions } from '../write/update-options.ts'
 import type { Mergeable } from './mergeable.ts'
-import { sync } from './sync.ts'
+import { mergeInto } from './sync.ts'
 
 /** A copy of a mergeable value, which can be changed offline. */
 export interface Copy<State> {
@@ -24,6 +25,7 @@ export interface Copy<State> {
   /**
    * Merges the copy with the value of a name, as the function `sync` does, and returns the copy's new state. Changes that are
    * made meanwhile stay in the copy, and the next call stores them.
+   * @throws TypeError if the copy has synced with another name; CipherlogError `ERR_NOT_FOUND` if that value is gone since.
    */
   sync(values: Kv<State>, name: string, options?: UpdateOptions): Promise<State>
 }
@@ -41,6 +43,8 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
   checkArgument('merge of the type of createCopy()', type.merge, 'function')
   const writer = toHex(systemRandom.bytes(writerBytes))
   let state = saved
+  let target: string | undefined
+  let isStored = false
   return {
     get state() {
       return state
@@ -53,7 +57,11 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
       return (state = changed)
     },
     async sync(values, name, options) {
-      const merged = await sync(values, name, type, state, options)
+      const wanted = JSON.stringify([values.namespace, values.partition, checkedName(name)])
+      if ((target ??= wanted) !== wanted)
+        throw new TypeError('this copy has the items of another name; create one copy for each name')
+      const merged = await mergeInto({ values, name, mustExist: isStored }, type, state, options)
+      isStored ||= !isSameValue(merged as Value, type.empty as Value)
       return (state = type.merge(merged, state))
     },
   }

@@ -96,3 +96,27 @@ test('a copy refuses a change that returns no state, and an unknown option', asy
   expect(copy.state).toBe(set.empty)
   await expect(copy.sync(log.kv('orders'), 'list', { colour: 1 } as object)).rejects.toThrow('has no option colour')
 })
+
+test('a copy neither brings a value back that is gone, nor carries its items to another name', async () => {
+  const log = await (await testWorld()).connect()
+  const [lists, copy] = [log.kv<MergingSet>('orders'), createCopy(set)]
+  await copy.sync(lists, 'ada')
+  copy.change((list, writer) => set.add(list, writer, 'tea'))
+  await copy.sync(lists, 'ada')
+  await expect(copy.sync(lists, 'bob')).rejects.toThrow('one copy for each name')
+  await lists.delete('ada')
+  await expect(copy.sync(lists, 'ada')).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
+  expect([await lists.get('ada'), await lists.get('bob')]).toEqual([undefined, undefined])
+  await log.close()
+})
+
+test.each([[{ title: 'x', n: 2 }], [set.add(set.empty, 'laptop', 'tea')], [7]])(
+  'a tally does not replace %o',
+  async (value) => {
+    const log = await (await testWorld()).connect()
+    await log.kv<unknown>('orders').put('a', value)
+    await expect(sync(log.kv<Tally>('orders'), 'a', tally)).rejects.toThrow('does not have this mergeable type')
+    expect((await log.kv('orders').get('a'))?.value).toEqual(value)
+    await log.close()
+  },
+)

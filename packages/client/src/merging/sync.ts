@@ -1,7 +1,6 @@
 /** Joins a copy that was changed offline with the one on the log. */
-import { CipherlogError, equalBytes } from '@cipherlog/core'
-import { rulesVersionMax } from '@cipherlog/registry'
-import { encodeContent, type Sealable, type Value } from '../model/content.ts'
+import { CipherlogError } from '@cipherlog/core'
+import { isSameValue, type Sealable, type Value } from '../model/content.ts'
 import type { Kv } from '../values/kv.ts'
 import type { UpdateOptions } from '../write/update-options.ts'
 import type { Mergeable } from './mergeable.ts'
@@ -18,17 +17,27 @@ import type { Mergeable } from './mergeable.ts'
 export async function sync<State>(
   values: Kv<State>,
   name: string,
-  { empty, merge, reusedWriter }: Mergeable<State>,
-  copy: State = empty,
+  type: Mergeable<State>,
+  copy: State = type.empty,
   options: UpdateOptions = {},
 ): Promise<State> {
-  const bytesOf = (state: State): Uint8Array => encodeContent(name, state as Value, rulesVersionMax)
+  return mergeInto({ values, name, mustExist: false }, type, copy, options)
+}
+
+/** As {@link sync}. With `mustExist`, it does not bring back a value that is gone. */
+export async function mergeInto<State>(
+  { values, name, mustExist }: { readonly values: Kv<State>; readonly name: string; readonly mustExist: boolean },
+  { empty, merge, reusedWriter }: Mergeable<State>,
+  copy: State,
+  options: UpdateOptions = {},
+): Promise<State> {
   let merged = copy
   const change = (there: State | undefined): Sealable<State> | undefined => {
+    if (there === undefined && mustExist) throw valueGone(values.namespace)
     const writer = there === undefined ? undefined : reusedWriter?.(there, copy)
     if (writer !== undefined) throw writerReused(values.namespace, writer)
     merged = there === undefined ? copy : merge(there, copy)
-    return equalBytes(bytesOf(merged), bytesOf(there ?? empty)) ? undefined : (merged as Sealable<State>)
+    return isSameValue(merged as Value, (there ?? empty) as Value) ? undefined : (merged as Sealable<State>)
   }
   await values.update(name, change, options)
   return merged
@@ -38,4 +47,9 @@ export async function sync<State>(
 function writerReused(namespace: string, writer: string): CipherlogError {
   const message = `This copy and the value in ${namespace} have different changes under one writer's name and number, so a merge would lose data. Nothing was written. A restarted program is another writer: repeat the change in a copy from createCopy().`
   return new CipherlogError('ERR_WRITER_REUSED', message, { details: { namespace, writer } })
+}
+
+function valueGone(namespace: string): CipherlogError {
+  const message = `The value in ${namespace} with which this copy has synced is gone, and may have been erased. Nothing was written. Begin again with createCopy(type), or store the old state on purpose with createCopy(type, copy.state).`
+  return new CipherlogError('ERR_NOT_FOUND', message, { details: { namespace } })
 }

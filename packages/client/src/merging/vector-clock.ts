@@ -2,6 +2,7 @@
  * Vector clocks: how many changes of each writer a state contains. They tell what happened before what, without a common
  * clock.
  */
+import { kindOf } from '../model/realm.ts'
 
 /** Changes by name of their writer; a writer without changes is absent. */
 export type VectorClock = Readonly<Record<string, number>>
@@ -29,8 +30,13 @@ export function advanced(clock: VectorClock, writer: string, by = 1): VectorCloc
   return { ...clock, [writer]: countOf(clock, writer) + by }
 }
 
-/** The clock of a state that contains both. */
+const isClock = (clock: unknown): boolean =>
+  kindOf(clock) === 'Object' && Object.values(clock as object).every((count) => typeof count === 'number')
+
+/** The clock of a state that contains both. @throws TypeError if one is another value, which the result would replace. */
 export function joinClocks(a: VectorClock, b: VectorClock): VectorClock {
+  if (!isClock(a) || !isClock(b))
+    throw new TypeError('a state does not have this mergeable type; check the name and the type')
   const writers = new Set([...Object.keys(a), ...Object.keys(b)])
   return Object.fromEntries([...writers].map((writer) => [writer, Math.max(countOf(a, writer), countOf(b, writer))]))
 }

@@ -24,7 +24,6 @@ import type { EarlyReads } from '../verify/early/early-reads.ts'
 import {
   givesExpiry,
   givesSubject,
-  noSubjectOrExpiry,
   replacingOptionKinds,
   subjectAndExpiryAfter,
   type OrNone,
@@ -99,8 +98,8 @@ interface PendingWrite {
   readonly op: 'put' | 'delete'
   readonly content: Uint8Array
   readonly options: TransactionPutOptions
-  /** These apply where neither the options nor the old value have a subject or an expiry. */
-  readonly defaults: TransactionPutOptions
+  /** The transaction has deleted the old value, so this put keeps nothing of it. */
+  readonly isAfterDeletion: boolean
 }
 
 /** The commands that commit an attempt. */
@@ -152,7 +151,7 @@ export class Attempt {
       try {
         const read = write === undefined || keepsAnything(write) ? await this.#read(entry) : undefined
         if (write === undefined) return read && transactionRead({ ...read, value: structuredClone(read.value) as T })
-        const kept = subjectAndExpiryOfPut(read, write)
+        const kept = this.#subjectAndExpiryOf(entry, write)
         const subject = subjectOfWrite(this.#writer, kept)
         return transactionRead({
           // Decoded bytes are views, and the content shares its buffer with those of other writes.
@@ -258,9 +257,10 @@ export class Attempt {
     const written = [...this.#written]
     const lacking = written.filter((entry) => entry.read === undefined && keepsAnything(entry.write!))
     if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry))).catch(explainReadOfPut)
-    const writes = written.map(({ kv, name, read, found, write }) => {
+    const writes = written.map((entry) => {
+      const { kv, name, read, found, write } = entry
       const { op, content, options } = write!
-      const kept = op === 'put' ? subjectAndExpiryOfPut(found, write!) : subjectOfDeletion(found, options)
+      const kept = op === 'put' ? this.#subjectAndExpiryOf(entry, write!) : subjectOfDeletion(found, options)
       return Kv.commandOf(kv, op, name, content, read === undefined ? kept : { ...kept, ifPosition: found?.position })
     })
     writes.push(...this.#appends.map((command) => command()))
@@ -330,12 +330,25 @@ export class Attempt {
         : writer.encode(stored, null, kv.partition)
     subjectOfWrite(writer, given)
     expiryOf(given)
-    const defaults = op === 'put' ? writer.safeguards.withDefaults('kv', kv, { name: stored, value }, given) : {}
-    // A deletion has ended the old value, so a put after it keeps nothing of that value.
-    const isAfterDeletion = op === 'put' && entry.write?.op === 'delete'
-    const before = isAfterDeletion ? subjectAndExpiryAfter(noSubjectOrExpiry, defaults) : entry.write?.options
-    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), defaults }
+    const last = entry.write
+    const isAfterDeletion = op === 'put' && (last?.op === 'delete' || last?.isAfterDeletion === true)
+    const before = op === 'put' && last?.op === 'delete' ? undefined : last?.options
+    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), isAfterDeletion }
     this.#written.add(entry)
+  }
+
+  /** Those of the options, or else those of the old value, or else the declared ones. */
+  #subjectAndExpiryOf(
+    { kv, name, found }: Entry,
+    { content, options, isAfterDeletion }: PendingWrite,
+  ): TransactionPutOptions {
+    const [old, { safeguards }] = [isAfterDeletion ? undefined : found, this.#writer]
+    const kept = subjectAndExpiryAfter(old, options)
+    const declared = safeguards.declarations.get(kv.namespace)
+    if (declared?.machine !== 'kv' || (declared.subject ?? declared.expiresIn) === undefined) return kept
+    const record = { name: checkedName(name), value: decodeContent(content.slice()).value }
+    if (old !== undefined) safeguards.noteUpdate(kv, record.name, old, record.value, options)
+    return safeguards.withDefaults('kv', kv, record, kept)
   }
 
   #entryToRead<T>(kv: Kv<T>, name: string, options: object): Entry {
@@ -403,15 +416,8 @@ export function tooManyNames(): RangeError {
   )
 }
 
-function subjectAndExpiryOfPut(
-  old: Read<unknown> | undefined,
-  { options, defaults }: PendingWrite,
-): TransactionPutOptions {
-  return subjectAndExpiryAfter(defaults, subjectAndExpiryAfter(old, options))
-}
-
-function keepsAnything({ op, options }: PendingWrite): boolean {
-  return op === 'put' && !(givesSubject(options) && givesExpiry(options))
+function keepsAnything({ op, options, isAfterDeletion }: PendingWrite): boolean {
+  return op === 'put' && !isAfterDeletion && !(givesSubject(options) && givesExpiry(options))
 }
 
 /** The callback has not asked for this read, and the usual advice would make a reader of a client that should only write. */

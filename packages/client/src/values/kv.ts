@@ -60,7 +60,7 @@ import {
 } from './condition.ts'
 import { eraseKey } from './erasures.ts'
 import { expiryOf, type ExpiryOptions } from './expiry.ts'
-import { subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { isIdOfSubject, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
 const updateAttemptsMax = 100
@@ -160,6 +160,7 @@ export class Kv<T = Value> {
   /** Only the internal handles for the entries of indexes lack it. */
   readonly #streams: StreamContext | undefined
   #safeguards: Safeguards
+  readonly #isIdOfSubject = (id: string, subject: string): boolean => isIdOfSubject(this.#writer, id, subject)
 
   constructor(
     namespace: string,
@@ -433,6 +434,14 @@ export class Kv<T = Value> {
             if (value === undefined) await retryTransient(context.replicas, ofRead, () => earlyReads.prove([read]))
           }
           if (value === undefined) return undefined
+          if (replaced !== undefined)
+            this.#safeguards.noteUpdate(
+              this,
+              checkedName(name),
+              { subjectId: read!.subjectId, value: replaced },
+              value as Value,
+              options,
+            )
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
             return await this.#put(name, value, ofWrite, deadline, { replaced: replaced as Value | undefined })
@@ -528,7 +537,7 @@ export class Kv<T = Value> {
     const options = safeguards.withDefaults('kv', this, { name: stored, value: value as Value }, given)
     const write = this.#writeOf('put', name, stored, content, options, expiryOf(options))
     const replacesNothing = hasCondition(options) && options.ifPosition === undefined
-    if (!replacesNothing) safeguards.notePut(this, stored, options, this.#writer.clock)
+    if (!replacesNothing) safeguards.notePut(this, stored, given, this.#writer.clock, this.#isIdOfSubject)
     return write
   }
 
@@ -542,11 +551,11 @@ export class Kv<T = Value> {
   #keepingSubject<O extends OrNone<SubjectOptions>>(name: string, given: O, isRead = false): WithSubject<O> {
     const hasSubjects = this.#writer.view.current.registry.rulesVersion >= erasuresSince
     if (!hasSubjects || givesSubject(given)) return given
-    const subject = this.#safeguards.subjectOfName(this, checkedName(name))
-    if (isRead) return { ...given, subject }
+    const declared = () => ({ subject: this.#safeguards.subjectOfName(this, checkedName(name)) })
+    if (isRead) return { ...given, ...declared() }
     const parts = { reader: this.#reader, writer: this.#writer }
     const findSubject = async (deadline: Deadline | undefined) =>
-      (await subjectOfValue(parts, this, name, deadline)) ?? subjectOfWrite(this.#writer, { subject })
+      (await subjectOfValue(parts, this, name, deadline)) ?? subjectOfWrite(this.#writer, declared())
     return { ...given, findSubject }
   }
 

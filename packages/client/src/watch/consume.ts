@@ -111,12 +111,11 @@ export class Consumers {
       yield* takeTurns(consumer, running, { left, closing })
     }
     const deliveries = eachWithDeadline(context.clock, options, start, { endsQuietly: true, endMsMax })
-    const warnedOf = new Set<string>()
     for await (const { entry, offset } of deliveries) {
       yield entry
       const isAborted = options.signal?.aborted === true
       if (!isAborted || options.finishOnAbort === true) {
-        if (entry.problem !== undefined) warnOfPassed(consumer, entry, warnedOf)
+        if (entry.problem !== undefined) warnOfPassed(consumer, entry)
         offset.advance(entry.resume)
       }
       if (isAborted) await this.#end([offset])
@@ -124,18 +123,18 @@ export class Consumers {
   }
 }
 
-/** Warns once for each namespace and problem. A proven stream passes only the losses that its caller has accepted. */
-function warnOfPassed({ context, name, options }: Consumer, entry: WatchEntry, warnedOf: Set<string>): void {
+/** Warns once for each consumer, namespace and problem. A proven stream passes only the losses that its caller has accepted. */
+function warnOfPassed({ context, name, options }: Consumer, entry: WatchEntry): void {
   const { namespace, position, problem } = entry
-  const { onWarning = context.safeguards.onWarning, proven, skipUnreadable } = options
-  const cause = `${namespace} ${problem}`
-  if (skipUnreadable === true || problem === erased || (problem === lost && proven === true) || warnedOf.has(cause))
-    return
-  warnedOf.add(cause)
+  const { onWarning, proven, skipUnreadable } = options
+  if (skipUnreadable === true || problem === erased || (problem === lost && proven === true)) return
   const orGone = problem === notGranted && proven !== true ? ', or the value is gone' : ''
-  onWarning({
-    code: 'value-passed',
-    severity: 'warning',
-    message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}${orGone}), and will not get it again. Further such values are not reported. Use changes() of a handle, which stops before a value whose key or grant it lacks, or pass skipUnreadable: true.`,
-  })
+  context.safeguards.warn(
+    {
+      code: 'value-passed',
+      cause: `${name} ${namespace} ${problem}`,
+      message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}${orGone}), and will not get it again. Further such values are not reported. Use changes() of a handle, which stops before a value whose key or grant it lacks, or pass skipUnreadable: true.`,
+    },
+    onWarning,
+  )
 }

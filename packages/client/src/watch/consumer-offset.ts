@@ -249,7 +249,7 @@ export async function readSuccessor(
  * @throws CipherlogError `ERR_CONSUMER_NAMESPACE` if the offset is that of another namespace, and so would skip entries.
  */
 export function startOf(
-  { context: { view }, offsets, name, options, selection }: Consumer,
+  { context: { view, safeguards }, offsets, name, options, selection }: Consumer,
   stored: Read<StoredOffset> | undefined,
 ): ConsumerStart | undefined {
   const wanted = options.namespace ?? allNamespaces
@@ -263,6 +263,11 @@ export function startOf(
   if (selection !== undefined && earlier !== everything && earlier !== selection) {
     const message = `The consumer ${name} has read ${namespace} with other tags, or without allPartitions, so its offset would skip changes. Use another name.`
     throw new CipherlogError('ERR_CONSUMER_NAMESPACE', message, { details: { namespace } })
+  }
+  // A rollback from `changes` to `consume` must be able to start.
+  if (selection === undefined && earlier !== everything) {
+    const message = `The consumer ${name} continues from an offset of changes(), which has passed the other partitions or tags of ${namespace}. To get those too, use another name.`
+    safeguards.warn({ code: 'value-passed', message }, options.onWarning)
   }
   if (after === undefined && from !== undefined && from > 0) {
     // Up to 0.3.0 a start was stored as a leaf number. With one log, it counts in the generation that stored it.

@@ -4,7 +4,7 @@
  *
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */
-import { BoundedCache, emitWarning, type Warning } from '@cipherlog/core'
+import { BoundedCache, emitWarning, type Clock, type Warning } from '@cipherlog/core'
 import type { NameScope } from '../keys/names.ts'
 import { checkedName, type Value } from '../model/content.ts'
 import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
@@ -74,6 +74,11 @@ export class Safeguards {
     const declared = this.declarations.get(namespace)
     if (declared?.machine !== machine) return given
     const subject = givesSubject(given) ? undefined : declaredSubjectOf(namespace, declared, { partition, name, value })
+    if (subject !== undefined && /\bundefined\b/.test(subject))
+      this.warn({
+        code: 'subject-undefined',
+        message: `The schema gives a record of ${namespace} a subject with the word undefined, so its function may read a field or a partition that is missing. Correct the function, or pass the option subject.`,
+      })
     return { ...given, ...subjectAndExpiryAfter({ subject, expiresIn: declared.expiresIn }, given) }
   }
 
@@ -103,24 +108,68 @@ export class Safeguards {
     } else if (this.#reads.size > 0) this.#reads.delete(keyOf(scope, name))
   }
 
-  /** Warns if a put would drop the subject or the expiry of a value that this connection has read. */
-  notePut(scope: NameScope, name: string, given: SubjectAndExpiry, clock: { now(): number }): void {
+  /** Warns if an update keeps a subject although the declared one changes with the value. @param given - the caller's options. */
+  noteUpdate(
+    scope: NameScope,
+    name: string,
+    old: Remembered & { readonly value: unknown },
+    value: Value,
+    given: SubjectAndExpiry,
+  ): void {
+    const { namespace, partition } = scope
+    const subject = this.declarations.get(namespace)?.subject
+    if (subject === undefined || old.subjectId === undefined || givesSubject(given)) return
+    const subjectOf = (each: unknown): unknown => {
+      try {
+        return subject({ partition, name, value: each as Value })
+      } catch {
+        // The write does not need the function, which may not know an older form of the value.
+        return undefined
+      }
+    }
+    const [before, after] = [subjectOf(old.value), subjectOf(value)]
+    if (before !== after && before !== undefined && after !== undefined)
+      this.warn({
+        code: 'subject-kept',
+        message: `An update in ${namespace} keeps the stored subject, although the schema gives the new value another one. eraseSubject() with that one will miss it. Pass the option subject to choose.`,
+      })
+  }
+
+  /**
+   * Warns if a put would drop the subject or the expiry of a value that this connection has read.
+   * @param given - the caller's options, without the declared ones.
+   */
+  notePut(
+    scope: NameScope,
+    name: string,
+    given: SubjectAndExpiry,
+    clock: Clock,
+    isIdOf: (id: string, subject: string) => boolean,
+  ): void {
     const read = this.#reads.size === 0 ? undefined : this.#reads.get(keyOf(scope, name))
     if (read === undefined || (read.expiresAt ?? Infinity) <= clock.now()) return
+    const declared = this.declarations.get(scope.namespace)
     const advise = (option: string): string =>
       `Use update(), declare ${option} in the schema, or pass it again. If that is intended, pass`
-    if (read.subjectId !== undefined && !givesSubject(given))
-      this.warn({
-        code: 'subject-dropped',
-        message: `A put to ${scope.namespace} drops the subject of the value that it replaces, so eraseSubject() will miss the new one. ${advise('subject')} subject: null.`,
-      })
-    if (read.expiresAt !== undefined && !givesExpiry(given))
+    if (read.subjectId !== undefined && !givesSubject(given)) {
+      const start = `A put to ${scope.namespace} drops the subject of the value that it replaces, so eraseSubject() will miss the new one.`
+      // A subject that depends on the value changes with it.
+      const ofName = this.subjectOfName(scope, name)
+      if (declared?.subject === undefined)
+        this.warn({ code: 'subject-dropped', message: `${start} ${advise('subject')} subject: null.` })
+      else if (ofName !== undefined && !isIdOf(read.subjectId, ofName))
+        this.warn({
+          code: 'subject-dropped',
+          message: `${start} It gets the declared one instead. Use update(), or pass the option subject.`,
+        })
+    }
+    if (read.expiresAt !== undefined && !givesExpiry(given) && declared?.expiresIn === undefined)
       this.warn({
         code: 'expiry-dropped',
         message: `A put to ${scope.namespace} drops the expiry of the value that it replaces, so the new one stays for ever. ${advise('expiresIn')} expiresAt: null.`,
       })
     this.noteRead(scope, name, {
-      subjectId: given.subject === null ? given.subjectId : read.subjectId,
+      subjectId: given.subject === null || declared?.subject !== undefined ? given.subjectId : read.subjectId,
       expiresAt: given.expiresAt === null ? undefined : read.expiresAt,
     })
   }

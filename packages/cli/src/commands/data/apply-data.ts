@@ -1,5 +1,5 @@
 /** `cipherlog apply --check`, and the progress of checks and backfills. */
-import type { DataProgress, DataReport, Schema } from '@cipherlog/app'
+import type { DataProgress, DataReport, FoundRecord, Schema } from '@cipherlog/app'
 import type { Cipherlog } from '@cipherlog/client'
 import { exitCodes } from '@cipherlog/common/exit-codes'
 import { counted } from '@cipherlog/core'
@@ -8,9 +8,25 @@ import { onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 
-export async function checkStoredData({ output }: Context, log: Cipherlog, schema: Schema): Promise<void> {
+export async function checkStoredData(
+  { output }: Context,
+  log: Cipherlog,
+  schema: Schema,
+  withNames: boolean,
+): Promise<void> {
   const { checkData } = await import('@cipherlog/app')
-  const data = await checkData(log, schema, { onProgress: dataProgress(output) })
+  const print = (record: FoundRecord): void => {
+    const { kind, about, namespace, partition, name, position } = record
+    const where = partition === undefined ? '' : ` in the partition ${JSON.stringify(partition)}`
+    output.result(
+      record,
+      onOneLine(`${namespace} ${name ? JSON.stringify(name) : position}${where}: ${kind} ${about}`.trimEnd()),
+    )
+  }
+  const data = await checkData(log, schema, {
+    onProgress: dataProgress(output),
+    onRecord: withNames ? print : undefined,
+  })
   const fits = data.problems.length === 0
   const verdict = `The stored data ${fits ? 'fits' : 'does not fit'} the schema.`
   output.result({ cluster: log.cluster, data }, [...dataLines(data), verdict].join('\n'))

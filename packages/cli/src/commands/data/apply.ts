@@ -18,6 +18,7 @@ import { hasSecretOf } from './secret-file.ts'
 interface ApplyFlags {
   readonly plan?: true
   readonly check?: true
+  readonly names?: true
   readonly before?: true
   readonly after?: true
   readonly data: boolean
@@ -47,6 +48,7 @@ export function addApply(program: CliCommand): void {
     .argument('<file>', 'a JavaScript or TypeScript module that exports the schema, by default or as `schema`')
     .option('--plan', 'only show the steps')
     .option('--check', 'only compare the stored records with the schema')
+    .option('--names', 'with --check: also print the name of each record that it finds, which can be personal data')
     .option('--before', 'before a deployment: check the records, and take only the steps that add')
     .option(
       '--after',
@@ -66,7 +68,7 @@ export function addApply(program: CliCommand): void {
       await refuseUnnamedLocalNode(context)
       await noteCluster(context)
       await withLog(context, (log) =>
-        flags.check ? checkStoredData(context, log, schema) : apply(context, log, schema, flags),
+        flags.check ? checkStoredData(context, log, schema, flags.names === true) : apply(context, log, schema, flags),
       )
     })
 }
@@ -97,7 +99,11 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   if (flags.plan) {
     output.result(
       { cluster: log.cluster, ...plan },
-      [...(plan.data ? dataLines(plan.data) : []), ...linesOf(plan)].join('\n'),
+      [
+        ...(plan.data ? dataLines(plan.data) : []),
+        ...linesOf(plan),
+        ...(isStopped && phase ? ['This phase would be refused.'] : []),
+      ].join('\n'),
     )
     throw new CommandEnded(isStopped ? exitCodes.refused : exitCodes.done)
   }

@@ -48,6 +48,7 @@ export function addImport(program: CliCommand): void {
       fieldNames,
     )
     .option('--name-field <name>', 'kv: the field that holds the name; the rest is its value')
+    .option('--keep-name-field', 'kv: leave that field in the value too')
     .option('--number-field <names>', 'log, kv: the fields to store as numbers, such as total,tax', fieldNames)
     .option('--decimal-mark <mark>', 'point or comma, for numbers such as 1,234', (text) =>
       oneOf(text, decimalMarks, 'decimal mark'),
@@ -150,7 +151,7 @@ function planOf(options: ImportOptions): ImportPlan {
   if (nameField !== undefined && amountField !== undefined)
     throw new UsageError('--name-field is for a kv, and --amount-field for a counter. Give one of them.')
   checkSubjectPlan(options)
-  checkTypePlan(options, nameField)
+  checkTypePlan(options, options.keepNameField === true ? undefined : nameField)
   const hasSubjects = (options.subject ?? options.subjectField) !== undefined
   if (hasSubjects && amountField !== undefined)
     throw new UsageError('Amounts have no subject, because they cannot be taken out of their sums.')
@@ -186,6 +187,7 @@ function planOf(options: ImportOptions): ImportPlan {
     separator,
     keyField,
     nameField,
+    keepNameField: options.keepNameField,
     partition,
     tag,
     subject,

@@ -79,11 +79,15 @@ export function addSql(program: CliCommand): void {
 async function runSql(context: Context, query: string | undefined, texts: string[], flags: SqlFlags): Promise<void> {
   const { output } = context
   if (output.json && flags.format !== undefined) throw new UsageError('Give --json or --format, not both.')
+  if (flags.partition === '') throw new UsageError('--partition is empty. Give the name of the partition.')
   const { checkQuery, realParameter, searchQueryOf, spellingsOf } = await importQueries()
   const module = moduleName.test(flags.schema ?? '') ? await loadSchema(flags.schema!) : undefined
   const namespaces = flags.namespace ?? (await (await import('./sql-tables.ts')).findTables(context))
   const given = columnOptionsOf(namespaces, flags.column, flags.search)
   const { columns, search = {} } = module === undefined ? given : await withSchema(module, namespaces, given)
+  const shared = namespaces.filter((name) => module?.namespaces[name]?.partitioned === true)
+  if (shared.length > 0 && flags.partition === undefined)
+    output.note(`Without --partition, queries see all tenants of ${shared.join(', ')}.`)
   let parameters = texts.map((text) => parameterOf(text, realParameter))
   if (flags.words !== undefined) {
     const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
@@ -114,7 +118,13 @@ async function runSql(context: Context, query: string | undefined, texts: string
       print(
         context,
         (visit) =>
-          view.each(text, parameters, visit, { partition, onWarning: callbacks.onWarning }).catch(blameParameters),
+          view
+            .each(text, parameters, visit, {
+              partition,
+              allPartitions: partition === undefined,
+              onWarning: callbacks.onWarning,
+            })
+            .catch(blameParameters),
         flags,
       ).finally(() => output.flush())
     await (query === undefined ? readStatements(context, run) : run(query))

@@ -54,12 +54,14 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
     const rows = await ('text' in statement
       ? view.query(statement.text, statement.parameters, {
           partition: statement.partition,
+          allPartitions: statement.partition === undefined,
           linearizable: false,
           onWarning,
         })
       : view.search(statement.table, statement.words, {
           limit: statement.limit,
           partition: statement.partition,
+          allPartitions: statement.partition === undefined,
           linearizable: false,
         }))
     let bytes = 0
