@@ -90,7 +90,7 @@ import type { CommandOutcome } from './write/bundler.ts'
 import { provenReceipt, type Done } from './write/done.ts'
 import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
-import type { Safeguards } from './write/safeguards.ts'
+import type { RecordCheck, Safeguards } from './write/safeguards.ts'
 import { SentCommands } from './write/sent-commands.ts'
 import type { SessionOptions } from './write/session.ts'
 import { Writer } from './write/writer.ts'
@@ -322,6 +322,11 @@ export class Cipherlog {
   /** @internal For `cipherlog/app`. */
   static safeguardsOf(log: Cipherlog): Safeguards {
     return log.#writer.safeguards
+  }
+
+  /** @internal Release 0.5.0 has this name, so it stays. */
+  static checkRecords(log: Cipherlog, check: RecordCheck): void {
+    log.#writer.safeguards.checkRecord = check
   }
 
   /** @internal For the bridge. */

@@ -27,6 +27,9 @@ export interface Declaration {
   check(partition: string | undefined, value: Value, replaced: Value | undefined): void
 }
 
+/** Throws if a value must not be written there. */
+export type RecordCheck = (scope: NameScope, value: Value) => void
+
 export type Declarations = ReadonlyMap<string, Declaration>
 
 interface Remembered {
@@ -46,6 +49,7 @@ const keyOf = ({ namespace, partition = '' }: NameScope, name: string): string =
 export class Safeguards {
   declarations: Declarations = new Map()
   onWarning: (warning: Warning) => void = emitWarning
+  checkRecord: RecordCheck | undefined
   readonly #warned = new Set<string>()
   /** Only the names whose value had a subject or an expiry. */
   readonly #reads = new BoundedCache<string, Remembered>(readsBytesMax)
@@ -60,8 +64,9 @@ export class Safeguards {
     onWarning({ code, severity: 'warning', message })
   }
 
-  check({ namespace, partition }: NameScope, value: Value, replaced?: Value): void {
-    this.declarations.get(namespace)?.check(partition, value, replaced)
+  check(scope: NameScope, value: Value, replaced?: Value): void {
+    this.declarations.get(scope.namespace)?.check(scope.partition, value, replaced)
+    this.checkRecord?.(scope, value)
   }
 
   /** The options of a write, with the declared subject and expiry where they name none. */
