@@ -8,6 +8,7 @@ import type { Scene } from '../scene.ts'
 import { hasBodyIn, zeroBodyAt } from '../world/packs.ts'
 import { runningNodes } from '../world/running-nodes.ts'
 import { eventually, sleep } from '../world/sleep.ts'
+import { erasing } from './erasing.ts'
 import { kvNamespaces, logNamespaces, oneOf, operation, picked } from './operation.ts'
 import { isOwed } from './reads.ts'
 import { writes } from './writes.ts'
@@ -45,8 +46,12 @@ export const lostValues = {
       const [, names] = /accept-loss ([\w ]+)/.exec(text) ?? assert.fail(`a lost value is not named: ${text}`)
       await cluster.command('cluster', 'accept-loss', ...names!.split(' '))
       await checkLosses(scene)
-      if (model.get(victim) === victim && step.staysLive !== true)
-        await writes.put.run(scene, { ...targetOf(victim), by: 'admin' } as never)
+      if (model.get(victim) !== victim || step.staysLive === true) return
+      const target = { ...targetOf(victim), by: 'admin' } as never
+      // The manual says so, because a write to a namespace with indexes reads the old value.
+      if (model.stored.indexes.some(({ namespace }) => namespace === victim.namespace))
+        await erasing.erase.run(scene, target)
+      await writes.put.run(scene, target)
     },
   ),
 }

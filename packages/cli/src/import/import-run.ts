@@ -79,7 +79,7 @@ export async function runImport<R extends SourceRecord>(
   const earlier = await stateFile?.read()
   const hasOtherTypes = earlier !== undefined && earlier.types !== types
   if (hasOtherTypes) {
-    const problem = `The import of ${name} began with ${earlier.types ?? 'none of --number-field, --date-field and --schema'}, so its earlier records may have other types.`
+    const problem = `The import of ${name} began with ${earlier.types ?? 'neither --number-field nor --date-field nor --schema'}, so its earlier records may have other types.`
     if (given === undefined)
       throw new UsageError(`${problem} Resume it as it began, or write all records again with --from-${unit} 1.`)
     output.warn(problem)
