@@ -31,7 +31,13 @@ async function example(endpoints: readonly string[], trustPolicy: TrustPolicy, k
   const done = await log.kv('orders').put('order-42', { total: 1999 })
   console.log(done.position) // origin#leaf.command
   const receipt = await done.receipt() // published, and verified against the trust policy
-  verifyReceipt({ receipt: receipt.bytes, bundle: receipt.bundle, command: done.command, trustPolicy }) // offline, for ever
+  verifyReceipt({
+    receipt: receipt.bytes,
+    bundle: receipt.bundle,
+    command: done.command,
+    trustPolicy,
+    requireApplied: true,
+  }) // offline, for ever
 
   const order = await log.kv('orders').get('order-42') // proven written, then opened here
   console.log(order?.value, order?.position, order?.newest)

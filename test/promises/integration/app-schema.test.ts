@@ -134,8 +134,8 @@ test('nothing changes while a step is impossible or lacks consent', async () => 
   await expect(opened(shorter)).rejects.toThrow(/from 400 days to 30 days[^]*cipherlog apply FILE --yes/)
   expect(await apply(shorter)).toMatchObject({ code: 1, err: expect.stringContaining('need consent') })
   expect(JSON.parse((await apply(shorter, '--plan', '--json')).out).steps).toMatchObject([
-    { risk: 'destructive' },
     { risk: 'safe' },
+    { risk: 'destructive' },
   ])
   const { steps: allowDestructive } = await planSchema(owner, changed({ pay: { machine: 'kv', keep: '399d' } }))
   await expect(applySchema(owner, shorter, { allowDestructive })).rejects.toMatchObject({ code: 'ERR_SCHEMA_CONSENT' })

@@ -310,6 +310,24 @@ test('a failed index takes no right and no retention away, and --before refuses 
   await expect(start(old)).rejects.toThrow('do not apply this older one')
 })
 
+test.each([false, true])(
+  'a held keyring that trades one right for another opens the older data (%s)',
+  async (addsNamespace) => {
+    const [label, lost, gained, added] = ['trader', 'lost', 'gained', 'added'].map(
+      (name) => `${name}-${addsNamespace}`,
+    ) as [string, string, string, string]
+    const version = (read: string, ...names: string[]): Schema => ({
+      namespaces: Object.fromEntries([lost, gained, ...names].map((name) => [name, { machine: 'kv' }])),
+      clients: { [label]: { read: [read] } },
+    })
+    await apply(version(lost))
+    await owner.kv(gained).put('old', 1)
+    const next = addsNamespace ? version(gained, added) : version(gained)
+    await apply(next, { keyrings: { [label]: keyrings.get(label)! }, allowDestructive: true })
+    expect((await (await start(next)).kv(gained).get('old'))?.value).toBe(1)
+  },
+)
+
 test('a client whose pattern is narrowed never gets the key of a new namespace under it', async () => {
   await apply({ namespaces: { 'eu/shop': { machine: 'kv' } }, clients: { eu: { read: ['eu/*'] } } })
   const next = {

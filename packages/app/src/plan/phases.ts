@@ -25,7 +25,9 @@ export function arrange(tasks: readonly Task[], deployment: Deployment): { steps
   const backfills = phase === undefined ? [] : planBackfills(deployment)
   const created = tasks.flatMap(({ action, target }) => (action === 'create-namespace' ? [target] : []))
   const indexed = tasks.flatMap((task) => task.indexed ?? [])
-  const needsParts = phase === 'before' || created.length + indexed.length + backfills.length > 0
+  // Otherwise no step depends on the data or needs a new right, and each client gets its keys after its grants.
+  if (phase !== 'before' && created.length + indexed.length + backfills.length === 0)
+    return { steps: [...tasks], later: [] }
   const [early, indexes, removals] = [new Array<Task>(), new Array<Task>(), new Array<Task>()]
   for (const task of tasks) {
     const { parts, endsReading = () => false } = task.removal ?? {}
@@ -35,7 +37,7 @@ export function arrange(tasks: readonly Task[], deployment: Deployment): { steps
       const message = `The client ${task.target} keeps its pattern until --after, and would get the key of the new namespace ${opened.join(', ')}. Narrow the pattern in one release, and add the namespace in the next.`
       early.push(refused(task, message))
     } else if (opened.length > 0) early.push(task)
-    else if (parts === undefined || !needsParts) removals.push(task)
+    else if (parts === undefined) removals.push(task)
     else {
       if (parts[0] !== undefined) early.push(parts[0])
       removals.push(parts[1])
