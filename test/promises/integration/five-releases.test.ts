@@ -166,7 +166,10 @@ test('no request fails, no update is lost, and an erased person stays erased', {
   )
   await cluster.log.untilErased(erased)
   const history = []
-  for await (const { value } of cluster.log.watch({ namespace: 'users', until: Date.now() })) history.push(value)
+  for await (const entry of cluster.log.watch({ namespace: 'users', caughtUp: true })) {
+    if (entry.caughtUp === true) break
+    history.push(entry.value)
+  }
   expect(history.length).toBeGreaterThan(4 * guests)
   expect(JSON.stringify(history)).not.toContain('person-erased')
   expect(failures).toEqual([])
