@@ -120,7 +120,7 @@ test('a partition is found in NFC and as it was given, and is never taken for a 
   )
 })
 
-test('a query with a partition searches an index, also after the tables were made anew', () => {
+test('a query with a partition searches an index, also after the tables were rebuilt', () => {
   const { within, reset } = openTenants()
   for (let load = 0; load < 2; load++, reset()) {
     const steps = (text: string) => within('a', `explain query plan ${text}`).map((row) => row[3])
