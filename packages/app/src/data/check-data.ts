@@ -170,6 +170,7 @@ const readAppends: Scan = async (log, namespace, check, onRead, signal) => {
     })
     onRead()
   }
-  // A watch ends quietly when its signal aborts.
+  // A watch ends quietly when its signal aborts or its log closes, and a part of a log must not pass for the whole.
   signal?.throwIfAborted()
+  log.replicas.connection()
 }
