@@ -207,6 +207,7 @@ export {
   type PollKey,
 } from './polls/tally.ts'
 export { covers, findGrant } from './model/grants.ts'
+export { declaredNameOf, statisticsNamed, storedNameOf } from './model/statistics-names.ts'
 export type { RegistryRefusalCode } from './model/refusal.ts'
 export {
   followRoot,
