@@ -40,6 +40,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   transcript: ['SHA-256', 'the kind of a proof on Baby Jubjub: the first state of its transcript'],
   generator: ['SHA-256', 'the name of a generator and a number: the y of a point for range proofs'],
   indexDefinitions: ['SHA-256', '`index-definitions` without their scans: a part of their id'],
+  statistics: ['SHA-256', '`statistics-declaration`: its first 16 bytes are in the name of a namespace'],
   rekey: ['SHA-256', 'both public keys, context and shifts of a rekey: weights and challenge of its proof'],
   value: ['HMAC-SHA256, content key', 'CBOR [salt, H]: key of one message'],
   salt: ['HMAC-SHA256, content key', 'CBOR [32 random bytes, SHA-256 of the plaintext]'],

@@ -29,6 +29,7 @@ const sdkFolders = [
   'replicate',
   'sql',
   'sums',
+  'statistics',
   'polls',
 ]
 

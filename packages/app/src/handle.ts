@@ -12,6 +12,8 @@ import {
   type Poll,
   type SqlOptions,
   type SqlView,
+  type Statistics,
+  type StatisticsDeclaration,
   type Value,
   type Vector,
   type Warning,
@@ -20,6 +22,7 @@ import type { Grant } from '@cipherlog/format'
 import { partitionMissing } from './schema/check-record.ts'
 import { declarationsOf } from './schema/declarations.ts'
 import type { CheckedSchema } from './schema/define-schema.ts'
+import { declaredStatistics } from './schema/statistics.ts'
 import type { Schema, StandardSchema } from './schema/types.ts'
 
 type NameOf<S extends Schema, Machine> = {
@@ -48,6 +51,10 @@ export interface App<S extends Schema = Schema> extends Cipherlog {
   files<Name extends NameOf<S, 'files'>>(namespace: Name, ...options: PartitionOf<S['namespaces'][Name]>): Files
   counter(namespace: NameOf<S, 'counter'>): Counter
   vector(namespace: NameOf<S, 'vector'>): Vector
+  statistics<Name extends NameOf<S, 'statistics'>>(
+    name: Name,
+  ): Statistics<Extract<S['namespaces'][Name], StatisticsDeclaration>>
+  statistics<const D extends StatisticsDeclaration>(name: string, declaration: D): Statistics<D>
   poll(namespace: NameOf<S, 'poll'>): Poll
   erasePartition(partition: string, options: PartitionScope<NameOf<S, 'kv' | 'log' | 'files'>>): Promise<Done[]>
   countPartition(
@@ -99,6 +106,8 @@ export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): 
       if (options?.withoutPartition === true) files.put = () => Promise.reject(partitionMissing(name))
       return files
     },
+    statistics: (name: string, declaration = declaredStatistics(binding.schema, name)) =>
+      plain.statistics.call(log, name, declaration),
     async sql(first?: readonly string[] | SqlOptions, second?: SqlOptions) {
       const { openView } = await import('./view.ts')
       return Array.isArray(first) || second !== undefined

@@ -48,6 +48,8 @@ import type { PartitionCount, PartitionScope } from './partitions/erase-partitio
 import { Poll } from './polls/poll.ts'
 import { Reader } from './read/reader.ts'
 import type { SqlOptions, SqlView } from './sql/sql-view.ts'
+import type { StatisticsDeclaration } from './statistics/declaration.ts'
+import { Statistics } from './statistics/statistics.ts'
 import { CellNames } from './sums/cell-names.ts'
 import { Counter, type CellsContext } from './sums/counter.ts'
 import { LazyProver } from './sums/prover.ts'
@@ -494,6 +496,16 @@ export class Cipherlog {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('vector', options, {})
     return new Vector(namespace, this.#cells)
+  }
+
+  /**
+   * Returns a handle for statistics: counts, means, histograms and regressions over the rows of several writers.
+   * @param declaration - the one with which they were created.
+   * @throws TypeError, RangeError on a wrong declaration, or on one that does not fit.
+   */
+  statistics<const D extends StatisticsDeclaration>(name: string, declaration: D): Statistics<D> {
+    checkArgument('the name of the statistics', name, 'string')
+    return new Statistics(name, declaration, this.#cells)
   }
 
   /** Returns a handle for a poll: to vote, to open it as a trustee, or to verify its result. Requires rules 4. */

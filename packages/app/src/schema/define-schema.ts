@@ -1,14 +1,16 @@
 /** Checks a schema without a cluster. A schema has only plain data and functions, so one copy of the package can apply that of another. */
-import type { Value } from '@cipherlog/client'
+import type { StatisticsDeclaration, Value } from '@cipherlog/client'
 import type { WantedNamespace } from '@cipherlog/client/operator'
 import {
   checkArgument,
   checkedFields,
   checkOptions,
+  declarationKinds,
   declaredColumns,
   expiryOf,
   kindOf,
   requireFreeNames,
+  statisticsNamespace,
   type Column,
   type OptionKinds,
 } from '@cipherlog/client/schema'
@@ -16,6 +18,7 @@ import { durationMs, encode, refuseUnknownOptions } from '@cipherlog/core'
 import { grant, namespaceName, readPolicies, type Grant } from '@cipherlog/format'
 import { indexesMax } from '@cipherlog/format/indexes'
 import { allows, grantsOf } from './rights.ts'
+import { withStoredName } from './statistics.ts'
 import type {
   ClientSchema,
   NamespaceOptions,
@@ -32,11 +35,13 @@ export interface CheckedNamespace
     ValueFunctions<Value | undefined>,
     Pick<NamespaceSchema, 'machine'> {
   readonly wanted: WantedNamespace
+  readonly statistics?: StatisticsDeclaration | undefined
   /** Includes the searched ones. */
   readonly allColumns: readonly Column[]
 }
 
 export interface CheckedSchema {
+  /** By the name on the log, which for statistics includes the hash of their declaration. */
   readonly namespaces: ReadonlyMap<string, CheckedNamespace>
   readonly clients: ReadonlyMap<string, readonly Grant[]>
 }
@@ -67,6 +72,7 @@ const kindsOfMachine: Readonly<Record<NamespaceSchema['machine'], Partial<Option
   files: ofFiles,
   counter: ofAmounts,
   vector: { ...ofAll, vector: ['object'] },
+  statistics: { ...ofAll, ...declarationKinds },
   poll: { machine: ['string'] },
 }
 const clientKinds: OptionKinds<ClientSchema> = {
@@ -97,8 +103,9 @@ export function defineSchema<const N extends Namespaces, Client extends string =
 /** Throws as {@link defineSchema}. */
 export function checkSchema(schema: Schema): CheckedSchema {
   checkOptions('defineSchema', schema, { namespaces: ['object'], clients: ['object'] })
-  const namespaces = checkEach('namespaces', schema.namespaces, checkNamespace)
-  const clients = checkEach('clients', schema.clients ?? {}, (name, client) => checkClient(name, client, namespaces))
+  const declared = checkEach('namespaces', schema.namespaces, checkNamespace)
+  const clients = checkEach('clients', schema.clients ?? {}, (name, client) => checkClient(name, client, declared))
+  const namespaces = new Map(Array.from(declared.values(), (each) => [each.wanted.name, each]))
   return { namespaces, clients }
 }
 
@@ -160,6 +167,8 @@ function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespa
     search: { [name]: search ?? [] },
   }).get(name)!
   requireFreeNames(name, machine === 'log', allColumns)
+  const { measures, groups, related } = declared
+  const statistics = machine === 'statistics' ? { measures: measures!, groups, related } : undefined
   const wanted = {
     name,
     machine: machine === 'files' ? 'kv' : machine,
@@ -170,8 +179,9 @@ function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespa
     circuit,
     parameter,
     vector,
+    ...(statistics && statisticsNamespace(name, statistics)),
   }
-  return { ...(declared as Omit<CheckedNamespace, 'wanted' | 'allColumns'>), wanted, allColumns }
+  return { ...(declared as Omit<CheckedNamespace, 'wanted' | 'allColumns'>), wanted, allColumns, statistics }
 }
 
 function retentionOf(keep = 'all'): WantedNamespace['retention'] {
@@ -196,7 +206,7 @@ function checkClient(name: string, client: ClientSchema, namespaces: CheckedSche
     if (!pattern.endsWith('*') && !namespaces.has(pattern))
       throw new RangeError(`the schema has no namespace ${pattern}; declare it, or name it in grants`)
   }
-  const grants = grantsOf(client, namespaces)
+  const grants = grantsOf(client, namespaces).map((each) => withStoredName(each, namespaces))
   for (const each of grants) encode(grant, each)
   for (const [namespace, { machine, indexes = {}, circuit }] of namespaces) {
     const readsFirst =

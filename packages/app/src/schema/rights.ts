@@ -9,6 +9,7 @@ export const writeOperations: Readonly<Record<NamespaceSchema['machine'], readon
   log: ['envelope', 'append', 'transact'],
   counter: ['add', 'adjust'],
   vector: ['add'],
+  statistics: ['add'],
   poll: ['vote'],
 }
 

@@ -1,5 +1,5 @@
 /** The types of a schema (docs/reference/schema.md). */
-import type { SqlColumn } from '@cipherlog/client'
+import type { SqlColumn, StatisticsDeclaration } from '@cipherlog/client'
 import type { Grant, NewIndex } from '@cipherlog/client/operator'
 
 /** A validator of any library that follows [Standard Schema](https://standardschema.dev), such as zod or Valibot. */
@@ -41,7 +41,7 @@ export interface ValueFunctions<T> {
 }
 
 /** The options of all machines. */
-export interface NamespaceOptions extends ValueFunctions<never> {
+export interface NamespaceOptions extends ValueFunctions<never>, Partial<StatisticsDeclaration> {
   /** Judges each value before it is written. The value is stored as it was given, and reads are not checked. */
   readonly value?: StandardSchema | undefined
   /** `given` silences the warning that the validator's result differs from the value that is stored. */
@@ -75,11 +75,12 @@ type Of<M, Names extends keyof NamespaceOptions> = { readonly machine: M } & Pic
 
 /** A namespace, with the options of its machine. */
 export type NamespaceSchema =
-  | Of<'kv', Exclude<keyof NamespaceOptions, 'vector'>>
+  | Of<'kv', Exclude<keyof NamespaceOptions, 'vector' | keyof StatisticsDeclaration>>
   | Of<'log', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'value' | 'store' | 'columns' | 'search'>
   | Of<'files', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'expiresIn'>
   | Of<'counter', 'readPolicy' | 'circuit'>
   | (Of<'vector', 'readPolicy' | 'vector'> & Required<Pick<NamespaceOptions, 'vector'>>)
+  | (Of<'statistics', 'readPolicy' | keyof StatisticsDeclaration> & StatisticsDeclaration)
   | Of<'poll', never>
 
 /** The rights of a client. A list has declared namespaces, or patterns such as `*` and `eu/*`. */

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { amountOf, decimalText } from './amount.ts'
+import { decimalText } from '@cipherlog/client/fields'
+import { amountOf } from './amount.ts'
 
 test.each([
   ['12.50', 2, '1250'],

@@ -39,10 +39,3 @@ export function amountOf(value: Value | undefined, decimals: number): bigint | s
   const amount = digits * 10n ** BigInt(shift)
   return isNegative ? -amount : amount
 }
-
-/** 1250 with two decimals is `12.50`. */
-export function decimalText(amount: bigint, decimals: number): string {
-  if (decimals === 0) return String(amount)
-  const digits = String(amount < 0n ? -amount : amount).padStart(decimals + 1, '0')
-  return `${amount < 0n ? '-' : ''}${digits.slice(0, -decimals)}.${digits.slice(-decimals)}`
-}

@@ -31,6 +31,26 @@ export function readInteger(text: string): bigint | undefined {
   return Number.isSafeInteger(number) ? BigInt(number!) : undefined
 }
 
+/**
+ * A number in units of its last decimal: `12.5` with two decimals is 1250.
+ * @returns `inexact` if it has more decimals, and undefined if the text is no number.
+ */
+export function readDecimal(text: string, decimals: number): bigint | 'inexact' | undefined {
+  const [, sign, whole, fraction = '', exponent = '0'] = (text.length <= lengthMax ? decimal.exec(text) : null) ?? []
+  if (whole === undefined || Math.abs(Number(exponent)) > lengthMax) return undefined
+  const [digits, shift] = [BigInt(`${sign}0${whole}${fraction}`), Number(exponent) - fraction.length + decimals]
+  if (shift >= 0) return shift === 0 ? digits : digits * 10n ** BigInt(shift)
+  const unit = 10n ** BigInt(-shift)
+  return digits % unit === 0n ? digits / unit : 'inexact'
+}
+
+/** 1250 with two decimals is `12.50`. */
+export function decimalText(amount: bigint, decimals: number): string {
+  if (decimals === 0) return String(amount)
+  const digits = String(amount < 0n ? -amount : amount).padStart(decimals + 1, '0')
+  return `${amount < 0n ? '-' : ''}${digits.slice(0, -decimals)}.${digits.slice(-decimals)}`
+}
+
 /** A spreadsheet shows 123456789012 as 1.23457E+11, and saves what it shows. */
 export function isShortenedBySpreadsheet(text: string): boolean {
   const [, fraction = '', exponent] = /^[+-]?\d*(?:\.(\d*))?E\+(1[1-9])$/.exec(text) ?? []

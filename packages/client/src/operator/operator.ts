@@ -58,6 +58,7 @@ import { scheduleWarnings } from './kit/only-copies.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
 import { createNamespace, setRetention } from './schema/definitions.ts'
 import { ensureNamespace, type EnsuredNamespace, type WantedNamespace } from './schema/namespaces.ts'
+import { storedDefinitionOf } from './schema/statistics.ts'
 import { addNode, setCosigners, setZone, type NewNode } from './nodes.ts'
 import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
 import { createPoll, type NewPoll } from './polls.ts'
@@ -517,11 +518,12 @@ export class Operator {
    * @throws RefusedError `ERR_REGISTRY_ID_USED` with `details.fields` if the namespace has another definition.
    */
   async ensureNamespace(definition: WantedNamespace, options: CallOptions = {}): Promise<EnsuredNamespace & Warned> {
-    checkOptions('ensureNamespace', definition, wantedNamespaceFields)
+    checkOptions('ensureNamespace', definition, { ...wantedNamespaceFields, statistics: ['object'] })
     checkArgument('the name of the namespace', definition.name, 'string')
     checkOptions('ensureNamespace', options, optionsOf.ensureNamespace)
-    return this.#calls.warned(['ensureNamespace', [definition, fieldsOf.namespace]], options, (operator, events) =>
-      ensureNamespace(operator, events, definition),
+    const stored = storedDefinitionOf(definition)
+    return this.#calls.warned(['ensureNamespace', [stored, fieldsOf.namespace]], options, (operator, events) =>
+      ensureNamespace(operator, events, stored),
     )
   }
 

@@ -35,8 +35,10 @@ export interface GivenNames {
 }
 
 /** A contribution to the cell of a name. */
-interface Contribution extends Pick<Write, 'place' | 'content'> {
+export interface Contribution extends Pick<Write, 'place' | 'content'> {
   readonly name: string
+  /** The name of the cell that stores it, if that is another. A repetition is recognised by `name` alone. */
+  readonly storedAs?: (context: SealContext) => Promise<string>
   readonly seal: (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) => Promise<SealedCommand>
 }
 
@@ -56,13 +58,15 @@ export class CellNames {
   }
 
   /** Writes a contribution to the cell of a name, and adds the sealed name if readers may not know it yet. */
-  async contribute({ place: target, name, content, seal }: Contribution, options: WriteCallOptions): Promise<Done> {
+  async contribute(contribution: Contribution, options: WriteCallOptions): Promise<Done> {
+    const { place: target, storedAs, content, seal } = contribution
     const { writer, view } = this.#options
     const { namespace } = target
     let named: Uint8Array | undefined
     const now = async (): Promise<Write> => {
+      const name = storedAs ? await storedAs(await writer.contexts.of(target, options.deadline)) : contribution.name
       const key = writer.names.keyOf(namespace, name)
-      const place = { ...target, key, hides: { name } }
+      const place = { ...target, key, hides: { name: contribution.name } }
       const isKnown = this.#given.get(namespace, key) !== undefined
       // Readers know the stored key of the empty name.
       const needsName = name !== '' && !isKnown && view.current.registry.rulesVersion >= cellNamesSince

@@ -18,7 +18,8 @@ import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts
 import type { SealContext } from '../write/seal-context.ts'
 import type { SealedCommand } from '../write/session.ts'
 import { listCells, cellListOptionKinds, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
-import { readCell, secretsOfSlices } from './cell-proof.ts'
+import type { Contribution } from './cell-names.ts'
+import { readCell, secretsOfSlices, type WantedCell } from './cell-proof.ts'
 import { readForms, readTogether, type CellsContext, type CounterReading } from './counter.ts'
 
 export interface VectorReading extends Omit<CounterReading, 'value'> {
@@ -56,17 +57,14 @@ export class Vector {
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
     if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
     checkOptions('add', options, addOptionKinds)
-    const { writer, names, random } = this.#context
+    const { writer, names } = this.#context
     // `every` skips holes, but the copy has undefined in them.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')
     const name = checkedCellName(options.cell ?? '')
-    const place = { namespace: this.namespace, machine: 'vector', op: 'add' } as const
     const { idempotencyKey } = options
-    const content = idempotencyKey === undefined ? undefined : utf8(JSON.stringify(values))
-    const seal = (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) =>
-      sealVector(values, key, context, { random, args })
+    const contribution = { ...vectorContribution(this.#context, this.namespace, values, idempotencyKey), name }
     return withDeadline(writer.clock, options, (deadline) =>
-      names.contribute({ place, name, content, seal }, { deadline, idempotencyKey }),
+      names.contribute(contribution, { deadline, idempotencyKey }),
     )
   }
 
@@ -153,25 +151,47 @@ export class Vector {
     )
   }
 
-  async #readKey(key: Uint8Array): Promise<VectorReading | undefined> {
-    const { view } = this.#context
-    const namespace = await findNamespace(view, this.namespace, 'vector')
-    const state = await readCell(this.#context, { namespace: this.namespace, key })
-    if (state === undefined) return undefined
-    const { cell, log, batchLeaf, batchRecord, treeSize } = state
-    const secrets = await secretsOfSlices(this.#context.keyring, log, namespace.keyset, cell.slices, batchLeaf)
-    // The registry refuses vector namespaces without limits.
-    const { length } = namespace.vector!
-    const values = new Array<number>(length).fill(0)
-    let count = 0
-    for (const [i, slice] of cell.slices.entries()) {
-      const sums = await openSlice(namespace, slice, secrets[i]!)
-      for (const [at, sum] of sums.entries()) values[at]! += sum
-      count += slice.count
-    }
-    const position = `${log.trusted.origin}#${batchLeaf}`
-    return { values, count, position, treeSize, logTime: batchRecord.logTime }
+  #readKey(key: Uint8Array): Promise<VectorReading | undefined> {
+    return readVector(this.#context, { namespace: this.namespace, key })
   }
+}
+
+/** The write that adds integers to a cell. Their bounds are checked when it is sealed. */
+export function vectorContribution(
+  { random }: CellsContext,
+  namespace: string,
+  values: readonly number[],
+  idempotencyKey: string | undefined,
+): Omit<Contribution, 'name'> {
+  return {
+    place: { namespace, machine: 'vector', op: 'add' },
+    content: idempotencyKey === undefined ? undefined : utf8(JSON.stringify(values)),
+    seal: (key, context, args) => sealVector(values, key, context, { random, args }),
+  }
+}
+
+/** Reads and opens the cell under one stored key. Takes and returns what {@link readCell} does. */
+export async function readVector(
+  context: CellsContext,
+  wanted: WantedCell,
+  asked?: 'quorum',
+): Promise<VectorReading | undefined> {
+  const namespace = await findNamespace(context.view, wanted.namespace, 'vector')
+  const state = await readCell(context, wanted, asked)
+  if (state === undefined) return undefined
+  const { cell, log, batchLeaf, batchRecord, treeSize } = state
+  const secrets = await secretsOfSlices(context.keyring, log, namespace.keyset, cell.slices, batchLeaf)
+  // The registry refuses vector namespaces without limits.
+  const { length } = namespace.vector!
+  const values = new Array<number>(length).fill(0)
+  let count = 0
+  for (const [i, slice] of cell.slices.entries()) {
+    const sums = await openSlice(namespace, slice, secrets[i]!)
+    for (const [at, sum] of sums.entries()) values[at]! += sum
+    count += slice.count
+  }
+  const position = `${log.trusted.origin}#${batchLeaf}`
+  return { values, count, position, treeSize, logTime: batchRecord.logTime }
 }
 
 /** Two facts hold for any `count` integers: a square has the parity of its root, and equal numbers have the smallest squares. */

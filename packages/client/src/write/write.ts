@@ -85,7 +85,7 @@ export interface WriteCallOptions {
   /** A command that is unsent at the deadline is never sent. */
   readonly deadline?: Deadline | undefined
   readonly idempotencyKey?: string | undefined
-  /** The caller writes again after the verdict `changed`, so that verdict must be proven. */
+  /** The caller writes again after the verdicts `changed` and `rotationDue`, so they must be proven. */
   readonly isRetried?: boolean | undefined
 }
 

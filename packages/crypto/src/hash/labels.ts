@@ -39,6 +39,7 @@ export const labels = Object.freeze({
   transcript: 'cipherlog/v1/transcript',
   generator: 'cipherlog/v1/generator',
   indexDefinitions: 'cipherlog/v1/index-definitions',
+  statistics: 'cipherlog/v1/statistics',
   // Keyed hashes, HMAC-SHA256(key, label ‖ 00 ‖ CBOR array).
   value: 'cipherlog/v1/value',
   salt: 'cipherlog/v1/salt',

@@ -13,6 +13,7 @@ import type {
   Warning,
   WatchOptions,
 } from '@cipherlog/client'
+import { decimalText } from '@cipherlog/client/fields'
 import { csvTable, exportedFields, type ExportedFields } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
 import { asUsageError, UsageError } from '@cipherlog/common/exit-codes'
@@ -24,7 +25,6 @@ import { rename } from '@cipherlog/core/rename'
 import { collect, integer, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import type { UnreadableRecord, UnreadableRecords } from '../../export/unreadable-records.ts'
-import { decimalText } from '../../import/amount.ts'
 import { readLines } from '../../import/lines.ts'
 import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'

@@ -15,6 +15,7 @@ import {
 } from '@cipherlog/format'
 import { checkDefinition } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
+import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
 import { defaultCircuit } from '../../verify/namespaces.ts'
 import { logTimeOf } from '../access/findings.ts'
 import type { EventSender } from '../event-sender.ts'
@@ -22,9 +23,14 @@ import type { Operator } from '../operator.ts'
 import { isAmong, localReaders, readersMax } from '../reader-keys.ts'
 import { readersFor } from '../readers.ts'
 import { requireSame } from './compare.ts'
+import { requireFreeName } from './statistics.ts'
 
 /** A definition of which only the name and the machine are required. */
-export type WantedNamespace = Pick<NamespaceDefinition, 'name' | 'machine'> & Partial<Omit<NamespaceDefinition, 'poll'>>
+export type WantedNamespace = Pick<NamespaceDefinition, 'name' | 'machine'> &
+  Partial<Omit<NamespaceDefinition, 'poll'>> & {
+    /** The declaration for the machine `statistics`. */
+    readonly statistics?: StatisticsDeclaration | undefined
+  }
 
 export interface EnsuredNamespace {
   /** False if the namespace existed. */
@@ -128,6 +134,7 @@ export async function checkNewNamespace(
   wanted: WantedNamespace,
   registry = view.current.registry,
 ): Promise<Suite> {
+  requireFreeName(registry, wanted)
   const usual = wanted.application === undefined ? suiteOfMachine.get(wanted.machine) : suites.hpkeXwing
   if (usual === undefined) {
     const known = [...suiteOfMachine.keys()].join(', ')
