@@ -52,6 +52,7 @@ import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
 import { million } from './size/million.ts'
 import { starts } from './size/starts.ts'
+import { statistics } from './size/statistics.ts'
 import { tenants } from './size/tenants.ts'
 import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
@@ -104,6 +105,7 @@ const benches: readonly Bench[] = [
   follow,
   memory,
   fhe,
+  statistics,
   sums,
   rekey,
   traces,

@@ -79,6 +79,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['audit', 1],
     ['memory', 2],
     ['fhe', 1],
+    ['statistics', 2],
     ['sums', 1],
     ['rekey', 1],
     ['traces', 1],

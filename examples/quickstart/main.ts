@@ -39,11 +39,14 @@ import { readNodeKeys } from '@cipherlog/server'
 import { stateDatabase } from '@cipherlog/storage'
 import { searchDatabase, searchFolders, textCanary, type Canary } from '@cipherlog/testkit/canaries'
 import { complain, require, say, step, StepFailed, type Step } from './show.ts'
-import { latencyBuckets, latencyByHour, readUsageEvents, sumByAccountAndHour, type UsageEvent } from './usage-events.ts'
+import { hourOf, latencyMsMax, readUsageEvents, sumByAccountAndHour, type UsageEvent } from './usage-events.ts'
 
 const events = 'usage/events'
 const amounts = 'usage/amounts'
 const latencies = 'usage/latencies'
+const latencyStatistics = {
+  measures: { latencyMs: { min: 0, max: latencyMsMax, buckets: [10, 25, 50, 100, 250, 500, 1000] } },
+} as const
 const shippedInput = fileURLToPath(new URL('../data/usage-events.csv', import.meta.url))
 const everything = { namespaces: '*', operations: ['envelope', 'put', 'delete', 'append', 'add'] }
 
@@ -138,14 +141,7 @@ async function createScene({ doing, fact }: Step): Promise<Scene> {
       suite: suites.elgamalBjj,
       keyset: sums.keyset,
     })
-    const vectors = await operator.createKeyset({ suite: suites.bfv4096, readers, label: 'latencies' })
-    await operator.createNamespace({
-      name: latencies,
-      machine: 'vector',
-      suite: suites.bfv4096,
-      keyset: vectors.keyset,
-      vector: { length: latencyBuckets, maxAbs: 100_000, maxCount: 40 },
-    })
+    await operator.ensureNamespace({ name: latencies, machine: 'statistics', statistics: latencyStatistics })
     fact(`${profile.endpoints.join('  ')}`)
     fact(`${log.view.current.registry.head.number} key events, signed by the operator and cosigned by 2 of 3 replicas`)
     return {
@@ -187,8 +183,8 @@ async function importRows(
   { doing, fact }: Step,
 ): Promise<void> {
   const sums = sumByAccountAndHour(rows)
-  const histograms = [...latencyByHour(rows)]
-  const total = rows.length + sums.length + histograms.length
+  const hours = Map.groupBy(rows, hourOf)
+  const total = rows.length + sums.length + hours.size
   const began = performance.now()
   let done = 0
   const tick = (what: string): void => doing(`${progressBar(++done, total, performance.now() - began)}  ${what}`)
@@ -204,12 +200,12 @@ async function importRows(
       fact(`node ${victim!.number} was killed (SIGKILL) after ${i + 1} of ${sums.length} proofs; the import went on`)
     }
   }
-  for (const [hour, histogram] of histograms) {
-    await log.vector(latencies).add(histogram, { cell: hour })
-    tick('vectors added')
+  for (const [hour, ofHour] of hours) {
+    await log.statistics(latencies, latencyStatistics).add(ofHour, { cell: hour })
+    tick('latencies added')
   }
   running[0] = await watched(spyFolder, () => startNodeProcess(nodes[0]!, { detached: options.keep }))
-  fact(`${rows.length} events in kv, ${sums.length} amounts with a proof each, ${histograms.length} latency vectors`)
+  fact(`${rows.length} events in kv, ${sums.length} amounts with a proof each, the latencies of ${hours.size} hours`)
 }
 
 async function checkSums({ log }: Scene, rows: readonly UsageEvent[], { doing, fact }: Step): Promise<void> {
@@ -218,13 +214,16 @@ async function checkSums({ log }: Scene, rows: readonly UsageEvent[], { doing, f
   const opened = await log.counter(amounts).read()
   require(opened?.value === expected, `the counter opened to ${opened?.value}, the file says ${expected}`)
   fact(`the sum of ${opened.count} ciphertexts opens to ${expected} cents: as in the file`)
-  for (const [hour, histogram] of latencyByHour(rows)) {
-    doing(`opening the vector of ${hour}`)
-    const vector = await log.vector(latencies).read({ cell: hour })
-    require(String(vector?.values) ===
-      String(histogram), `the vector of ${hour} opened to ${vector?.values}, the file says ${histogram}`)
+  doing('opening the statistics')
+  const all = await log.statistics(latencies, latencyStatistics).read()
+  const { sum, mean, histogram } = all.of('latencyMs')
+  const total = rows.reduce((ms, row) => ms + row.latencyMs, 0)
+  require(sum === String(total), `the latencies add up to ${sum}, the file says ${total}`)
+  for (const { min, max, count } of histogram) {
+    const { length } = rows.filter(({ latencyMs }) => latencyMs >= min && latencyMs <= max)
+    require(count === length, `${count} latencies are from ${min} to ${max} ms, the file says ${length}`)
   }
-  fact(`${latencyByHour(rows).size} latency histograms open to those of the file`)
+  fact(`${all.rows} latencies with a mean of ${mean!.toFixed(1)} ms: sum and histogram as in the file`)
   const some = Math.floor(rows.length / 2)
   const read = await log.kv(events).get(`event-${some}`)
   require(isDeepStrictEqual(read?.value, { ...rows[some] }), 'an event reads back differently')

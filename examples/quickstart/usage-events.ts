@@ -29,9 +29,7 @@ const totalCentsMax = 999_999_999_999
 /** The largest amount of the circuit `range-32`. */
 const provenCentsMax = 2n ** 32n - 1n
 
-/** Upper bounds of the latency histogram's buckets in ms; the last bucket takes the rest. */
-export const latencyBoundsMs = [10, 25, 50, 100, 250, 500, 1000] as const
-export const latencyBuckets = latencyBoundsMs.length + 1
+export const latencyMsMax = 999_999_999
 
 /** @throws StepFailed naming line and column */
 export async function readUsageEvents(file: string): Promise<UsageEvent[]> {
@@ -77,7 +75,7 @@ function eventOf({ fields }: TableRow<Column>, where: string): UsageEvent {
     operation: plain(fields.operation, `${where}: operation`),
     units: count(fields.units, 999_999_999, `${where}: units`),
     amountCents: count(fields.amount_cents, totalCentsMax, `${where}: amount_cents`),
-    latencyMs: count(fields.latency_ms, 999_999_999, `${where}: latency_ms`),
+    latencyMs: count(fields.latency_ms, latencyMsMax, `${where}: latency_ms`),
   }
 }
 
@@ -133,16 +131,4 @@ function partsOf(cents: bigint): bigint[] {
   let rest = cents
   for (; rest > provenCentsMax; rest -= provenCentsMax) parts.push(provenCentsMax)
   return [...parts, rest]
-}
-
-/** Latency histograms by hour. */
-export function latencyByHour(events: readonly UsageEvent[]): Map<string, number[]> {
-  const histograms = new Map<string, number[]>()
-  for (const event of events) {
-    const histogram = histograms.get(hourOf(event)) ?? new Array<number>(latencyBuckets).fill(0)
-    const bucket = latencyBoundsMs.findIndex((bound) => event.latencyMs <= bound)
-    histogram[bucket === -1 ? latencyBuckets - 1 : bucket]! += 1
-    histograms.set(hourOf(event), histogram)
-  }
-  return histograms
 }

@@ -25,6 +25,7 @@ const pages = [
   'sql-tools',
   'confirmed-reads',
   'sums',
+  'statistics',
   'amounts',
   'watch',
   'tenants',

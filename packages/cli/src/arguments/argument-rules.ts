@@ -100,10 +100,15 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       advice: 'A counter stores only amounts.',
     },
     { refuse: ['--keep-name-field'], without: ['--name-field'] },
-    { refuse: ['--decimal-mark'], without: ['--number-field'] },
+    { refuse: ['--decimal-mark'], without: ['--number-field', '--schema'] },
+    { refuse: ['--cell'], without: ['--schema'], advice: 'It is for statistics. A counter takes --cell-field.' },
     { refuse: ['--date-order', '--time-zone'], without: ['--date-field'] },
     { warn: ['--drop-subjects'], with: ['--amount-field'] },
     { warn: ['--idempotency-key'], with: ['--key-field'], advice: 'The fields alone identify each record.' },
+  ],
+  read: [
+    { refuse: ['--by'], without: ['--schema'], advice: 'It is for statistics; name the module that declares them.' },
+    { refuse: ['--at'], with: ['--schema'], advice: 'Only a counter has earlier sums.' },
   ],
   resume: [{ refuse: ['--receipt'], with: ['--look-up'], advice: 'Give one of the two.' }],
   restore: [

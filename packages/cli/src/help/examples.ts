@@ -26,7 +26,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog delete': ['cipherlog delete orders order-42'],
   'cipherlog append': [`cipherlog append audit '{"event":"login"}'`, 'cipherlog append audit --lines server.log'],
   'cipherlog add': ['cipherlog add revenue 1999 --cell eu', `cipherlog add latency '[1,2,3]'`],
-  'cipherlog read': ['cipherlog read revenue --cell eu', 'cipherlog read revenue --cell eu --at 17.0'],
+  'cipherlog read': [
+    'cipherlog read revenue --cell eu',
+    'cipherlog read revenue --cell eu --at 17.0',
+    'cipherlog read flights --schema schema.ts --by origin',
+  ],
   'cipherlog log': ['cipherlog log --namespace orders --since 2h', 'cipherlog log --backwards --limit 10'],
   'cipherlog watch': ['cipherlog watch --namespace orders', 'cipherlog watch --after 17.0 --json'],
 
@@ -61,6 +65,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog import audit cloudtrail.json --key-field eventID',
     'cipherlog import customers customers.csv --name-field id',
     'cipherlog import usage usage.csv --amount-field value --sum-by customer',
+    'cipherlog import flights january.csv --schema schema.ts --cell 2027-01 --idempotency-key january',
   ],
   'cipherlog export': [
     'cipherlog export customers --out customers.csv',

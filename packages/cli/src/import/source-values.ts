@@ -32,6 +32,8 @@ export interface SourceOptions {
   readonly separator?: string | undefined
   /** In a table, a field with one of these texts is null, unless it is in quotes. */
   readonly nullTexts?: readonly string[] | undefined
+  /** The fields to which those texts apply in JSON, for a note. */
+  readonly typedFields?: string | undefined
   /** Columns that a table must have. */
   readonly columns: readonly string[]
   /** Receives notes about content of the source that is not a record. */
@@ -53,7 +55,7 @@ export function formatOfFile(name: string): SourceFormat | undefined {
 export async function* sourceValues(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { format, separator, columns, onNote, recordLengthMax, nullTexts }: SourceOptions,
+  { format, separator, columns, onNote, recordLengthMax, nullTexts, typedFields }: SourceOptions,
 ): AsyncGenerator<SourceValue[]> {
   const known = format ?? (separator === undefined ? formatOfFile(name) : 'csv')
   const { opening, pieces } = await withOpening(textPieces(chunks, name), name, recordLengthMax)
@@ -69,7 +71,7 @@ export async function* sourceValues(
     return
   }
   if (nullTexts !== undefined)
-    onNote?.('In JSON, --null applies only to the fields of --number-field and --date-field.')
+    onNote?.(`In JSON, --null applies only to ${typedFields ?? 'the fields of --number-field and --date-field'}.`)
   const form = known === 'jsonl' ? 'lines' : known === 'json' ? 'document' : 'unknown'
   for await (const values of jsonValues(pieces, name, form, onNote, recordLengthMax)) {
     yield values.map(({ text, begin }) => ({

@@ -20,11 +20,14 @@ import {
 import { checkSubjectPlan } from '../../import/record-subject.ts'
 import { formatOption, separatorOption } from '../../import/source-options.ts'
 import { warnOnce, type Output } from '../../terminal/output.ts'
+import { declarationIn } from '../statistics/declared.ts'
+import { importRows, rowOptions } from '../statistics/import-rows.ts'
 import { withPartitionAndTags } from './partition.ts'
 
 interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
   readonly sumBy?: string
   readonly schema?: string
+  readonly cell?: string
   readonly fromRecord?: number
   readonly idempotencyKey?: string
 }
@@ -35,9 +38,12 @@ const amountsPerThread = 32
 const fieldNames = (names: string, before: readonly string[] = []): string[] => [...before, ...names.split(',')]
 
 export function addImport(program: CliCommand): void {
-  withPartitionAndTags(program.command('import'), 'log: a tag of all records')
+  const command = program.command('import')
+  withPartitionAndTags(command, 'log: a tag of all records')
     .summary('load records from CSV, JSON Lines or JSON')
-    .description('encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter')
+    .description(
+      'encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter, or add them to statistics',
+    )
     .argument('<namespace>', 'the namespace')
     .argument('<file>', 'the file, or - for standard input')
     .addOption(formatOption())
@@ -60,13 +66,14 @@ export function addImport(program: CliCommand): void {
     .option('--time-zone <zone>', 'the zone of times that name none, such as UTC or Europe/Berlin', parseTimeZone)
     .option(
       '--null <text>',
-      'log, kv: the text that stands for a missing value, such as NA or NULL; repeatable',
+      'log, kv, statistics: the text that stands for a missing value, such as NA or NULL; repeatable',
       collect,
     )
     .option(
       '--schema <file>',
-      'log, kv: a module with a schema, which checks each record and gives it its subject and expiry',
+      'a module with a schema, which declares statistics, or checks each record and gives it its subject and expiry',
     )
+    .option('--cell <name>', 'statistics: the cell that gets the rows, such as a month')
     .option('--skip-files', 'leave out the records of files in an export, instead of failing')
     .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
     .option('--subject-field <name>', 'log, kv: the field that holds the subject of each record')
@@ -82,6 +89,14 @@ export function addImport(program: CliCommand): void {
       'a unique key for this import; repeating it with the same file within eight days changes nothing',
     )
     .handle(async (context, namespace: string, source: string, options: ImportOptions) => {
+      const declaration = options.schema === undefined ? undefined : await declarationIn(options.schema, namespace)
+      if (declaration !== undefined) {
+        const other = command.options.find(
+          (each) => each.attributeName() in command.opts() && !rowOptions.includes(each.attributeName()),
+        )
+        if (other !== undefined) throw new UsageError(`${other.long} has no effect on statistics. Leave it out.`)
+        return importRows(context, { ...options, namespace, declaration, source })
+      }
       const { output } = context
       const plan = planOf(options)
       const machine = machineOf(plan)
@@ -150,6 +165,9 @@ function planOf(options: ImportOptions): ImportPlan {
   const { nameField, amountField, keyField, decimals, sumBy, cellField } = options
   if (nameField !== undefined && amountField !== undefined)
     throw new UsageError('--name-field is for a kv, and --amount-field for a counter. Give one of them.')
+  if (options.cell !== undefined) throw new UsageError('--cell is for statistics. A counter takes --cell-field.')
+  if (options.decimalMark !== undefined && options.numberField === undefined)
+    throw new UsageError('--decimal-mark has no effect without --number-field. Give both, or neither.')
   checkSubjectPlan(options)
   checkTypePlan(options, options.keepNameField === true ? undefined : nameField)
   const hasSubjects = (options.subject ?? options.subjectField) !== undefined
@@ -211,6 +229,9 @@ const needs = {
 /** @throws UsageError if the options are for another kind of namespace. The SDK reports one that does not exist. */
 async function requireMachine({ view }: Cipherlog, name: string, machine: string): Promise<void> {
   const namespace = await view.find(({ registry }) => registry.namespace(name))
+  const { statisticsNamed } = await import('@cipherlog/registry')
+  if (namespace === undefined && statisticsNamed(view.current.registry, name).length > 0)
+    throw new UsageError(`${name} holds statistics. Name the module that declares them: --schema FILE.`)
   if (namespace === undefined || namespace.machine === machine) return
   const need = needs[namespace.machine as keyof typeof needs] ?? 'takes no imports'
   throw new UsageError(`${name} is a ${namespace.machine}. It ${need}.`)

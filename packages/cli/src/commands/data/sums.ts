@@ -3,18 +3,27 @@ import type { Cipherlog } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { CipherlogError } from '@cipherlog/core'
-import { amount, numbers } from '../../arguments/arguments.ts'
+import { amount, collect, numbers } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../session/lookups.ts'
 import type { CliCommand } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { withLog } from '../../session/session.ts'
+import { declarationIn } from '../statistics/declared.ts'
+import { printReading } from '../statistics/print-reading.ts'
 import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
 
 interface CellOptions extends WriteOptions {
   readonly cell?: string
   readonly hideSign?: true
   readonly at?: string
+}
+
+interface ReadOptions {
+  readonly cell?: readonly string[]
+  readonly at?: string
+  readonly schema?: string
+  readonly by?: readonly string[]
 }
 
 export function addSums(program: CliCommand): void {
@@ -44,12 +53,22 @@ export function addSums(program: CliCommand): void {
 
   program
     .command('read')
-    .description('verify, decrypt and print a sum (counter, vector)')
+    .description('verify, decrypt and print a sum (counter, vector), or statistics')
     .argument('<namespace>', 'the namespace')
-    .option('--cell <name>', 'the cell to read')
+    .option('--cell <name>', 'the cell to read; for statistics it is repeatable, and the default is all cells', collect)
     .option('--at <position>', 'counter: the sum as it was at this position, such as 17.0')
+    .option('--schema <file>', 'statistics: the module that declares them')
+    .option('--by <field>', 'statistics: divide the rows by the categories of this field; repeatable', collect)
     .onClosedPipe('stop')
-    .handle(async (context, namespace: string, { cell, at }: CellOptions) => {
+    .handle(async (context, namespace: string, { cell: cells, at, schema, by = [] }: ReadOptions) => {
+      if (schema !== undefined) {
+        const declaration = await declarationIn(schema, namespace)
+        if (declaration === undefined) throw new UsageError(`--schema is for statistics, and ${namespace} holds none.`)
+        return printReading(context, { namespace, declaration, cells, by })
+      }
+      const [cell, second] = new Set(cells)
+      if (second !== undefined)
+        throw new UsageError('--cell takes one value, unless --schema names statistics. Give it once.')
       const reading = await withLog(context, (log) => readSum(log, namespace, { cell, at }, context.output))
       if (reading === undefined) {
         const what = cell === undefined ? `${namespace} without a cell` : `the cell ${cell} of ${namespace}`

@@ -1,0 +1,119 @@
+/** `cipherlog import` for statistics: all rows of a file become one contribution, so there is nothing to resume. */
+import { randomUUID } from 'node:crypto'
+import { realpath, stat } from 'node:fs/promises'
+import type { Readable } from 'node:stream'
+import type { StatisticsDeclaration } from '@cipherlog/client'
+import { FieldFinder } from '@cipherlog/client/fields'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { openStream } from '@cipherlog/common/files'
+import { shortPosition } from '@cipherlog/common/positions'
+import { CipherlogError, counted, errorCode, ProposalOutcomeUnknownError, toHex, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { FieldTypes, type TypePlan } from '../../import/field-types.ts'
+import { sourceValues, type SourceOptions } from '../../import/source-values.ts'
+import type { Context } from '../../session/context.ts'
+import { withLog, withSidecarLog } from '../../session/session.ts'
+import { warnOnce } from '../../terminal/output.ts'
+
+export interface RowOptions
+  extends Pick<SourceOptions, 'format' | 'separator'>, Pick<TypePlan, 'decimalMark' | 'null'> {
+  readonly cell?: string | undefined
+  readonly idempotencyKey?: string | undefined
+}
+
+/** The options of `import` that apply to statistics. */
+export const rowOptions: readonly string[] = [
+  'schema',
+  'format',
+  'separator',
+  'decimalMark',
+  'null',
+  'cell',
+  'idempotencyKey',
+]
+
+export interface RowImport extends RowOptions {
+  readonly namespace: string
+  readonly declaration: StatisticsDeclaration
+  /** A file, or `-` for standard input. */
+  readonly source: string
+}
+
+export async function importRows(context: Context, plan: RowImport): Promise<void> {
+  const { output } = context
+  const { namespace, declaration, source, cell } = plan
+  const name = source === '-' ? 'Standard input' : source
+  const stream = source === '-' ? (context.stdin as Readable) : await openStream(source)
+  const lastingKey = plan.idempotencyKey ?? (await keyOfFile(source, cell))
+  const idempotencyKey = lastingKey ?? randomUUID()
+  const measures = Object.keys(declaration.measures)
+  const columns = [...new Set([...measures, ...Object.keys(declaration.groups ?? {})])]
+  const onNote = warnOnce(output)
+  const types = new FieldTypes({ numberField: measures, decimalMark: plan.decimalMark, null: plan.null }, [], onNote)
+  let [count, where] = [0, name]
+
+  async function* rows(): AsyncGenerator<object> {
+    const { format, separator } = plan
+    const options = { format, separator, columns, onNote, nullTexts: plan.null, typedFields: 'measures' }
+    for await (const values of sourceValues(stream, name, options)) {
+      for (const { value, location } of values) {
+        where = `${name}, ${location}`
+        const fields = new FieldFinder(types.convert(value, where))
+        count++
+        yield Object.fromEntries(columns.map((column) => [column, fields.find([column])?.value]))
+      }
+      output.progress(`${count} rows`)
+    }
+    // An empty contribution would use up the idempotency key of the right file.
+    if (count === 0) throw new UsageError(`${name} has no rows, so nothing was added.`)
+  }
+
+  const { InvalidRowError } = await import('@cipherlog/client')
+  try {
+    await withSidecarLog(
+      context,
+      async (log) => {
+        const { position, duplicate } = await log
+          .statistics(namespace, declaration)
+          .add(rows(), { cell, idempotencyKey })
+        const [records, duplicates] = duplicate ? [0, count] : [count, 0]
+        output.result(
+          { records, duplicates, last: duplicate ? undefined : position },
+          `${counted(records, 'row')} added${duplicate ? '' : `, at ${shortPosition(position)}`}`,
+        )
+        if (duplicate) output.note(`These rows were already added, at ${shortPosition(position)}; nothing was changed.`)
+        if (lastingKey === undefined)
+          output.warn('Repeating this import would count its rows twice, for ever. --idempotency-key prevents that.')
+      },
+      withLog,
+    )
+  } catch (error) {
+    if (error instanceof InvalidRowError)
+      throw new UsageError(`${where}: the field ${JSON.stringify(error.field)} ${error.problem}. Nothing was added.`)
+    if (error instanceof RangeError) throw new UsageError(`${name}: ${error.message}`)
+    if (error instanceof ProposalOutcomeUnknownError) {
+      const key = lastingKey === undefined ? ` with --idempotency-key ${idempotencyKey}` : ''
+      const message = `The rows may have been added, but no replica confirmed it in time. Run the command again${key}, within eight days; they then count once.`
+      throw new ProposalOutcomeUnknownError(message)
+    }
+    if (errorCode(error) !== 'ERR_REJECTED_REPEATED') throw error
+    const used =
+      plan.idempotencyKey === undefined
+        ? `${name} was already imported, with options that gave other rows`
+        : 'This --idempotency-key was already used for other rows or another cell'
+    const message = `${used}. Nothing was added now, and the earlier rows stay. To add these too, give a new --idempotency-key.`
+    throw new CipherlogError('ERR_REJECTED_REPEATED', message, { cause: error })
+  } finally {
+    if (source !== '-') stream.destroy()
+  }
+}
+
+/**
+ * A key under which an unchanged file counts once. It is not made from the content, because other writers can test guesses of a key.
+ * @returns undefined for a pipe.
+ */
+async function keyOfFile(source: string, cell = ''): Promise<string | undefined> {
+  const file = source === '-' ? undefined : await stat(source, { bigint: true })
+  if (file?.isFile() !== true) return undefined
+  return toHex(sha256(utf8([file.size, file.mtimeNs, await realpath(source), cell.normalize()].join('\0'))))
+}
