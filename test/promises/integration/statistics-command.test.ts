@@ -48,7 +48,7 @@ beforeAll(async () => {
   env = { ...process.env, CIPHERLOG_DIR: cluster.directory, CIPHERLOG_PASSPHRASE: passphrase }
   const declared = { namespaces: { flights, notes: { machine: 'log' } }, clients: { site: { write: ['flights'] } } }
   schema = await fileOf('schema.mjs', `export default ${JSON.stringify(declared)}`)
-  expect(await cipherlog(['apply', schema])).toMatchObject({ code: expect.toBeOneOf([0, 1]) })
+  expect(await cipherlog(['apply', schema])).toMatchObject({ code: 0 })
 })
 afterAll(() => cluster.close())
 
@@ -98,7 +98,7 @@ test('a repeated import counts once, with a key or as an unchanged file', async 
     await utimes(file, 1, 1)
   }
   const other = await importing(await fileOf('other.csv', `${january}1,1,LAX,0`), 'twice', '--idempotency-key', 'twice')
-  expect(other).toMatchObject({ code: 1, stderr: expect.stringContaining('already used for other rows') })
+  expect(other).toMatchObject({ code: 3, stderr: expect.stringContaining('already used for other rows') })
   expect(await figures('--cell', 'twice')).toMatchObject({ rows: 8, contributions: 2 })
 })
 

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { realpath, stat } from 'node:fs/promises'
 import type { Readable } from 'node:stream'
-import type { StatisticsDeclaration } from '@cipherlog/client'
+import type { Cipherlog, StatisticsDeclaration } from '@cipherlog/client'
 import { FieldFinder } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
@@ -69,40 +69,36 @@ export async function importRows(context: Context, plan: RowImport): Promise<voi
   }
 
   const { InvalidRowError } = await import('@cipherlog/client')
-  try {
-    await withSidecarLog(
-      context,
-      async (log) => {
-        const { position, duplicate } = await log
-          .statistics(namespace, declaration)
-          .add(rows(), { cell, idempotencyKey })
-        const [records, duplicates] = duplicate ? [0, count] : [count, 0]
-        output.result(
-          { records, duplicates, last: duplicate ? undefined : position },
-          `${counted(records, 'row')} added${duplicate ? '' : `, at ${shortPosition(position)}`}`,
-        )
-        if (duplicate) output.note(`These rows were already added, at ${shortPosition(position)}; nothing was changed.`)
-        if (lastingKey === undefined)
-          output.warn('Repeating this import would count its rows twice, for ever. --idempotency-key prevents that.')
-      },
-      withLog,
-    )
-  } catch (error) {
+  const explained = (error: unknown): unknown => {
     if (error instanceof InvalidRowError)
-      throw new UsageError(`${where}: the field ${JSON.stringify(error.field)} ${error.problem}. Nothing was added.`)
-    if (error instanceof RangeError) throw new UsageError(`${name}: ${error.message}`)
+      return new UsageError(`${where}: the field ${JSON.stringify(error.field)} ${error.problem}. Nothing was added.`)
     if (error instanceof ProposalOutcomeUnknownError) {
       const key = lastingKey === undefined ? ` with --idempotency-key ${idempotencyKey}` : ''
       const message = `The rows may have been added, but no replica confirmed it in time. Run the command again${key}, within eight days; they then count once.`
-      throw new ProposalOutcomeUnknownError(message)
+      return new ProposalOutcomeUnknownError(message)
     }
-    if (errorCode(error) !== 'ERR_REJECTED_REPEATED') throw error
+    if (errorCode(error) !== 'ERR_REJECTED_REPEATED') return error
     const used =
       plan.idempotencyKey === undefined
         ? `${name} was already imported, with options that gave other rows`
         : 'This --idempotency-key was already used for other rows or another cell'
     const message = `${used}. Nothing was added now, and the earlier rows stay. To add these too, give a new --idempotency-key.`
-    throw new CipherlogError('ERR_REJECTED_REPEATED', message, { cause: error })
+    return new CipherlogError('ERR_REJECTED_REPEATED', message, { cause: error })
+  }
+  const add = async (log: Cipherlog): Promise<void> => {
+    const adding = log.statistics(namespace, declaration).add(rows(), { cell, idempotencyKey })
+    const { position, duplicate } = await adding.catch((error: unknown) => Promise.reject(explained(error)))
+    const [records, duplicates] = duplicate ? [0, count] : [count, 0]
+    if (lastingKey === undefined)
+      output.warn('Repeating this import would count its rows twice, for ever. --idempotency-key prevents that.')
+    output.result(
+      { records, duplicates, last: duplicate ? undefined : position },
+      `${counted(records, 'row')} added${duplicate ? '' : `, at ${shortPosition(position)}`}`,
+    )
+    if (duplicate) output.note(`These rows were already added, at ${shortPosition(position)}; nothing was changed.`)
+  }
+  try {
+    await withSidecarLog(context, add, withLog)
   } finally {
     if (source !== '-') stream.destroy()
   }
