@@ -2,7 +2,7 @@
 export { defineSchema } from './schema/define-schema.ts'
 export { open, type AppOptions } from './open.ts'
 export type { App } from './handle.ts'
-export type { ClientSchema, NamespaceSchema, Schema, StandardSchema } from './schema/types.ts'
+export type { CircuitSchema, ClientSchema, NamespaceSchema, Schema, StandardSchema } from './schema/types.ts'
 export { InvalidValueError } from './schema/check-record.ts'
 export { planSchema, type PlanOptions } from './plan/plan.ts'
 export { applySchema, type AppliedSchema, type ApplyOptions } from './plan/apply.ts'

@@ -20,16 +20,20 @@ export const withSetupLock = <T>(directory: string, work: () => Promise<T>): Pro
 
 /**
  * @param folder - undefined: a temporary one.
+ * @param temporaryMode - the mode of a temporary cluster. Default: `production`.
  * @throws CipherlogError `ERR_DIRECTORY`, `ERR_NODE_START`, `ERR_LOCKED`; as `Cipherlog.open`.
  */
 export async function openLocalCluster(
   folder: string | undefined,
   options: OpenOptions,
   onWarning: (warning: Warning) => void,
+  temporaryMode?: 'development',
 ): Promise<LocalCluster> {
   const warn = (message: string): void => onWarning({ code: 'local-node', severity: 'warning', message })
   const { holdCluster, holdTemporaryCluster } = await loadLocal()
-  const held = await (folder === undefined ? holdTemporaryCluster(warn) : holdCluster(folder, options, warn))
+  const held = await (folder === undefined
+    ? holdTemporaryCluster(warn, temporaryMode)
+    : holdCluster(folder, options, warn))
   let owner: Cipherlog | undefined
   try {
     // From another working directory, a program would otherwise seem to have lost its records.

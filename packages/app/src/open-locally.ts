@@ -23,9 +23,11 @@ interface Opening {
 }
 
 export async function openLocally(opening: Opening): Promise<{ log: Cipherlog; release: () => Promise<void> }> {
-  const { folder, ofOwner, ofConnection, warn } = opening
+  const { checked, folder, ofOwner, ofConnection, warn } = opening
+  const hasDevelopmentKeys = [...checked.circuits.values()].some(({ ceremony }) => ceremony === undefined)
+  const mode = hasDevelopmentKeys ? 'development' : undefined
   // `open` has chosen this folder, and a temporary cluster ignores the secret on purpose, so nothing is left to warn of.
-  const cluster = await openLocalCluster(folder, { ...ofOwner, onWarning: () => undefined }, warn)
+  const cluster = await openLocalCluster(folder, { ...ofOwner, onWarning: () => undefined }, warn, mode)
   const { owner, directory } = cluster
   const release = () => cluster.release()
   try {

@@ -223,7 +223,13 @@ export {
   type RootWord,
 } from './deprecated.ts'
 export { companionOf, type NamespaceIndexes } from './events/indexes.ts'
-export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
+export {
+  checkOwnCircuits,
+  checkRuleOfNamespace,
+  hasRule,
+  ownCircuitsSince,
+  problemOfOwnCircuitId,
+} from './model/own-circuits.ts'
 export { hasErasablePartitions, namespacesWithPartitions } from './model/partition-erasures.ts'
 export { erasesSubjectIn } from './model/subject-erasures.ts'
 export { claimOperation, grantsOfClaim, isClaim } from './model/idempotency-claims.ts'

@@ -108,13 +108,15 @@ async function requireOlderData(log: Cipherlog, schema: CheckedSchema, options: 
   throw new CipherlogError('ERR_SCHEMA_MISSING', message, { details: { steps: closed.map(stepOf) } })
 }
 
-/** A signing request must not carry a step past a backfill, nor a removal past the build of an index. */
+/** A signing request must not carry a step past a backfill or the upload of a circuit, nor a removal past the build of an index. */
 function stagesOf(due: readonly Task[]): Task[][] {
   const stages: Task[][] = [[]]
   for (const [i, task] of due.entries()) {
     const before = due[i - 1]
     const isBesideBackfill = task.action === 'backfill' || before?.action === 'backfill'
-    if (isBesideBackfill || (task.removal !== undefined && before?.indexed !== undefined)) stages.push([])
+    const isAfterCircuits = before?.action === 'register-circuit' && task.action !== before.action
+    if (isBesideBackfill || isAfterCircuits || (task.removal !== undefined && before?.indexed !== undefined))
+      stages.push([])
     stages.at(-1)!.push(task)
   }
   return stages

@@ -16,7 +16,7 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
   const target = wanted.name
   const existing = log.view.current.registry.namespace(target)
   try {
-    if (existing === undefined) return void plan.steps.push(await planCreation(log, declared))
+    if (existing === undefined) return void plan.steps.push(await planCreation(log, declared, plan))
     requireSame(existing, { ...wanted, retention: existing.retention })
     const [before, after] = [existing.retention?.keepMs, wanted.retention?.keepMs]
     if (before === after) return
@@ -43,6 +43,7 @@ const retentionText = (keepMs: number | undefined): string =>
 async function planCreation(
   log: Cipherlog,
   { machine, wanted, keep = 'all', ordered }: CheckedNamespace,
+  { steps }: Tasks,
 ): Promise<Task> {
   const step = { action: 'create-namespace', target: wanted.name } as const
   if (machine === 'poll') {
@@ -52,7 +53,9 @@ async function planCreation(
       message: `Create the poll ${wanted.name} with \`cipherlog polls create\`, once its trustees have made a key.`,
     }
   }
-  await (await importAccess()).checkNewNamespace(log, wanted)
+  const { rulesVersion, circuits } = log.view.current.registry
+  const planned = steps.flatMap(({ circuit }) => circuit ?? [])
+  await (await importAccess()).checkNewNamespace(log, wanted, { rulesVersion, circuits: [...circuits, ...planned] })
   return {
     ...step,
     risk: 'safe',

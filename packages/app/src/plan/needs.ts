@@ -7,6 +7,7 @@ import { keyEnds } from '@cipherlog/format/key-rules'
 import type { Binding } from '../handle.ts'
 import type { CheckedSchema } from '../schema/define-schema.ts'
 import { allows, writeOperations } from '../schema/rights.ts'
+import { planCircuits } from './circuits.ts'
 import { planIndexes, planNamespace } from './namespaces.ts'
 import { findNewerRegistry } from './plan.ts'
 import { listOf, stepOf, type Step, type Tasks } from './step.ts'
@@ -77,7 +78,7 @@ function cautionFor(steps: readonly Step[]): string {
 async function findNeeds(log: Cipherlog, schema: CheckedSchema, grants: readonly Grant[]): Promise<Step[]> {
   const { registry, batchRecord } = log.view.current
   const now = Math.max(log.clock.now(), batchRecord.logTime)
-  const plan: Tasks = { steps: [], undeclared: [] }
+  const plan: Tasks = { steps: planCircuits(log, schema), undeclared: [] }
   for (const [name, declared] of schema.namespaces) {
     const give = (what: string) =>
       plan.steps.push({ action: 'set-grants', target: name, risk: 'safe', message: `Give this client ${what}.` })

@@ -9,6 +9,7 @@ import { toHex } from '@cipherlog/core'
 import type { DataOptions, DataReport } from '../data/check-data.ts'
 import { checkSchema, grantsOfClient, type CheckedSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
+import { planCircuits } from './circuits.ts'
 import { planIndexes, planNamespace } from './namespaces.ts'
 import { arrange, type Phase } from './phases.ts'
 import { stepOf, type Plan, type Tasks } from './step.ts'
@@ -99,6 +100,7 @@ export async function planTasks(log: Cipherlog, schema: CheckedSchema, { keyring
   }
   // In a signing request, an invitation cannot follow a rotation.
   plan.steps.sort((a, b) => Number(b.action === 'add-client') - Number(a.action === 'add-client'))
+  plan.steps.unshift(...planCircuits(log, schema))
   for (const declared of schema.namespaces.values()) await planNamespace(log, declared, plan)
   for (const name of schema.namespaces.keys()) await planIndexes(log, schema, name, plan)
 

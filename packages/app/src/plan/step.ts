@@ -2,6 +2,7 @@
 import type { CallOptions, Warning } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, RefusedError } from '@cipherlog/core'
+import type { Circuit } from '@cipherlog/format'
 import type { DataReport } from '../data/check-data.ts'
 
 /** One difference between a schema and a cluster. */
@@ -16,7 +17,8 @@ export interface Step {
     | 'set-grants'
     | 'give-older-keys'
     | 'backfill'
-  /** A namespace, a client, or `NAMESPACE:INDEX`. */
+    | 'register-circuit'
+  /** A namespace, a client, a circuit, or `NAMESPACE:INDEX`. */
   readonly target: string
   /**
    * A `destructive` step can lose data or access, or opens more than the schema says, and needs consent. An `impossible` one stops
@@ -47,6 +49,8 @@ export interface Task extends Step {
   readonly warning?: Warning | undefined
   /** The most key events that it adds to a signing request. Default: 1. */
   readonly eventsMax?: number
+  /** The circuit that it registers, which later steps may name. */
+  readonly circuit?: Circuit
   /** The namespace whose indexes it changes. */
   readonly indexed?: string
   /** The namespaces in which its client writes, and cannot open the older records. */

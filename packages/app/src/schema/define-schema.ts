@@ -17,6 +17,7 @@ import {
 import { durationMs, encode, refuseUnknownOptions } from '@cipherlog/core'
 import { grant, namespaceName, readPolicies, type Grant } from '@cipherlog/format'
 import { indexesMax } from '@cipherlog/format/indexes'
+import { checkCircuit, type CheckedCircuit } from './circuits.ts'
 import { allows, grantsOf } from './rights.ts'
 import { withStoredName } from './statistics.ts'
 import type {
@@ -44,6 +45,7 @@ export interface CheckedSchema {
   /** By the name on the log, which for statistics includes the hash of their declaration. */
   readonly namespaces: ReadonlyMap<string, CheckedNamespace>
   readonly clients: ReadonlyMap<string, readonly Grant[]>
+  readonly circuits: ReadonlyMap<string, CheckedCircuit>
 }
 
 const ofAll = { machine: ['string'], readPolicy: ['string'] } as const
@@ -95,6 +97,7 @@ interface Typed<T> extends Omit<NamespaceOptions, keyof ValueFunctions<T>>, Valu
 export function defineSchema<const N extends Namespaces, Client extends string = never, Values = unknown>(schema: {
   readonly namespaces: N & { readonly [Name in keyof Values]: Typed<Values[Name]> }
   readonly clients?: Readonly<Record<Client, ClientSchema<NoInfer<keyof N & string>>>> | undefined
+  readonly circuits?: Schema['circuits']
 }): Schema<N, Client> {
   checkSchema(schema)
   return schema
@@ -102,11 +105,11 @@ export function defineSchema<const N extends Namespaces, Client extends string =
 
 /** Throws as {@link defineSchema}. */
 export function checkSchema(schema: Schema): CheckedSchema {
-  checkOptions('defineSchema', schema, { namespaces: ['object'], clients: ['object'] })
+  checkOptions('defineSchema', schema, { namespaces: ['object'], clients: ['object'], circuits: ['object'] })
   const declared = checkEach('namespaces', schema.namespaces, checkNamespace)
   const clients = checkEach('clients', schema.clients ?? {}, (name, client) => checkClient(name, client, declared))
   const namespaces = new Map(Array.from(declared.values(), (each) => [each.wanted.name, each]))
-  return { namespaces, clients }
+  return { namespaces, clients, circuits: checkEach('circuits', schema.circuits ?? {}, checkCircuit) }
 }
 
 /** @throws RangeError unless the schema declares the client. */

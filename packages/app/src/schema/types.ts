@@ -1,6 +1,6 @@
 /** The types of a schema (docs/reference/schema.md). */
 import type { SqlColumn, StatisticsDeclaration } from '@cipherlog/client'
-import type { Grant, NewIndex } from '@cipherlog/client/operator'
+import type { Grant, NewIndex, RegisterCircuitOptions } from '@cipherlog/client/operator'
 
 /** A validator of any library that follows [Standard Schema](https://standardschema.dev), such as zod or Valibot. */
 export interface StandardSchema<Input = unknown> {
@@ -95,10 +95,20 @@ export interface ClientSchema<Name extends string = string> {
   readonly grants?: readonly Grant[] | undefined
 }
 
+/** An application's own rule, which `kv` namespaces name in `circuit`. */
+export interface CircuitSchema {
+  /** The file that `cipherlog circuits build` has written. */
+  readonly file: Uint8Array
+  /** As for `Operator.registerCircuit`. A production cluster needs it, unless it has the circuit already. */
+  readonly ceremony?: Omit<NonNullable<RegisterCircuitOptions['ceremony']>, 'onProgress'> | undefined
+}
+
 export type Namespaces = Readonly<Record<string, NamespaceSchema>>
 
 /** The namespaces of an application, and its clients by their labels. */
 export interface Schema<N extends Namespaces = Namespaces, Client extends string = string> {
   readonly namespaces: N
   readonly clients?: Readonly<Record<Client, ClientSchema>> | undefined
+  /** By the name with which each was built. */
+  readonly circuits?: Readonly<Record<string, CircuitSchema>> | undefined
 }

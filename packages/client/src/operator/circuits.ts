@@ -17,7 +17,7 @@ import type { EventSender } from './event-sender.ts'
 import type { AppliedEvent } from './operator.ts'
 
 export interface RegisterCircuitOptions {
-  /** If false, the nodes do not get the file. Use it in a draft, whose event is not on the log yet. Default: true. */
+  /** If false, the nodes do not get the file. Default: true, unless the event is only drafted. */
   readonly upload?: boolean | undefined
   /** Called before the file is sent to a node. */
   readonly onUpload?: ((address: string) => void) | undefined
@@ -57,7 +57,7 @@ interface CircuitVerifier {
 export async function registerCircuit(
   events: EventSender,
   built: Uint8Array,
-  { upload = true, onUpload, ceremony: given }: RegisterCircuitOptions,
+  { upload, onUpload, ceremony: given }: RegisterCircuitOptions,
 ): Promise<RegisteredCircuit> {
   const { view, replicas } = events.log
   const file = given === undefined ? built : await withKeysOf(given, decodeCircuitFile(built))
@@ -78,7 +78,7 @@ export async function registerCircuit(
     const circuits = [{ id, r1cs: sha256(r1cs), verificationKey, ceremony, rule }]
     event = await events.submit({ type: 'setRules', rulesVersion: events.registry.rulesVersion, circuits }, {})
   }
-  if (!upload) return { id, event, problems: [] }
+  if (!(upload ?? (!events.isDraft || event === undefined))) return { id, event, problems: [] }
   const { giveToAll } = await importCeremonyTransfer()
   const problems = await giveToAll(replicas.nodeRoutes, file, onUpload)
   // Anybody can then verify the ceremony.

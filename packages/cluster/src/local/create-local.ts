@@ -9,6 +9,9 @@ import { CipherlogError, systemRandom, toHex } from '@cipherlog/core'
 import { clusterFiles } from '../layout.ts'
 import { onDemandMarker } from './on-demand.ts'
 
+/** The mode is permanent. The default is `production`, because the cluster may grow into one for real data. */
+export type Mode = 'production' | 'development'
+
 /**
  * @param chosen - returns the passphrase that a person has given, if any.
  * @returns whether this call has created the cluster.
@@ -16,6 +19,7 @@ import { onDemandMarker } from './on-demand.ts'
 export async function createUnlessThere(
   directory: string,
   chosen: () => Promise<string | undefined>,
+  mode: Mode = 'production',
 ): Promise<boolean> {
   const scratch = join(dirname(directory), `.${basename(directory)}.cipherlog-draft`)
   const lock = `${scratch}.lock`
@@ -26,18 +30,17 @@ export async function createUnlessThere(
   return withLock(lock, async () => {
     await removeScratch()
     if (isThere()) return false
-    await create(join(scratch, 'cluster'), directory, await chosen()).finally(removeScratch)
+    await create(join(scratch, 'cluster'), directory, await chosen(), mode).finally(removeScratch)
     return true
   })
 }
 
-async function create(draft: string, directory: string, chosen: string | undefined): Promise<void> {
+async function create(draft: string, directory: string, chosen: string | undefined, mode: Mode): Promise<void> {
   const { createCluster, requireEmpty } = await import('../create-cluster.ts')
   await requireEmpty(directory, 'the option local')
   const passphrase = chosen ?? toHex(systemRandom.bytes(32))
   const logN = chosen === undefined ? generatedPassphraseCost : undefined
-  // The mode is permanent, and the cluster may grow into one for real data.
-  const { keyringFile } = await createCluster(draft, { name: 'local', nodes: 1, mode: 'production', passphrase, logN })
+  const { keyringFile } = await createCluster(draft, { name: 'local', nodes: 1, mode, passphrase, logN })
   if (chosen === undefined) await writeFile(generatedPassphraseFile(keyringFile), `${passphrase}\n`, { mode: 0o600 })
   await writeFile(onDemandMarker(draft), 'Programs and commands start the node of this cluster when they need it.\n')
   await moveIntoPlace(draft, directory).catch((cause: NodeJS.ErrnoException) => {

@@ -11,7 +11,7 @@ import { givenPassphrase } from '@cipherlog/client/cluster-folder'
 import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
 import { listNodes } from '../layout.ts'
-import { createUnlessThere } from './create-local.ts'
+import { createUnlessThere, type Mode } from './create-local.ts'
 import { holdNode } from './hold-node.ts'
 import type { Warn } from './join-node.ts'
 import { stopForUsers } from './on-demand.ts'
@@ -40,9 +40,14 @@ export function holdCluster(
   return hold(folder, chosen, warn)
 }
 
-async function hold(folder: string, chosen: () => Promise<string | undefined>, warn: Warn): Promise<HeldCluster> {
+async function hold(
+  folder: string,
+  chosen: () => Promise<string | undefined>,
+  warn: Warn,
+  mode?: Mode,
+): Promise<HeldCluster> {
   const directory = (await unlessMissing(realpath(folder))) ?? resolve(folder)
-  const isNew = await createUnlessThere(directory, chosen)
+  const isNew = await createUnlessThere(directory, chosen, mode)
   // An administrator's folder for production has the same default name, and a program under development must not change that cluster.
   if ((await listNodes(directory)).length === 0) {
     const message = `${directory} belongs to a cluster that runs elsewhere. Connect to it with CIPHERLOG_SECRET, or name another folder in the option local.`
@@ -64,10 +69,10 @@ function removeTemporary(folder: string): void {
 const removeAllTemporary = (): void => temporaryFolders.forEach(removeTemporary)
 
 /** A new cluster, which is deleted when it is released or this process exits. */
-export async function holdTemporaryCluster(warn: Warn): Promise<HeldCluster> {
+export async function holdTemporaryCluster(warn: Warn, mode?: Mode): Promise<HeldCluster> {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-temporary-'))
   if (temporaryFolders.add(folder).size === 1) process.on('exit', removeAllTemporary)
-  const held = await hold(join(folder, 'cluster'), () => Promise.resolve(undefined), warn)
+  const held = await hold(join(folder, 'cluster'), () => Promise.resolve(undefined), warn, mode)
   const { directory } = held
   return {
     directory,

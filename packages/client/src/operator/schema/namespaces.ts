@@ -13,7 +13,7 @@ import {
   type NamespaceDefinition,
   type Suite,
 } from '@cipherlog/format'
-import { checkDefinition } from '@cipherlog/registry'
+import { checkDefinition, type Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
 import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
 import { defaultCircuit } from '../../verify/namespaces.ts'
@@ -132,7 +132,7 @@ export async function takeBackKey(
 export async function checkNewNamespace(
   { view }: Cipherlog,
   wanted: WantedNamespace,
-  registry = view.current.registry,
+  registry: Pick<Registry, 'rulesVersion' | 'circuits'> = view.current.registry,
 ): Promise<Suite> {
   requireFreeName(registry, wanted)
   const usual = wanted.application === undefined ? suiteOfMachine.get(wanted.machine) : suites.hpkeXwing
