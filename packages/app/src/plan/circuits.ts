@@ -62,8 +62,8 @@ function requireSameRule({ rule, ceremony }: Circuit, wanted: Circuit): void {
 }
 
 function registering({ file, ceremony }: CheckedCircuit): NonNullable<Task['run']> {
-  return async (operator, options, warn) => {
-    const { id, problems } = await operator.registerCircuit(file, { ...options, ceremony })
+  return async (operator, { signal }, warn) => {
+    const { id, problems } = await operator.registerCircuit(file, { signal, ceremony })
     if (problems.length === 0) return
     const message = `${problems.join(' ')} Nodes fetch the circuit ${id} from each other. If none has it, run \`cipherlog circuits register\` with its file.`
     warn({ code: 'circuit-not-uploaded', severity: 'warning', message })
