@@ -28,7 +28,7 @@ export async function connectToNewCluster(
       const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
       await operator.createNamespace({ name, machine, suite, keyset })
     }
-    const operations = ['put', 'delete', 'append', 'add', 'adjust', 'envelope', 'read', 'erase', 'transact']
+    const operations = ['put', 'delete', 'append', 'add', 'adjust', 'rekey', 'envelope', 'read', 'erase', 'transact']
     await operator.addClient({ grants: [{ namespaces: '*', operations }], keyring })
   } finally {
     await setup.close()
