@@ -11,6 +11,7 @@ import {
   opaque,
   signedEvent,
 } from '../example-cluster.fixture.ts'
+import { checkVector } from './check-namespace.ts'
 
 const bfv = (keyset: string, suite: 3 | 4 | 5) =>
   createKeyset(keyset, suite, { publicKey: opaque(keyset, { 3: 32_881, 4: 196_721, 5: 655_473 }[suite]) }, ['ada'])
@@ -124,6 +125,11 @@ describe('createNamespace', () => {
     expect(rules3.registry.namespace('new')?.retention).toEqual({ keepMs: 0 })
     rules3.apply(later)
     expect(rules3.registry.namespace('new')?.retention).toEqual({ keepMs: 5000 })
+  })
+
+  test('the refusal of too large a vector states the limit', () => {
+    const check = () => checkVector(suites.bfv4096, { length: 1, maxAbs: 1_000_000, maxCount: 5 })
+    expect(check).toThrow('maxAbs × maxCount may be at most 4194168 in this suite, and is 1000000 × 5')
   })
 
   test('the bound on vectors is exact: t ≥ 2^10 × maxCount × maxAbs', () => {

@@ -185,11 +185,12 @@ export function checkVector(suite: number, vector: NamespaceDefinition['vector']
   if (length > parameters.slots) {
     refuse('ERR_REGISTRY_NAMESPACE', `A vector of ${length} is longer than the ${parameters.slots} slots; shorten it.`)
   }
+  const productMax = Math.floor(parameters.t / vectorMargin)
   // Both are below 2^31, so the product may exceed 2^53: divide instead, exactly.
-  if (maxCount > Math.floor(Math.floor(parameters.t / vectorMargin) / maxAbs)) {
+  if (maxCount > Math.floor(productMax / maxAbs)) {
     refuse(
       'ERR_REGISTRY_NAMESPACE',
-      `maxCount × maxAbs × ${vectorMargin} is above t = ${parameters.t}; lower one of them or choose a larger suite.`,
+      `maxAbs × maxCount may be at most ${productMax} in this suite, and is ${maxAbs} × ${maxCount}; lower one of them.`,
     )
   }
 }
