@@ -86,8 +86,8 @@ export class Vector {
 
   /**
    * Adds measurements together with their squares, so that {@link Vector.statistics} can compute mean and variance. The
-   * namespace needs two slots for each measurement, and a `maxAbs` that is at least its square. Throws as
-   * {@link Vector.add}.
+   * namespace needs two slots for each measurement, and a `maxAbs` that is at least its square. A missing
+   * measurement counts as 0, so a short sample warns with `short-sample`. Throws as {@link Vector.add}.
    */
   async addSample(
     measurements: readonly number[],
@@ -95,10 +95,16 @@ export class Vector {
   ): Promise<Done> {
     checkArgument('the measurements of addSample()', measurements, 'Array')
     checkOptions('addSample', options, addOptionKinds)
-    return this.add(
-      measurements.flatMap((value) => [value, value * value]),
-      options,
-    )
+    // `flatMap` skips holes, which would move the later measurements. `add` refuses the undefined of the copy.
+    const values = Array.from(measurements).flatMap((value) => [value, value * value])
+    const done = await this.add(values, options)
+    const { view, writer } = this.#context
+    const expected = Math.floor(view.current.registry.namespace(this.namespace)!.vector!.length / 2)
+    if (values.length < 2 * expected) {
+      const message = `A sample of ${this.namespace} has fewer than its ${expected} measurements. The missing ones count as 0, which falsifies their means and variances. Give all of them, or keep an optional measurement in a namespace of its own.`
+      writer.safeguards.warn({ code: 'short-sample', message })
+    }
+    return done
   }
 
   /**
