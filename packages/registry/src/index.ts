@@ -175,7 +175,15 @@ export {
   type KeyVersionClaim,
 } from './model/claims.ts'
 export type { ClientEntry } from './registry-state.ts'
-export { endOfUse, isDueByUse, type VersionUse } from './model/key-life.ts'
+export {
+  accumulatesSlices,
+  endOfUse,
+  isDueByUse,
+  isNearlyFull,
+  isRotationWithheld,
+  slicesPerCellMax,
+  type VersionUse,
+} from './model/key-life.ts'
 export type { NameKeyVersions } from './events/name-keys.ts'
 export {
   activeVersion as activeVersionOf,

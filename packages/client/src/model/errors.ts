@@ -60,7 +60,8 @@ const advice: Readonly<Record<string, string>> = {
   seen: 'The log does not know the checkpoint that this client has verified; compare checkpoints before you continue.',
   proof: 'Its proof is invalid.',
   notVerified: 'An earlier proof of the same bundle is invalid.',
-  rotationDue: 'The key version has reached its limit of contributions; rotate it.',
+  rotationDue:
+    'The cell has reached its limit of contributions under this key version; add to another cell, or have a reader run `cipherlog keys rotate-due`.',
   suspended: 'The cell is suspended after a failed opening; ask its readers.',
   limit: 'A limit or quota is used up; wait, or ask an operator for more.',
   atomic: 'Another command of its atomic bundle failed.',

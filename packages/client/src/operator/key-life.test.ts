@@ -111,7 +111,12 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
   await operator.createNamespace({ name: 'revenue', machine: 'counter', suite, keyset, circuit: 'sealed-amount-32' })
   const log = await connect({ prover })
   await log.counter('revenue').add(17n, { cell: 'today' })
-  const destroy = () => operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
+  const warnings: string[] = []
+  const warned = new Operator(log, {
+    signers: [testLog.genesis.operator],
+    onWarning: ({ code }) => warnings.push(code),
+  })
+  const destroy = () => warned.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
   await expect(destroy(), 'in use').rejects.toMatchObject({ code: 'ERR_KEY_NEEDED' })
 
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
@@ -129,6 +134,7 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
   expect(await destroy()).toMatchObject({ number: testLog.ledger.registry.head.number })
   expect([1, 2].map((epoch) => keyring.keyVersion(cluster, keyset, epoch)?.length)).toEqual([undefined, 32])
   expect(await destroy(), 'another reader runs it later').toBeUndefined()
+  expect(warnings).toEqual(['amounts-unreadable'])
   expect(await (await connect({ prover })).counter('revenue').read({ cell: 'today' })).toMatchObject({ value: 17n })
 })
 

@@ -5,11 +5,12 @@
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import type { KeysetEntry } from '@cipherlog/registry'
+import { isRotationWithheld, type KeysetEntry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../verify/key-ages.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { isSecretOf } from '../keys/version-secret.ts'
+import { rotationWithheld, summedUnder } from '../sums/slice-warnings.ts'
 import { envelopesNeeding } from '../values/rewrap.ts'
 import type { EventSender } from './event-sender.ts'
 import { isInEffect, submitOnce } from './final-events.ts'
@@ -27,15 +28,18 @@ export interface ReplacedKey {
 /** {@link Operator.rotateDueKeys} describes it. */
 export async function rotateDueKeys(
   operator: Operator,
-  log: Cipherlog,
+  events: EventSender,
   { readers, graceMs }: { readonly readers: readonly Keyring[]; readonly graceMs: number },
 ): Promise<{ readonly rotated: ReplacedKey[]; readonly left: KeyAge[] }> {
+  const { log } = events
   const due = (await keyAges(log)).filter(({ isDue }) => isDue)
   const rotated: ReplacedKey[] = []
   const left: KeyAge[] = []
   for (const age of due) {
     const { keyset } = age
-    if (!canReplace(log.view.current.registry.keyset(keyset)!, readers, log.cluster)) left.push(age)
+    if (isRotationWithheld(age)) events.warn(rotationWithheld(log.view, keyset, age.slicesLeft!))
+    if (isRotationWithheld(age) || !canReplace(log.view.current.registry.keyset(keyset)!, readers, log.cluster))
+      left.push(age)
     else rotated.push({ keyset, ...(await operator.rotateKey({ keyset, readers, graceMs })) })
   }
   return { rotated, left }
@@ -51,6 +55,12 @@ export async function destroyKeyVersion(
   const wasDestroyed = isInEffect(operation, (await log.view.refresh()).registry)
   if (!wasDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers)
   const event = await submitOnce(events, operation)
+  const { registry } = log.view.current
+  const counters = registry.keyset(keyset)!.suite === suites.elgamalBjj ? summedUnder(registry, keyset) : []
+  if (counters.length > 0 && !wasDestroyed) {
+    const message = `The sums of ${counters.join(', ')} stay readable. Single amounts that were added under version ${keyEpoch} do not, nor do earlier sums that need them.`
+    events.warn({ code: 'amounts-unreadable', severity: 'warning', message })
+  }
   // The request of a draft may never be sent, so the secret stays until the call is repeated.
   if (events.isDraft && !wasDestroyed) {
     const message =

@@ -17,6 +17,7 @@ import {
 import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
+import { warningOfRotation } from '../sums/slice-warnings.ts'
 import type { EventSender } from './event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
@@ -92,6 +93,7 @@ export async function rotateKey(
   }
   const overtaken = new CipherlogError('ERR_BUSY', 'Other operators keep changing this key or its readers; try again.')
   return asOnlyRotation(events.log, readers, async () => {
+    events.warn(...(await warningOfRotation(events.log, keyset)))
     for (let attempt = 1; ; attempt++) {
       await operator.submit(addNext, { inGroups: false })
       try {

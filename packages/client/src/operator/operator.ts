@@ -417,15 +417,16 @@ export class Operator {
   }
 
   /**
-   * Rotates every key that is due under the rules of its keyset. It is safe to call at any frequency.
+   * Rotates every key that is due by the rules of its keyset, or by a nearly full slice. It is safe to call at any frequency.
    * @param options.readers - keyrings of readers, as for {@link rotateKey}.
-   * @returns the rotated keys, and in `left` those that are due but have none of these readers.
+   * @returns the rotated keys, and in `left` those that are due but have none of these readers, or have a cell with at
+   *   most one slice left. The call warns of the latter.
    */
   rotateDueKeys(
     options: CallOptions & { readonly readers: readonly Keyring[]; readonly graceMs: number },
   ): Promise<{ readonly rotated: readonly ReplacedKey[]; readonly left: readonly KeyAge[] } & Warned> {
-    return this.#calls.warned(['rotateDueKeys', [options, fieldsOf.rotateDueKeys]], options, (operator) =>
-      rotateDueKeys(operator, this.#log, options),
+    return this.#calls.warned(['rotateDueKeys', [options, fieldsOf.rotateDueKeys]], options, (operator, events) =>
+      rotateDueKeys(operator, events, options),
     )
   }
 

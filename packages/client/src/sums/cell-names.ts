@@ -20,6 +20,7 @@ import type { SealContext } from '../write/seal-context.ts'
 import type { SealedCommand } from '../write/session.ts'
 import type { Write, WriteCallOptions } from '../write/write.ts'
 import type { CellsContext } from './counter.ts'
+import { WriterSlices } from './slice-warnings.ts'
 
 /** The number of cells that are remembered as named, so that their names are not sent again. */
 const givenMax = 65_536
@@ -46,6 +47,7 @@ type Agreement = CellNameAgreement | undefined
 
 export class CellNames {
   readonly #options: CellNamesOptions
+  readonly #slices: WriterSlices
   readonly #given = new RecentKeys(givenMax)
   /**
    * Agreements with readers by their public key, and with writers by key version and ephemeral key. The oldest is
@@ -55,6 +57,7 @@ export class CellNames {
 
   constructor(options: CellNamesOptions) {
     this.#options = options
+    this.#slices = new WriterSlices(options)
   }
 
   /** Writes a contribution to the cell of a name, and adds the sealed name if readers may not know it yet. */
@@ -76,7 +79,10 @@ export class CellNames {
       named = cellName && key
       return { place, content, args: cellName && { cellName }, now, seal: (context, args) => seal(key, context, args) }
     }
-    const done = await writer.write({ place: target, now, needsRead: true }, options)
+    const done = await writer.write({ place: target, now, needsRead: true }, options).catch((error: unknown) => {
+      throw this.#slices.explained(namespace, error)
+    })
+    this.#slices.noteAdded(namespace)
     // An earlier command of another process may have had no name.
     if (named !== undefined && !done.duplicate) this.#given.record(namespace, named, done)
     return done

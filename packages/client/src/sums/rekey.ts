@@ -10,7 +10,7 @@ import { sealHeaderBytes } from '@cipherlog/crypto/evaluate/bfv'
 import { rekeyElgamal } from '@cipherlog/crypto/seal'
 import { suiteNames, suites, type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
 import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rekey'
-import { rekeySince } from '@cipherlog/registry'
+import { isNearlyFull, rekeySince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
@@ -36,12 +36,15 @@ export interface RekeyProgress {
 export interface RekeyOptions extends CallOptions {
   /** For vectors: the result of another reader's {@link Cipherlog.makeKeySwitches}. */
   readonly keySwitches?: Uint8Array | undefined
+  /** For vectors: also moves the slices that make the active one nearly full. Rotate the key before such a cell is added to again. */
+  readonly full?: boolean | undefined
   readonly onProgress?: (progress: RekeyProgress) => void
 }
 
 export const rekeyOptionKinds: OptionKinds<RekeyOptions> = {
   ...callOptionKinds,
   keySwitches: ['Uint8Array'],
+  full: ['boolean'],
   onProgress: ['function'],
 }
 
@@ -53,8 +56,8 @@ export interface Rekeyed {
   readonly moved: number
   /**
    * Slices that are still under older versions. If they received contributions meanwhile, another run moves them. A
-   * vector also stays if moving it would exceed the namespace's limit on contributions, or if a writer has corrupted
-   * it.
+   * vector also stays if moving it would make the active slice nearly full (with `full`: exceed `maxCount`), or if a writer
+   * has corrupted it.
    */
   readonly left: readonly LeftSlice[]
 }
@@ -64,6 +67,8 @@ export interface LeftSlice {
   /** Name of the sum; its stored key in hex if no name can be read. */
   readonly cell: string
   readonly keyEpoch: number
+  /** True if it stays so that the cell has room for contributions. The option `full` moves it, if it fits. */
+  readonly isFull?: true
 }
 
 /** The maximum number of attempts for slices that keep receiving contributions. */
@@ -83,6 +88,8 @@ interface OldSlice {
   readonly cell: FoundCell
   readonly log: LogView
   readonly slice: StoredSlice
+  /** The contributions that its cell has under the active key. */
+  readonly activeCount: number
 }
 
 /** {@link Cipherlog.rekey} describes it. */
@@ -107,13 +114,18 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
         ? sealAmounts(context, batch, sealContext)
         : sealVectors(context, batch, keySwitch, sealContext)
     }
+    const fullAmong = (slices: readonly OldSlice[]) =>
+      fillingSlices(options.full === true ? [] : slices.filter(canMove))
     let old = await oldSlices(context, await cellsOf(context, keyset), keyEpoch)
     const total = old.length
     let moved = 0
     for (let round = 0; round < roundsMax && old.length > 0; round++) {
+      const full = fullAmong(old)
+      const moving = old.filter((each) => canMove(each) && !full.has(each))
+      if (moving.length === 0) break
       const last = new Map<LogView, Done>()
       let sent = 0
-      for (const batch of batchesOf(old.filter(canMove))) {
+      for (const batch of batchesOf(moving)) {
         deadline?.signal.throwIfAborted()
         const done = await move(context, batch, seal, deadline)
         if (done !== undefined) last.set(batch[0]!.log, done)
@@ -127,8 +139,25 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
       moved += old.filter((each) => !there.has(nameOf(each))).length
       old = left
     }
-    return { keyEpoch, moved, left: old.map(described) }
+    const full = fullAmong(old)
+    return {
+      keyEpoch,
+      moved,
+      left: old.map((each) => ({ ...described(each), ...(full.has(each) && { isFull: true }) })),
+    }
   })
+}
+
+/** The slices whose move would make the active one nearly full, and so undo the rotation that gave their cell room. */
+function fillingSlices(slices: readonly OldSlice[]): Set<OldSlice> {
+  const counts = new Map<FoundCell, number>()
+  const filling = new Set<OldSlice>()
+  for (const each of slices) {
+    const count = (counts.get(each.cell) ?? each.activeCount) + each.slice.count
+    if (isNearlyFull(each.cell.namespace, count)) filling.add(each)
+    else counts.set(each.cell, count)
+  }
+  return filling
 }
 
 /** The newest registry. Throws unless it allows moving the sums of the keyset. */
@@ -200,7 +229,8 @@ async function oldSlices(context: CellsContext, cells: readonly FoundCell[], key
     )
     for (const [i, state] of states.entries()) {
       const slices = state?.cell.slices.filter((slice) => slice.keyEpoch < keyEpoch) ?? []
-      found.push(...slices.map((slice) => ({ cell: some[i]!, log: state!.log, slice })))
+      const activeCount = state?.cell.slices.find((slice) => slice.keyEpoch === keyEpoch)?.count ?? 0
+      found.push(...slices.map((slice) => ({ cell: some[i]!, log: state!.log, slice, activeCount })))
     }
   }
   return found

@@ -1,9 +1,11 @@
 /**
- * The age and usage of active key versions, and which of them are due for rotation under the rules of their keysets.
+ * The age and usage of active key versions, and which of them are due for rotation under the rules of their keysets,
+ * or because a vector's slice is nearly full.
  */
 import { equalBytes, toHex, type TimedClock } from '@cipherlog/core'
 import type { Suite } from '@cipherlog/format'
 import {
+  accumulatesSlices,
   activeVersionOf,
   covers,
   decodeKeyEvent,
@@ -35,16 +37,20 @@ export interface KeyUse {
   readonly bytes: number
   /** Whether the keyset's rules allow no more commands under this version. */
   readonly hasEnded: boolean
+  /** True if a vector's slice under this version has at least 90% of its `maxCount`. */
+  readonly hasFullSlice?: boolean | undefined
+  /** The fewest slices left to a cell that has one under this version. Absent if there is no such cell. */
+  readonly slicesLeft?: number | undefined
 }
 
-/** The active key version of a keyset that has rotation rules. */
+/** The active key version of a keyset that has rotation rules, or a nearly full slice. */
 export interface KeyAge extends KeyUse {
   /** 16 bytes. */
   readonly keyset: Uint8Array
   readonly suite: Suite
   readonly label: string | undefined
   readonly keyEpoch: number
-  /** Whether the version is due for rotation, because of its age or its usage. */
+  /** Whether the version is due for rotation, because of its age, its usage or a nearly full slice. */
   readonly isDue: boolean
   /** When it becomes due by age, in milliseconds since 1970. */
   readonly dueAt: number | undefined
@@ -60,7 +66,8 @@ export interface KeyLog {
 
 /**
  * Returns a lookup for the usage of active key versions. A quorum of each log's replicas is asked and the lowest number
- * counts, so a single lying replica cannot trigger a rotation.
+ * counts, so a single lying replica cannot trigger a rotation. Of `slicesLeft` the highest counts, so it cannot prevent one
+ * either.
  */
 export async function keyUses({
   view,
@@ -76,11 +83,14 @@ export async function keyUses({
     const sumOf = (field: 'entries' | 'bytes'): number =>
       found.reduce((sum, uses) => sum + Math.min(...uses.map((use) => use?.[field] ?? 0)), 0)
     const hasEnded = found.some((uses) => uses.every((use) => use?.hasEnded === true))
-    return { entries: sumOf('entries'), bytes: sumOf('bytes'), hasEnded }
+    const hasFullSlice = found.some((uses) => uses.every((use) => use?.hasFullSlice === true))
+    const slicesLeft = Math.min(...found.map((uses) => Math.max(...uses.map((use) => use?.slicesLeft ?? Infinity))))
+    const slices = slicesLeft === Infinity ? {} : { hasFullSlice, slicesLeft }
+    return { entries: sumOf('entries'), bytes: sumOf('bytes'), hasEnded, ...slices }
   }
 }
 
-/** Lists the active key versions of all keysets that have rotation rules. Those that are due come first. */
+/** Lists the active key versions of all keysets that have rotation rules or a nearly full slice. Those that are due come first. */
 export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
   const { registry } = await log.view.refresh()
   return agesIn(log, registry)
@@ -88,7 +98,9 @@ export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
 
 /** As {@link keyAges}, in a registry that was proven a moment ago. */
 async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
-  const keysets = registry.keysets().filter(({ rules }) => rules !== undefined && hasLimits(rules))
+  const vectors = registry.namespaces().filter((each) => each.vector !== undefined && accumulatesSlices(each))
+  const ofVectors = new Set(vectors.map(({ keyset }) => toHex(keyset)))
+  const keysets = registry.keysets().filter((each) => hasLimits(each) || ofVectors.has(toHex(each.id)))
   if (keysets.length === 0) return []
   const useOf = await keyUses(log)
   const ages: KeyAge[] = []
@@ -99,15 +111,16 @@ async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
     const use = useOf(id, active.keyEpoch)
     const { dueAt, endsAt } = await timesOf(log, keyset, active)
     const now = log.clock.now()
-    const isDue = isDueByUse(keyset, use) || (dueAt !== undefined && dueAt <= now)
+    const isDue = isDueByUse(keyset, use) || (dueAt !== undefined && dueAt <= now) || use.hasFullSlice === true
+    if (!isDue && !hasLimits(keyset)) continue
     const hasEnded = use.hasEnded || (endsAt !== undefined && endsAt <= now)
     ages.push({ keyset: id, suite, label, keyEpoch: active.keyEpoch, ...use, isDue, dueAt, endsAt, hasEnded })
   }
   return ages.sort((a, b) => Number(b.isDue) - Number(a.isDue) || (a.dueAt ?? Infinity) - (b.dueAt ?? Infinity))
 }
 
-const hasLimits = ({ rotateAfterMs, rotateAfterEntries, rotateAfterBytes }: NonNullable<KeysetEntry['rules']>) =>
-  (rotateAfterMs ?? rotateAfterEntries ?? rotateAfterBytes) !== undefined
+const hasLimits = ({ rules }: KeysetEntry) =>
+  (rules?.rotateAfterMs ?? rules?.rotateAfterEntries ?? rules?.rotateAfterBytes) !== undefined
 
 async function timesOf(
   log: KeyLog,

@@ -284,7 +284,10 @@ describe('Cells', () => {
       expect(add(key, value, epoch)).toBe(true)
     }
     expect([cells.cellCount, cells.uncommitted]).toEqual([3, 6])
+    const uses = () => [1, 2].flatMap((keyEpoch) => Object.values(cells.sliceUse('latency', keyEpoch)))
+    expect(uses(), 'the most contributions and slices, for each version').toEqual([2, 1, 1, 2])
     cells.rollback()
+    expect(uses()).toEqual([1, 1, 0, 0])
     expect([cells.cellCount, cells.uncommitted]).toEqual([1, 0])
     expect([1, 2, 3].map((key) => cells.count('latency', Uint8Array.of(key), 1))).toEqual([1, 0, 0])
 

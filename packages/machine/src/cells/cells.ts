@@ -27,6 +27,7 @@ import {
 import { rekeyChainInput } from '@cipherlog/format/cell'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { CellTree } from './cell-tree.ts'
+import { SliceUses, type SliceUse } from './slice-uses.ts'
 import { stateKeys, statePrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
 
@@ -111,6 +112,7 @@ export class Cells {
   /** Stored keys in order, by namespace: those of the first `sortedCount` cells. */
   readonly #sorted = new Map<string, Uint8Array[]>()
   #sortedCount = 0
+  #sliceUses = new SliceUses()
   /** Functions that undo the contributions since the last commit or rollback, in order. */
   #journal: (() => void)[] = []
 
@@ -158,6 +160,7 @@ export class Cells {
   #add(cell: StoredCell, digest: Uint8Array): void {
     this.#cells.push(cell)
     this.#recorded.push(cell)
+    this.#sliceUses.replace(undefined, cell)
     this.#tree.set(cell.number, digest)
   }
 
@@ -178,6 +181,11 @@ export class Cells {
     const number = this.#numbers.get(Cells.#name(namespace, key))
     if (number === undefined) return 0
     return this.#cells[number]!.slices.find((slice) => slice.keyEpoch === keyEpoch)?.count ?? 0
+  }
+
+  /** Includes the contributions that are not settled. */
+  sliceUse(namespace: string, keyEpoch: number): SliceUse {
+    return this.#sliceUses.of(namespace, keyEpoch)
   }
 
   /**
@@ -279,7 +287,8 @@ export class Cells {
       (a, b) => a.keyEpoch - b.keyEpoch,
     )
     const isNew = number === this.#cells.length
-    this.#cells[number] = { ...cell, slices }
+    const changed = (this.#cells[number] = { ...cell, slices })
+    this.#sliceUses.replace(cell, changed)
     this.#dirty.add(number)
 
     const name = `${number}/${slice.keyEpoch}`
@@ -288,6 +297,7 @@ export class Cells {
     this.#pending.set(name, pending)
 
     this.#journal.push(() => {
+      this.#sliceUses.replace(changed, cell)
       if (isNew) {
         this.#cells.pop()
         this.#numbers.delete(Cells.#name(cell.namespace, cell.key))
@@ -382,6 +392,7 @@ export class Cells {
     this.#cells.length = 0
     this.#recorded.length = 0
     this.#numbers.clear()
+    this.#sliceUses = new SliceUses()
     this.#tree = new CellTree()
   }
 

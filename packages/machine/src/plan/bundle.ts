@@ -31,7 +31,6 @@ import {
   type KeyEnvelope,
   type Verdict,
 } from '@cipherlog/format'
-import { storedSlicesMax } from '@cipherlog/format/cell'
 import {
   erasureEndsBatchSince,
   erasuresSince,
@@ -41,6 +40,7 @@ import {
   keyCommitmentsSince,
   unerasedConditionsSince,
   type Registry,
+  slicesPerCellMax,
 } from '@cipherlog/registry'
 import { argumentsOf, headForMachine, isOnlyCondition } from '../state/command-arguments.ts'
 import { keepCellName } from '../cells/cell-names.ts'
@@ -491,14 +491,6 @@ function recordDecided(
     lockPart(context, opened, bundle.transaction, proposal)
   }
   return leafOfBundle(context, entry, decided, stamp, leaf)
-}
-
-/**
- * The most key epochs under which a cell takes contributions. If readers can change, each reader who leaves costs an
- * epoch. Sums of amounts have small slices, so they then get as many as a stored cell can hold.
- */
-function slicesPerCellMax({ readersChange, genesis }: Registry, suite: number): number {
-  return readersChange && suite === suites.elgamalBjj ? storedSlicesMax : genesis.limits.slicesPerCellMax
 }
 
 /** The envelope that a well-formed command adds or names. */

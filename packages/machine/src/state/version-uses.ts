@@ -7,9 +7,19 @@
  * restart finds them by applying its entries again.
  */
 import { encode, equalBytes, toHex } from '@cipherlog/core'
-import { verdicts, type CommandHead } from '@cipherlog/format'
+import { verdicts, type CommandHead, type NamespaceDefinition } from '@cipherlog/format'
 import { storedVersionUse, type StoredVersionUse } from '@cipherlog/format/state'
-import { endOfUse, keyLifeSince, type KeysetEntry, type Registry, type VersionUse } from '@cipherlog/registry'
+import {
+  accumulatesSlices,
+  endOfUse,
+  isNearlyFull,
+  keyLifeSince,
+  slicesPerCellMax,
+  type KeysetEntry,
+  type Registry,
+  type VersionUse,
+} from '@cipherlog/registry'
+import type { Cells } from '../cells/cells.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, type State, type ReadableState } from './state.ts'
 
@@ -20,6 +30,10 @@ export interface UsedVersion extends VersionUse {
   readonly keyEpoch: number
   /** It takes no more commands, because its usage has reached the limit in the rules of its keyset. */
   readonly hasEnded: boolean
+  /** True if a vector's slice under this version has at least 90% of its `maxCount`. */
+  readonly hasFullSlice?: boolean | undefined
+  /** The fewest slices left to a cell that has one under this version. Absent if there is no such cell. */
+  readonly slicesLeft?: number | undefined
 }
 
 const unused: StoredVersionUse = { entries: 0, bytes: 0 }
@@ -86,13 +100,39 @@ export class VersionUses {
   }
 
   /** The usage of each keyset's active version. */
-  list(): UsedVersion[] {
+  list(cells: Pick<Cells, 'sliceUse'>): UsedVersion[] {
+    const summed = Map.groupBy(this.#registry.namespaces().filter(accumulatesSlices), ({ keyset }) => toHex(keyset))
     return this.#registry.keysets().flatMap((entry) => {
       const keyEpoch = this.#registry.activeEpoch(entry.id)
       if (keyEpoch === undefined) return []
       const use = this.#of(entry.id, keyEpoch)
-      return [{ keyset: entry.id, keyEpoch, entries: use.entries, bytes: use.bytes, hasEnded: isUsedUp(entry, use) }]
+      const slices = this.#slicesOf(cells, summed.get(toHex(entry.id)) ?? [], keyEpoch)
+      return [
+        {
+          keyset: entry.id,
+          keyEpoch,
+          entries: use.entries,
+          bytes: use.bytes,
+          hasEnded: isUsedUp(entry, use),
+          ...slices,
+        },
+      ]
     })
+  }
+
+  #slicesOf(
+    cells: Pick<Cells, 'sliceUse'>,
+    namespaces: readonly NamespaceDefinition[],
+    keyEpoch: number,
+  ): Pick<UsedVersion, 'hasFullSlice' | 'slicesLeft'> {
+    let [hasFullSlice, slicesLeft] = [false, Infinity]
+    for (const namespace of namespaces) {
+      const { countMax, slicesMax } = cells.sliceUse(namespace.name, keyEpoch)
+      if (slicesMax === 0) continue
+      hasFullSlice ||= isNearlyFull(namespace, countMax)
+      slicesLeft = Math.min(slicesLeft, slicesPerCellMax(this.#registry, namespace.suite) - slicesMax)
+    }
+    return slicesLeft === Infinity ? {} : { hasFullSlice, slicesLeft: Math.max(0, slicesLeft) }
   }
 
   /** Writes the numbers of the batch that is being closed. */

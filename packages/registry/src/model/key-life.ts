@@ -4,12 +4,15 @@
  *
  * Invariant: no rule replaces a version by itself, because only a reader can make the next one.
  */
-import { suites } from '@cipherlog/format'
+import { suites, type NamespaceDefinition } from '@cipherlog/format'
+import { storedSlicesMax } from '@cipherlog/format/cell'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
 import { refuse } from './refusal.ts'
 import type { RegistryState, Operation } from '../registry-state.ts'
+import type { Registry } from '../registry.ts'
 import { keyLifeSince, requireRules } from './rules.ts'
+import { declaredNameOf } from './statistics-names.ts'
 
 export function checkSetKeyRules(state: RegistryState, operation: Operation<'setKeyRules'>): void {
   requireKeyLife(state)
@@ -101,3 +104,26 @@ export function endOfUse({ rules }: Pick<KeysetEntry, 'rules'>, before: VersionU
     bytes: Math.max(rotateAfterBytes, before.bytes) + endAfterBytes,
   }
 }
+
+/**
+ * The most key epochs under which a cell takes contributions. If readers can change, each reader who leaves costs an
+ * epoch. Sums of amounts have small slices, so they then get as many as a stored cell can hold.
+ */
+export function slicesPerCellMax({ readersChange, genesis }: Registry, suite: number): number {
+  return readersChange && suite === suites.elgamalBjj ? storedSlicesMax : genesis.limits.slicesPerCellMax
+}
+
+/** Whether the cells of a namespace take a slice for each key version. Statistics begin a new cell instead. */
+export function accumulatesSlices(namespace: NamespaceDefinition): boolean {
+  const { machine, application } = namespace
+  return application === undefined && (machine === 'counter' || machine === 'vector') && !declaredNameOf(namespace)
+}
+
+/** Whether a slice of a vector with `count` contributions makes its key due. The last tenth leaves time for the rotation. */
+export function isNearlyFull(namespace: NamespaceDefinition, count: number): boolean {
+  return accumulatesSlices(namespace) && 10 * count >= 9 * (namespace.vector?.maxCount ?? Infinity)
+}
+
+/** Whether only a person may rotate a key. A cell's last slice is kept for a leaked key or the removal of a reader. */
+export const isRotationWithheld = ({ slicesLeft = Infinity }: { readonly slicesLeft?: number | undefined }): boolean =>
+  slicesLeft <= 1

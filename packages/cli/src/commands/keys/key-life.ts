@@ -29,10 +29,15 @@ the retirement.
 `
 
 const aboutDestroying = `
-A version that is still needed is not destroyed. Neither is a version whose
-secret is on the log, encrypted to each reader, as in every keyset that someone
-has joined, and in every version that was made while a recovery kit existed: the
-readers' own keys can always decrypt it. Such a version stays retired.
+A version that a value or a sum still needs is not destroyed. However, the
+single amounts that were added to a counter under it become unreadable, and so
+do earlier sums that need them.
+
+A version of a vector's key is not destroyed while a later one exists. Neither
+is a version whose secret is on the log, encrypted to each reader, as in every
+keyset that someone has joined, and in every version that was made while a
+recovery kit existed: the readers' own keys can always decrypt it. Such a
+version stays retired.
 
 Backups from before \`keys rewrap\` need the old versions. After a restore from
 such a backup, data under a destroyed version cannot be read.
@@ -92,7 +97,7 @@ export function addKeyLife(keys: CliCommand): void {
 
   keys
     .command('rotate-due')
-    .description('rotate every key that is due under its policy')
+    .description('rotate every key that is due by its policy or by a nearly full vector')
     .option('--grace <duration>', 'how long writes under the old versions are still accepted', '60s')
     .option('--watch', 'keep running, and rotate each key when it is due, until Ctrl-C')
     .handle(async (context, { grace, watch = false }: { grace: string; watch?: boolean }) => {
@@ -126,6 +131,7 @@ export function addKeyLife(keys: CliCommand): void {
 
 async function rotateDue(context: Context, graceMs: number): Promise<{ readonly left: number }> {
   const { describeKeyset } = await import('@cipherlog/client/recovery-kit')
+  const { isRotationWithheld } = await import('@cipherlog/registry')
   const { registry, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
     ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
     registry: view.current.registry,
@@ -134,7 +140,8 @@ async function rotateDue(context: Context, graceMs: number): Promise<{ readonly 
     ({ keyset, keyEpoch }) => `Version ${keyEpoch} of ${describeKeyset(registry, keyset)} is active.`,
   )
   context.output.result(done, lines.length === 0 ? 'No key was replaced.' : lines.join('\n'))
-  for (const { keyset } of done.left) {
+  // The library has warned of the others.
+  for (const { keyset } of done.left.filter((key) => !isRotationWithheld(key))) {
     context.output.warn(
       `The key of ${describeKeyset(registry, keyset)} is due, but this keyring is not one of its readers. Run this command with a reader's keyring.`,
     )
@@ -146,11 +153,13 @@ async function rotateDue(context: Context, graceMs: number): Promise<{ readonly 
 function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): Promise<void> {
   return withReadOnlyLog(context, async (log) => {
     const { keyAges } = await import('@cipherlog/client/operator')
-    /** Versions that were rotated, or that this keyring cannot rotate. */
+    /** Versions that were rotated, or that this keyring cannot rotate. A rekey that frees slices allows another attempt. */
     const done = new Set<string>()
     const check = async (): Promise<void> => {
       const due = (await keyAges(log)).filter(({ isDue }) => isDue)
-      const found = due.map(({ keyset, keyEpoch }) => `${toHex(keyset)} ${keyEpoch}`).filter((key) => !done.has(key))
+      const found = due
+        .map(({ keyset, keyEpoch, slicesLeft }) => `${toHex(keyset)} ${keyEpoch} ${slicesLeft}`)
+        .filter((key) => !done.has(key))
       if (found.length === 0) return
       await rotateDue(context, graceMs)
       for (const key of found) done.add(key)
@@ -186,7 +195,10 @@ function addDestroy(keys: CliCommand): void {
     .handle(async (context, text: string, keyEpoch: number, { yes = false }: { yes?: boolean }) => {
       if (
         !yes &&
-        !(await confirm(context, `Destroy version ${keyEpoch}? This cannot be undone, and older backups may need it.`))
+        !(await confirm(
+          context,
+          `Destroy version ${keyEpoch}? This cannot be undone. Older backups and the single amounts of a counter may need it.`,
+        ))
       ) {
         throw new UsageError('Nothing was destroyed. To do it without a question, add --yes.')
       }

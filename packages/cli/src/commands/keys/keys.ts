@@ -156,6 +156,7 @@ function stateOf(state: KeyState, graceUntil: number, logTime: number) {
 interface RekeyOptions {
   readonly out?: string
   readonly with?: string
+  readonly full?: boolean
 }
 
 function addRekey(keys: CliCommand): void {
@@ -165,6 +166,7 @@ function addRekey(keys: CliCommand): void {
     .argument('<keyset>', keysetHelp)
     .option('--out <file>', 'vectors: write key-switching keys for another reader, and move nothing')
     .option('--with <file>', 'vectors: use the key-switching keys that another reader wrote')
+    .option('--full', 'vectors: also move slices that leave a cell nearly full; rotate afterwards')
     .addHelpText('after', '\nWithout a cluster directory, it runs as the client of $CIPHERLOG_SECRET.\n')
     .handle(async (context, name: string, options: RekeyOptions) => {
       const { out, with: file } = options
@@ -187,7 +189,7 @@ function addRekey(keys: CliCommand): void {
           if (file !== undefined && log.view.current.registry.keyset(id)!.suite === suites.elgamalBjj) {
             context.output.warn('--with has no effect, because one reader moves the sums of counters alone.')
           }
-          return log.rekey(id, { keySwitches, onProgress })
+          return log.rekey(id, { keySwitches, full: options.full, onProgress })
         },
         withLogOrSecret,
       )
@@ -195,10 +197,15 @@ function addRekey(keys: CliCommand): void {
       const what = moved === 1 ? '1 sum' : `${moved} sums`
       context.output.result({ keyset, ...result }, `Moved ${what} to version ${keyEpoch}.`)
       if (left.length === 0) return context.output.note('No sum is under an older version.')
-      const rows = left.map((slice) => [slice.namespace, slice.cell, String(slice.keyEpoch)])
-      context.output.note(
-        `These stay under older versions, because somebody added to them or they are at their limits. Run it again when the grace period is over:\n${table(['namespace', 'sum', 'version'], rows)}`,
-      )
+      for (const [isFull, slices] of Map.groupBy(left, (slice) => slice.isFull)) {
+        const rows = slices.map((slice) => [slice.namespace, slice.cell, String(slice.keyEpoch)])
+        const why = isFull
+          ? 'their cells would have little or no room for contributions. --full moves those that fit'
+          : 'somebody added to them or they are at their limits. Run it again when the grace period is over'
+        context.output.note(
+          `These stay under older versions, because ${why}:\n${table(['namespace', 'sum', 'version'], rows)}`,
+        )
+      }
       throw new CommandEnded(exitCodes.unavailable)
     })
 }

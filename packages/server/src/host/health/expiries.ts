@@ -6,6 +6,7 @@ import {
   dueAt,
   endsAt,
   isDueByUse,
+  isRotationWithheld,
   type KeysetEntry,
   type KeyVersionEntry,
   type Registry,
@@ -146,7 +147,7 @@ function earliest(times: readonly (number | undefined)[]): number | undefined {
 }
 
 /**
- * Returns one problem for each key that the rules of its keyset want rotated.
+ * Returns one problem for each key that is due, by the rules of its keyset or by a nearly full slice.
  * @param uses - the use that the logs of this node have counted. In a cluster with many logs, each group counts its own
  *   part.
  * @param now - the host's time in milliseconds, because the log's time does not advance while nobody writes.
@@ -161,7 +162,8 @@ export function keyProblems(
     const active = activeVersionOf(keyset)
     if (active === undefined) return []
     const id = toHex(keyset.id)
-    const found = byUse(keyset, active, usesOf.get(id) ?? []) ?? byAge(keyset, active, now)
+    const own = (usesOf.get(id) ?? []).filter((use) => use.keyEpoch === active.keyEpoch)
+    const found = byUse(keyset, own) ?? byAge(keyset, active, now) ?? bySlice(own)
     if (found === undefined) return []
     const sealed = registry.namespaces().filter((namespace) => toHex(namespace.keyset) === id)
     const label = keyset.label ?? sealed[0]?.name
@@ -172,7 +174,9 @@ export function keyProblems(
         severity: found.hasEnded ? 'critical' : 'warning',
         subject: `keyset ${id}`,
         says: `the key of keyset ${name} is due to be replaced${found.because}`,
-        action: 'run cipherlog keys rotate-due',
+        action: own.some(isRotationWithheld)
+          ? 'a cell has at most one slice left, so add to new cells or run cipherlog keys rekey, and then run cipherlog keys rotate'
+          : 'run cipherlog keys rotate-due',
       },
     ]
   })
@@ -192,8 +196,15 @@ function byAge(keyset: KeysetEntry, active: KeyVersionEntry, now: number): Due |
   return { hasEnded, because: ` since ${day(due)}${end === undefined ? '' : `, and ${writes} ${day(end)}`}` }
 }
 
-function byUse(keyset: KeysetEntry, { keyEpoch }: KeyVersionEntry, uses: readonly UsedVersion[]): Due | undefined {
-  const own = uses.filter((use) => use.keyEpoch === keyEpoch)
+function bySlice(own: readonly UsedVersion[]): Due | undefined {
+  if (!own.some((use) => use.hasFullSlice)) return undefined
+  return {
+    hasEnded: false,
+    because: ": a vector's cell has at least 90% of the contributions that one key version allows",
+  }
+}
+
+function byUse(keyset: KeysetEntry, own: readonly UsedVersion[]): Due | undefined {
   const [entries, bytes] = [sum(own.map((use) => use.entries)), sum(own.map((use) => use.bytes))]
   if (!isDueByUse(keyset, { entries, bytes })) return undefined
   const hasEnded = own.some((use) => use.hasEnded)

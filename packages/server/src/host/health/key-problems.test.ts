@@ -51,6 +51,15 @@ test('a key is due by the total use in all groups, and critical once one group r
   ])
 })
 
+test('a nearly full slice makes a key without rules due, and the advice depends on the slices that are left', () => {
+  const use = { keyset: new Uint8Array(16).fill(1), keyEpoch: 1, entries: 9, bytes: 9, hasEnded: false }
+  const actions = (hasFullSlice: boolean, slicesLeft: number) =>
+    keyProblems(registryWith(undefined), [{ ...use, hasFullSlice, slicesLeft }], begun).map(({ action }) => action)
+  expect(actions(false, 2)).toEqual([])
+  expect(actions(true, 2)).toEqual(['run cipherlog keys rotate-due'])
+  expect(actions(true, 1)).toEqual([expect.stringContaining('add to new cells')])
+})
+
 test('checking many keysets reads each use once, because a node checks every second', () => {
   const version = { keyEpoch: 1, activatedBy: 2, activatedAt: begun }
   const ids = Array.from({ length: 200 }, (_, i) => new Uint8Array(16).fill(i))
