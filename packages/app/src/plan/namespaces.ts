@@ -53,9 +53,8 @@ async function planCreation(
       message: `Create the poll ${wanted.name} with \`cipherlog polls create\`, once its trustees have made a key.`,
     }
   }
-  const { rulesVersion, circuits } = log.view.current.registry
   const planned = steps.flatMap(({ circuit }) => circuit ?? [])
-  await (await importAccess()).checkNewNamespace(log, wanted, { rulesVersion, circuits: [...circuits, ...planned] })
+  await (await importAccess()).checkNewNamespace(log, wanted, log.view.current.registry, planned)
   return {
     ...step,
     risk: 'safe',

@@ -9,11 +9,12 @@ import {
   readPolicies,
   suiteNames,
   suites,
+  type Circuit,
   type KeysetMember,
   type NamespaceDefinition,
   type Suite,
 } from '@cipherlog/format'
-import { checkDefinition, type Registry } from '@cipherlog/registry'
+import { checkDefinition } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
 import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
 import { defaultCircuit } from '../../verify/namespaces.ts'
@@ -128,11 +129,16 @@ export async function takeBackKey(
   await operator.rotateKey({ keyset, readers: [log.keyring], members, graceMs: 0, recoverable: true })
 }
 
-/** Throws if the log would refuse a namespace with a keyset of its own. @returns the suite of that keyset. */
+/**
+ * Throws if the log would refuse a namespace with a keyset of its own.
+ * @param planned - circuits that will be registered before it.
+ * @returns the suite of that keyset.
+ */
 export async function checkNewNamespace(
   { view }: Cipherlog,
   wanted: WantedNamespace,
-  registry: Pick<Registry, 'rulesVersion' | 'circuits'> = view.current.registry,
+  registry = view.current.registry,
+  planned: readonly Circuit[] = [],
 ): Promise<Suite> {
   requireFreeName(registry, wanted)
   const usual = wanted.application === undefined ? suiteOfMachine.get(wanted.machine) : suites.hpkeXwing
@@ -148,7 +154,7 @@ export async function checkNewNamespace(
   const definition = { ...withoutSpeltOutDefaults(wanted), suite, readPolicy, circuit, keyset: new Uint8Array(16) }
   // The log would refuse these mistakes too, but keep the keyset.
   encode(namespaceDefinition, definition)
-  checkDefinition(registry, definition)
+  checkDefinition({ rulesVersion: registry.rulesVersion, circuits: [...registry.circuits, ...planned] }, definition)
   return suite
 }
 
