@@ -175,7 +175,15 @@ export {
   type KeyVersionClaim,
 } from './model/claims.ts'
 export type { ClientEntry } from './registry-state.ts'
-export { endOfUse, isDueByUse, type VersionUse } from './model/key-life.ts'
+export {
+  accumulatesSlices,
+  endOfUse,
+  isDueByUse,
+  isNearlyFull,
+  isRotationWithheld,
+  slicesPerCellMax,
+  type VersionUse,
+} from './model/key-life.ts'
 export type { NameKeyVersions } from './events/name-keys.ts'
 export {
   activeVersion as activeVersionOf,
@@ -223,7 +231,13 @@ export {
   type RootWord,
 } from './deprecated.ts'
 export { companionOf, type NamespaceIndexes } from './events/indexes.ts'
-export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
+export {
+  checkOwnCircuits,
+  checkRuleOfNamespace,
+  hasRule,
+  ownCircuitsSince,
+  problemOfOwnCircuitId,
+} from './model/own-circuits.ts'
 export { hasErasablePartitions, namespacesWithPartitions } from './model/partition-erasures.ts'
 export { erasesSubjectIn } from './model/subject-erasures.ts'
 export { claimOperation, grantsOfClaim, isClaim } from './model/idempotency-claims.ts'
