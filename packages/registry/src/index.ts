@@ -207,7 +207,17 @@ export {
   type PollKey,
 } from './polls/tally.ts'
 export { covers, findGrant } from './model/grants.ts'
-export { declaredNameOf, statisticsNamed, storedNameOf } from './model/statistics-names.ts'
+export {
+  declaredNameOf,
+  resolveGrants,
+  resolveName,
+  shownGrant,
+  shownMachine,
+  shownName,
+  shownNames,
+  statisticsNamed,
+  storedNameOf,
+} from './model/statistics-names.ts'
 export type { RegistryRefusalCode } from './model/refusal.ts'
 export {
   followRoot,

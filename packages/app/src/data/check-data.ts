@@ -4,6 +4,7 @@ import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
+import { resolveName, shownMachine, shownName } from '@cipherlog/registry'
 import { plainKv } from '../handle.ts'
 import { findNewerRegistry } from '../plan/plan.ts'
 import { checkSchema, type CheckedNamespace } from '../schema/define-schema.ts'
@@ -67,9 +68,12 @@ export async function checkData(log: Cipherlog, schema: Schema, options: DataOpt
     })
     // In a phase, the plan reports these. Here the data of a wrong cluster would seem to fit.
     const unread = [...namespaces].map(([name, { wanted }]) => {
-      const [findings, present] = [new Findings(name), log.view.current.registry.namespace(name)?.machine]
+      const { registry } = log.view.current
+      const findings = new Findings(shownName(name))
+      const present = registry.namespace(name) ?? registry.namespace(resolveName(registry, shownName(name))[0]!)
       if (present === undefined) findings.note('not-checked', 'the namespace does not exist yet', 0)
-      else if (present !== wanted.machine) findings.note('other-machine', present, 0)
+      else if (shownMachine(present) !== shownMachine(wanted)) findings.note('other-machine', shownMachine(present), 0)
+      else if (present.name !== name) findings.note('other-machine', 'statistics with another declaration', 0)
       return { namespaces: [], ...findings.split() }
     })
     return joined([report, ...unread])

@@ -6,7 +6,7 @@ import { CipherlogError, equalBytes } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { covers, type ClientEntry } from '@cipherlog/registry'
+import { covers, resolveGrants, shownGrant, shownName, type ClientEntry } from '@cipherlog/registry'
 import { isMarkedAsKit } from '@cipherlog/registry/access'
 import { allows } from '../schema/rights.ts'
 import { impossible, type Task } from './step.ts'
@@ -18,7 +18,9 @@ interface Wanted {
   readonly keyring: Keyring | undefined
 }
 
-export async function planClient(log: Cipherlog, wanted: Wanted): Promise<Task[]> {
+export async function planClient(log: Cipherlog, given: Wanted): Promise<Task[]> {
+  // The grants may name statistics that the schema does not declare.
+  const wanted = { ...given, grants: resolveGrants(log.view.current.registry, given.grants) }
   const { label: target, grants, keyring } = wanted
   let client: ClientEntry | undefined
   let change: KeyChange
@@ -73,7 +75,7 @@ function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: 
 }
 
 const sentence = (start: string, items: readonly string[]): string =>
-  items.length === 0 ? '' : ` ${start} ${items.join('; ')}.`
+  items.length === 0 ? '' : ` ${start} ${items.map((item) => shownName(item)).join('; ')}.`
 
 const sharedKeysOf = (change: KeyChange): string =>
   sentence('Through a shared key, it can also decrypt', change.openedBeyond)
@@ -140,7 +142,7 @@ const limitsOf = ({ proofsPerMinute, bytesPerMinute, notAfter }: Grant): string 
   JSON.stringify({ proofsPerMinute, bytesPerMinute, notAfter })
 
 const describe = (grant: Grant): string =>
-  `${formatGrant(grant)}${limitsOf(grant) === '{}' ? '' : ` with ${limitsOf(grant)}`}`
+  `${formatGrant(shownGrant(grant))}${limitsOf(grant) === '{}' ? '' : ` with ${limitsOf(grant)}`}`
 
 /**
  * The rights of some grants that the others lack, or give with other limits. So any change of a quota or an end counts as a

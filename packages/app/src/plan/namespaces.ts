@@ -4,7 +4,7 @@ import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
 import { minutesWarning } from '@cipherlog/common/retention'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
-import { indexesSince } from '@cipherlog/registry'
+import { indexesSince, shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { allows } from '../schema/rights.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
@@ -56,7 +56,7 @@ async function planCreation(
   return {
     ...step,
     risk: 'safe',
-    message: `Create the ${machine} namespace ${wanted.name}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
+    message: `Create the ${machine === 'statistics' ? machine : `${machine} namespace`} ${shownName(wanted.name)}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
     eventsMax: 3,
     warning: minutesWarning(wanted.name, machine, keep),
     run: (operator, options) => operator.ensureNamespace(wanted, options),

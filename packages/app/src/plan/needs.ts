@@ -4,6 +4,7 @@ import { findSecret } from '@cipherlog/client/schema'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { suites, type Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
+import { shownName } from '@cipherlog/registry'
 import type { Binding } from '../handle.ts'
 import type { CheckedSchema } from '../schema/define-schema.ts'
 import { allows, writeOperations } from '../schema/rights.ts'
@@ -82,13 +83,16 @@ async function findNeeds(log: Cipherlog, schema: CheckedSchema, grants: readonly
     const give = (what: string) =>
       plan.steps.push({ action: 'set-grants', target: name, risk: 'safe', message: `Give this client ${what}.` })
     await planNamespace(log, declared, plan)
+    // No grant helps against another declaration.
+    if (declared.statistics && plan.steps.some(({ target, risk }) => target === name && risk === 'impossible')) continue
     const needed = ['read', ...writeOperations[declared.machine], 'erase'].filter((each) =>
       allows(grants, name, each, now),
     )
     const lacking = needed.filter((each) => registry.grantFor(log.identity!.client, name, each, now) === undefined)
-    if (lacking.length > 0) give(`the grant ${name}:${lacking.join()}`)
+    if (lacking.length > 0) give(`the grant ${shownName(name)}:${lacking.join()}`)
     if (!needed.includes('read') || declared.machine === 'poll') continue
-    if (registry.namespace(name) !== undefined && !(await opensNewValues(log, name))) give(`the key of ${name}`)
+    if (registry.namespace(name) !== undefined && !(await opensNewValues(log, name)))
+      give(`the key of ${shownName(name)}`)
     if (declared.indexes === undefined) continue
     try {
       await planIndexes(log, schema, name, plan)

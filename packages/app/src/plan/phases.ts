@@ -6,6 +6,7 @@
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, counted } from '@cipherlog/core'
+import { shownNames } from '@cipherlog/registry'
 import type { DataOptions, DataReport } from '../data/check-data.ts'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { listOf, type Task } from './step.ts'
@@ -34,7 +35,7 @@ export function arrange(tasks: readonly Task[], deployment: Deployment): { steps
     const opened = created.filter(endsReading)
     if (task.removal === undefined) (task.indexed === undefined ? early : indexes).push(judgeIndex(task, deployment))
     else if (phase === 'before' && opened.length > 0) {
-      const message = `The client ${task.target} keeps its pattern until --after, and would get the key of the new namespace ${opened.join(', ')}. Narrow the pattern in one release, and add the namespace in the next.`
+      const message = `The client ${task.target} keeps its pattern until --after, and would get the key of the new namespace ${shownNames(opened)}. Narrow the pattern in one release, and add the namespace in the next.`
       early.push(refused(task, message))
     } else if (opened.length > 0) early.push(task)
     else if (parts === undefined) removals.push(task)

@@ -2,6 +2,7 @@
 import type { CallOptions, Warning } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, RefusedError } from '@cipherlog/core'
+import { shownName } from '@cipherlog/registry'
 import type { DataReport } from '../data/check-data.ts'
 
 /** One difference between a schema and a cluster. */
@@ -16,7 +17,7 @@ export interface Step {
     | 'set-grants'
     | 'give-older-keys'
     | 'backfill'
-  /** A namespace, a client, or `NAMESPACE:INDEX`. */
+  /** A namespace by its name on the log, a client, or `NAMESPACE:INDEX`. */
   readonly target: string
   /**
    * A `destructive` step can lose data or access, or opens more than the schema says, and needs consent. An `impossible` one stops
@@ -79,5 +80,5 @@ export function impossible(action: Step['action'], target: string, error: unknow
     error instanceof RefusedError ||
     (error instanceof CipherlogError && error.code === 'ERR_KEY_MISSING')
   if (!isRefusal) throw error
-  return { action, target, risk: 'impossible', message: `${target}: ${error.message.replace(/\.?$/, '.')}` }
+  return { action, target, risk: 'impossible', message: `${shownName(target)}: ${error.message.replace(/\.?$/, '.')}` }
 }

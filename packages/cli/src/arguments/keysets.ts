@@ -5,7 +5,7 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
-import type { KeysetEntry, Registry } from '@cipherlog/registry'
+import { resolveName, type KeysetEntry, type Registry } from '@cipherlog/registry'
 
 /** A shorter beginning of an id could be a mistake. */
 const digitsMin = 4
@@ -13,9 +13,10 @@ const digitsMin = 4
 /** @throws CipherlogError `ERR_REGISTRY_UNKNOWN`; UsageError if it could be several keysets */
 export function keysetNamed(registry: Registry, text: string): Uint8Array {
   const isIdPart = text.length >= digitsMin && /^[0-9a-f]+$/i.test(text)
+  const names = resolveName(registry, text)
   const matches: ((keyset: KeysetEntry) => boolean)[] = [
     ({ id }) => toHex(id) === text.toLowerCase(),
-    ({ id }) => namespacesOf(registry, id).includes(text),
+    ({ id }) => namespacesOf(registry, id).some((name) => names.includes(name)),
     ({ label }) => label === text,
     ({ id }) => isIdPart && toHex(id).startsWith(text.toLowerCase()),
   ]

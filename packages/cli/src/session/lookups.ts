@@ -4,6 +4,7 @@ import type { GroupInfo } from '@cipherlog/client/operator'
 import { nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
+import { resolveName, shownMachine, shownName } from '@cipherlog/registry/statistics-names'
 import { id, integer } from '../arguments/arguments.ts'
 import type { Context } from './context.ts'
 import { withAnonymousClient } from './session.ts'
@@ -37,6 +38,8 @@ const usageOf: Readonly<Record<string, (namespace: string) => string>> = {
   log: (name) => `Read it with \`cipherlog log --namespace ${name}\`, and write with \`cipherlog append\`.`,
   counter: (name) => `Read it with \`cipherlog read ${name}\`, and write with \`cipherlog add ${name} 1999\`.`,
   poll: (name) => `Vote with \`cipherlog polls vote ${name}\`, and see \`cipherlog polls result ${name}\`.`,
+  statistics: (name) =>
+    `Read them with \`cipherlog read ${name} --schema FILE\`, and add rows with \`cipherlog import ${name} ROWS --schema FILE\`.`,
   vector: (name) => `Read it with \`cipherlog read ${name}\`, and write with \`cipherlog add ${name} '[1,2,3]'\`.`,
 }
 
@@ -45,10 +48,13 @@ const usageOf: Readonly<Record<string, (namespace: string) => string>> = {
  * @throws PolicyError `ERR_POLICY_NAMESPACE`
  */
 export function requireMachine({ view }: Cipherlog, name: string, wanted: string): void {
-  const { machine = wanted } = view.current.registry.namespace(name) ?? {}
-  const usage = machine === wanted ? undefined : usageOf[machine]?.(name)
+  const { registry } = view.current
+  const namespace = registry.namespace(resolveName(registry, name)[0]!)
+  const machine = namespace === undefined ? wanted : shownMachine(namespace)
+  const usage = machine === wanted ? undefined : usageOf[machine]?.(shownName(name, registry))
   if (usage === undefined) return
-  throw new PolicyError('ERR_POLICY_NAMESPACE', `The namespace ${name} is a ${machine}, not a ${wanted}. ${usage}`)
+  const is = machine === 'statistics' ? 'holds statistics, and is' : `is a ${machine},`
+  throw new PolicyError('ERR_POLICY_NAMESPACE', `The namespace ${name} ${is} not a ${wanted}. ${usage}`)
 }
 
 const isPeerId = (name: string): boolean => /^[0-9a-f]{32}$/.test(name)

@@ -7,7 +7,7 @@
 import { CipherlogError, encode, equalBytes, errorCode, foldLabel, sleep, toHex, utf8 } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { grant, roles, type Grant } from '@cipherlog/format'
-import { possessionOf, type Registry } from '@cipherlog/registry'
+import { possessionOf, resolveGrants, type Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { checkArgument } from '../model/arguments.ts'
@@ -60,10 +60,10 @@ const clientsPerTurn = 64
 export async function addClients(
   events: EventSender,
   list: readonly ListedClient[],
-  { grants, onProgress }: AddClientsOptions,
+  { grants: named, onProgress }: AddClientsOptions,
 ): Promise<RegisteredClient[]> {
   checkArgument('the list of clients', list, 'Array')
-  checkArgument('the option grants', grants, 'Array')
+  checkArgument('the option grants', named, 'Array')
   const { log } = events
   const { view, clock } = log
   const total = list.length
@@ -75,6 +75,7 @@ export async function addClients(
   for (const [index, listed] of list.entries()) await advance('check', candidates.push(candidateOf(listed, index, log)))
   checkDistinct(candidates)
   await view.refresh()
+  const grants = resolveGrants(events.registry, named)
   let missing = findMissing(events.registry, candidates, grants)
   events.warn(...grantWarnings(events.registry, grants), ...unknownNamespaces(events.registry, grants))
   const added = new Set(missing)

@@ -5,7 +5,7 @@
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import type { KeysetEntry } from '@cipherlog/registry'
+import { shownName, type KeysetEntry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../verify/key-ages.ts'
 import type { Keyring } from '../keys/keyring.ts'
@@ -86,7 +86,7 @@ async function checkNotNeeded(
   }
   const [first, ...others] = await log.sumsUnder(keyset, keyEpoch)
   if (first === undefined) return
-  const sums = `the sum ${first.cell} in ${first.namespace}${others.length === 0 ? '' : ` and ${others.length} more`}`
+  const sums = `the sum ${first.cell} in ${shownName(first.namespace)}${others.length === 0 ? '' : ` and ${others.length} more`}`
   throw keyNeeded(keyset, keyEpoch, `${sums} can be read with it alone; ${movedBy('rekey')}`)
 }
 

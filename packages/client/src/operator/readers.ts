@@ -19,6 +19,7 @@ import {
   endorseSignature,
   findGrant,
   possessionOf,
+  resolveGrants,
   type ClientEntry,
   type KeysetEntry,
   type Registry,
@@ -138,22 +139,25 @@ export async function addClient(
 ): Promise<Identity & { readonly event: AppliedEvent }> {
   const { random, cluster } = events.log
   const client = random.bytes(16)
+  const grants = [...options.grants]
   const { secretKey, publicKey } = generateSigningKey(random)
   options.keyring?.add({ type: 'client', cluster, client, secretKey })
   await options.keyring?.save()
-  const event = await operator.submit({
-    type: 'addClient',
-    client,
-    publicKey,
-    possession: possessionOf(secretKey, roles.client, cluster),
-    grants: [...options.grants],
-    ...(options.label === undefined ? {} : { label: options.label }),
-  })
+  const event = await operator.submit(() =>
+    Promise.resolve({
+      type: 'addClient',
+      client,
+      publicKey,
+      possession: possessionOf(secretKey, roles.client, cluster),
+      grants: resolveGrants(events.registry, grants),
+      ...(options.label === undefined ? {} : { label: options.label }),
+    }),
+  )
   const { registry } = events
   const keyrings = options.keyring === undefined ? [] : [options.keyring]
   const reads = ({ keyset }: { readonly keyset: Uint8Array }): boolean =>
     localReaders(keyrings, cluster, [...registry.keyset(keyset)!.readers.values()]).length > 0
-  events.warn(...grantWarnings(registry, options.grants, reads))
+  events.warn(...grantWarnings(registry, grants, reads))
   return { client, secretKey, event }
 }
 
@@ -227,7 +231,7 @@ async function inviteOnce(
   operator: Pick<Operator, 'submit'>,
   events: EventSender,
   line: string,
-  { grants, label, reads = true }: InviteOptions,
+  { grants: named, label, reads = true }: InviteOptions,
 ): Promise<Invited> {
   const { log } = events
   const { cluster, view, keyring } = log
@@ -241,6 +245,7 @@ async function inviteOnce(
   }
   const { registry } = await view.refresh()
   checkRequest(registry, request)
+  const grants = resolveGrants(events.registry, named)
   const known = registry.client(client)
   const isHere = known !== undefined && known.revoked === undefined && equalBytes(known.publicKey, publicKey)
   // A client that only writes gets new name keys, too.

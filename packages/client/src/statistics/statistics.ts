@@ -173,7 +173,13 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
   }
 
   async #parts(cells?: ReadonlySet<string>): Promise<{ namespace: string; parts: Part[] }> {
-    const parts = await listParts(this.#context, await this.#namespace(), cells)
+    const { name } = this
+    const namespace = await this.#namespace()
+    const parts = await listParts(this.#context, namespace, cells).catch((error: unknown) => {
+      // Replicas know only the stored name.
+      if (error instanceof PolicyError) error.message = error.message.replace(namespace.name, name)
+      throw error
+    })
     // The registry is now as new as a quorum's, and may show a second declaration.
     return { namespace: (await this.#namespace()).name, parts }
   }

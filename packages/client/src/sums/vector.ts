@@ -6,13 +6,14 @@ import { CipherlogError, utf8, type Random } from '@cipherlog/core'
 import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import type { NamespaceDefinition, StoredSlice } from '@cipherlog/format'
+import { declaredNameOf } from '@cipherlog/registry'
 import { startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
-import { findNamespace } from '../verify/namespaces.ts'
+import { findNamespace, holdsStatistics } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { SealContext } from '../write/seal-context.ts'
@@ -42,10 +43,12 @@ const readOptionKinds: OptionKinds<Parameters<Vector['read']>[0]> = { ...callOpt
 export class Vector {
   readonly namespace: string
   readonly #context: CellsContext
+  readonly #holdsStatistics: boolean
 
   constructor(namespace: string, context: CellsContext) {
     this.namespace = namespace
     this.#context = context
+    this.#holdsStatistics = declaredNameOf({ name: namespace, machine: 'vector' }) !== undefined
   }
 
   /**
@@ -57,6 +60,8 @@ export class Vector {
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
     if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
     checkOptions('add', options, addOptionKinds)
+    // Any other vector would spoil a cell of statistics for ever.
+    if (this.#holdsStatistics) throw holdsStatistics(this.namespace)
     const { writer, names } = this.#context
     // `every` skips holes, but the copy has undefined in them.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')

@@ -10,6 +10,8 @@ import {
   erasureWithoutKeySince,
   grantsOfCheck,
   rangeCircuits,
+  shownName,
+  statisticsNamed,
 } from '@cipherlog/registry'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
@@ -54,9 +56,10 @@ export async function refreshByQuorum(view: LogView, findLogs: () => Promise<rea
 export async function findNamespace(view: LogView, name: string, machine: MachineName): Promise<NamespaceDefinition> {
   const namespace = await view.find(({ registry }) => registry.namespace(name))
   if (namespace === undefined) {
+    if (statisticsNamed(view.current.registry, name).length > 0) throw holdsStatistics(name)
     const near = nearest(
       name,
-      view.current.registry.namespaces().map((other) => other.name),
+      view.current.registry.namespaces().map((other) => shownName(other.name)),
     )
     const meant = near === undefined ? '' : `did you mean ${near}? Else `
     const command = machine === 'poll' ? `polls create ${name}` : `namespaces create ${name} --machine ${machine}`
@@ -75,6 +78,16 @@ export async function findNamespace(view: LogView, name: string, machine: Machin
     )
   }
   return namespace
+}
+
+/** The error for a handle of another kind. */
+export function holdsStatistics(namespace: string): PolicyError {
+  const name = shownName(namespace)
+  return new PolicyError(
+    'ERR_POLICY_NAMESPACE',
+    `The namespace ${name} holds statistics; use \`statistics('${name}', declaration)\`, or \`statistics('${name}')\` with a schema.`,
+    { details: { namespace } },
+  )
 }
 
 /**
@@ -140,7 +153,7 @@ export async function checkGrant(view: LogView, client: Uint8Array, namespace: s
   if (grant !== undefined) return
   throw new PolicyError(
     'ERR_POLICY_GRANT',
-    `No grant allows this client to ${operations.join(' or ')} in ${namespace}; ask an operator for one.`,
+    `No grant allows this client to ${operations.join(' or ')} in ${shownName(namespace, view.current.registry)}; ask an operator for one.`,
     { details: { namespace, operation: op } },
   )
 }

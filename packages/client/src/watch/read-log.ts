@@ -9,7 +9,7 @@ import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { logRangeKinds, type LogRange } from './log-range.ts'
 import type { PageOptions } from './read-backwards.ts'
-import { follow } from './watch.ts'
+import { follow, followedName } from './watch.ts'
 import type { Value } from '../model/content.ts'
 
 /** Entries are in memory together, each with its value. */
@@ -52,7 +52,8 @@ export async function readLog(
   msMax: number,
   signal = context.replicas.closed,
 ): Promise<LogPage> {
-  const { limit = limitDefault, backwards = false, cursor, namespace, from, after, since, until } = options
+  const { limit = limitDefault, backwards = false, cursor, from, after, since, until } = options
+  const namespace = followedName(context.view, options.namespace)
   const range = { from, after, since, until }
   if (!Number.isInteger(limit) || limit < 1 || limit > limitMax) {
     throw new RangeError(`limit must be a whole number from 1 to ${limitMax}`)

@@ -3,6 +3,7 @@
  * {@link file://./log-entry.ts} says what is proven about a command before a checkpoint covers it.
  */
 import { PolicyError } from '@cipherlog/core'
+import { resolveName } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { eachWithDeadline, callOptionKinds } from '../model/deadline.ts'
 import { retryUntilAborted } from '../transport/read-retries.ts'
@@ -83,10 +84,11 @@ export function watch(
  */
 export function follow(
   whole: LogContext,
-  options: FollowOptions,
+  given: FollowOptions,
   stop: AbortSignal,
   idleMsMax = Infinity,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
+  const options = { ...given, namespace: followedName(whole.view, given.namespace) }
   const { namespace, proven } = options
   if (proven !== true) return followWith(whole, plainReading(whole, namespace), options, stop, idleMsMax)
   return (async function* () {
@@ -240,11 +242,20 @@ function positionBefore({ origin, start: { leaf, commandsDone } }: LogPart): str
   return commandsDone > 0 ? `${origin}#${leaf}.${commandsDone - 1}` : `${origin}#${Math.max(leaf - 1, 0)}`
 }
 
+/** The name on the log, which for statistics is not the declared one. */
+export function followedName(view: LogView, name: string | undefined): string | undefined {
+  const [stored, other] = name === undefined ? [] : resolveName(view.current.registry, name)
+  return other === undefined ? stored : name
+}
+
 /** Without this check, a misspelt name would be followed forever without an error. */
 export async function requireNamespace(view: LogView, name: string): Promise<void> {
   if ((await view.find(({ registry }) => registry.namespace(name))) !== undefined) return
+  const stored = resolveName(view.current.registry, name).join(' or ')
   throw new PolicyError(
     'ERR_POLICY_NAMESPACE',
-    `The log has no namespace ${name}; check the name, or wait for it with waitForNamespace.`,
+    stored === name
+      ? `The log has no namespace ${name}; check the name, or wait for it with waitForNamespace.`
+      : `The statistics ${name} are newer than this call, or have several declarations; name ${stored}.`,
   )
 }

@@ -3,7 +3,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { CipherlogError, fromHex, pollUntil, systemClock } from '@cipherlog/core'
-import { routingKeyOf } from '@cipherlog/registry'
+import { resolveName, routingKeyOf } from '@cipherlog/registry'
 import type { ClusterAdmin } from '../members/admin.ts'
 import { groupNamed } from './group-named.ts'
 
@@ -24,7 +24,9 @@ export async function split(
   }: { readonly name: string; readonly at: string | undefined; readonly partitionId: string | undefined },
 ): Promise<GroupInfo[]> {
   const { group } = groupNamed(name, await listGroups(log))
-  await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at, fromHex(partitionId)))
+  const from =
+    at === undefined ? undefined : routingKeyOf(resolveName(log.view.current.registry, at)[0]!, fromHex(partitionId))
+  await admin.splitGroup(fromHex(group), from)
   output.progress('The group hands its data over …')
   const serving = await pollUntil(systemClock, { msMax: splitMsMax, pollMs }, async () => {
     const groups = await listGroups(log)

@@ -4,6 +4,8 @@
  * Invariant: a command contains only ids and names of namespaces. A label could carry words for the shell.
  */
 import { toHex } from '@cipherlog/core'
+import { findGrant } from '../model/grants.ts'
+import { declaredNameOf, shownName } from '../model/statistics-names.ts'
 import type { ClientEntry } from '../registry-state.ts'
 import type { Registry } from '../registry.ts'
 import { isMarkedAsKit, operatorKeysInKit } from './kits.ts'
@@ -18,7 +20,8 @@ export interface Difference {
     | 'kit-of-former-operator'
     | 'reader-without-client'
     | 'grant-without-key'
-  /** `warning`: somebody reads without the right. `info`: the difference may be intended. */
+    | 'grant-before-statistics'
+  /** `warning`: somebody reads without the right, or a grant has no effect. `info`: the difference may be intended. */
   readonly severity: 'warning' | 'info'
   /** Names the reader, and the keyset if the difference is about one. */
   readonly subject: string
@@ -48,9 +51,10 @@ export function differencesOf(registry: Registry, logTime: number): Difference[]
   const all = [
     ...active.filter(isMarkedAsKit).flatMap((kit) => formerKit(registry, kit, access)),
     ...[...keysets.values()].flatMap((sharing) => [
-      ...sharing[0]!.openers.flatMap((_, index) => surplusKey(sharing, index)),
+      ...sharing[0]!.openers.flatMap((_, index) => surplusKey(registry, sharing, index)),
       ...readers.flatMap((client) => missingKey(registry, sharing, client, logTime)),
     ]),
+    ...earlyGrants(registry, logTime),
   ]
   const signing = registry.operators.threshold > 1 ? ' (several operators must sign, so add --request FILE)' : ''
   return ['warning', 'info'].flatMap((wanted) =>
@@ -58,8 +62,8 @@ export function differencesOf(registry: Registry, logTime: number): Difference[]
   )
 }
 
-function formerKit({ operatorSet }: Registry, kit: ClientEntry, access: Sharing): Difference[] {
-  const { quorum, recovery } = operatorSet
+function formerKit(registry: Registry, kit: ClientEntry, access: Sharing): Difference[] {
+  const { quorum, recovery } = registry.operatorSet
   const held = operatorKeysInKit(kit)
   const hasOperator = quorum.keys.some((key) => held.includes(toHex(key)))
   const known = [...quorum.keys, ...(recovery?.keys.keys ?? [])].map(toHex)
@@ -77,7 +81,7 @@ function formerKit({ operatorSet }: Registry, kit: ClientEntry, access: Sharing)
       subject: `client ${toHex(kit.id)}`,
       client: kit.id,
       namespaces,
-      says: `the recovery kit ${nameOfClient(kit)} ${holds}, and opens new values of ${listed(namespaces) || 'later namespaces'}`,
+      says: `the recovery kit ${nameOfClient(kit)} ${holds}, and opens new values of ${listed(shown(registry, namespaces)) || 'later namespaces'}`,
       action: `if its owner has left, run \`${command}\``,
       command,
     },
@@ -85,7 +89,7 @@ function formerKit({ operatorSet }: Registry, kit: ClientEntry, access: Sharing)
 }
 
 /** @param index - of an opener. The namespaces of a keyset have the same openers in the same order. */
-function surplusKey(sharing: Sharing, index: number): Difference[] {
+function surplusKey(registry: Registry, sharing: Sharing, index: number): Difference[] {
   const beyond = sharing.filter(({ openers }) => !openers[index]!.isGranted)
   if (beyond.length === 0) return []
   const { keyset, openers } = beyond[0]!
@@ -103,7 +107,7 @@ function surplusKey(sharing: Sharing, index: number): Difference[] {
   // No command could replace the only reader, and no client names it, so no grant is at stake.
   if (client === undefined && isNeeded) return []
   const subject = `reader ${reader} of keyset ${toHex(keyset)}`
-  return [{ subject, client: client?.id, namespaces, ...adviceOn(opener, namespaces, isNeeded) }]
+  return [{ subject, client: client?.id, namespaces, ...adviceOn(opener, shown(registry, namespaces), isNeeded) }]
 }
 
 /** @param isNeeded - no other reader could make the next key version. */
@@ -152,8 +156,9 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
     .filter((namespace) => registry.grantFor(client.id, namespace, 'read', logTime) !== undefined)
   if (namespaces.length === 0) return []
   const beyond = sharing.map(({ namespace }) => namespace).filter((namespace) => !namespaces.includes(namespace))
-  const command = `${grantCommand(client, namespaces.slice(0, 1))} --read${beyond.length > 0 ? ' --yes' : ''}`
-  const condition = beyond.length > 0 ? `if it may also open ${listed(beyond)} with the same key, ` : ''
+  const command = `${grantCommand(client, shown(registry, namespaces.slice(0, 1)))} --read${beyond.length > 0 ? ' --yes' : ''}`
+  const condition =
+    beyond.length > 0 ? `if it may also open ${listed(shown(registry, beyond))} with the same key, ` : ''
   return [
     {
       code: 'grant-without-key',
@@ -161,12 +166,41 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
       subject: `client ${toHex(client.id)} and keyset ${toHex(keyset)}`,
       client: client.id,
       namespaces,
-      says: `the client ${nameOfClient(client)} may read ${listed(namespaces)}, but has no key to decrypt new values`,
+      says: `the client ${nameOfClient(client)} may read ${listed(shown(registry, namespaces))}, but has no key to decrypt new values`,
       action: `${condition}have a reader run \`${command}\``,
       command,
     },
   ]
 }
+
+/** A grant that was given before its statistics existed has their declared name, which means nothing to replicas. */
+function earlyGrants(registry: Registry, logTime: number): Difference[] {
+  return registry.namespaces().flatMap((namespace) => {
+    const name = declaredNameOf(namespace)
+    if (name === undefined || shownName(namespace.name, registry) !== name) return []
+    return registry.clients().flatMap((client): Difference[] => {
+      const grantOf = (where: string, operation: string) => findGrant(client.grants, where, operation, logTime)
+      const lacking = ['add', 'rekey', 'read'].filter((each) => grantOf(name, each) && !grantOf(namespace.name, each))
+      if (client.revoked !== undefined || lacking.length === 0) return []
+      const keys = lacking.includes('read') && client.reader !== undefined ? ' --read' : ''
+      const command = `cipherlog clients grant ${toHex(client.id)} --add --grant ${name}:${lacking.join()}${keys}`
+      return [
+        {
+          code: 'grant-before-statistics',
+          severity: 'warning',
+          subject: `client ${toHex(client.id)} and namespace ${namespace.name}`,
+          client: client.id,
+          namespaces: [namespace.name],
+          says: `the client ${nameOfClient(client)} got its grant for ${name} before these statistics existed, so it has no effect`,
+          action: `give it again with \`setGrants()\`, or, without a quota or an end, with \`${command}\``,
+          command,
+        },
+      ]
+    })
+  })
+}
+
+const shown = (registry: Registry, names: readonly string[]): string[] => names.map((name) => shownName(name, registry))
 
 const grantCommand = ({ id }: ClientEntry, namespaces: readonly string[]): string =>
   `cipherlog clients grant ${toHex(id)} --add ${namespaces.map((name) => `--grant ${name}:read`).join(' ')}`

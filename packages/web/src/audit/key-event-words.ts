@@ -2,6 +2,7 @@
 import { toHex } from '@cipherlog/core'
 import { suiteNames, type Grant, type KeyOperation, type KeyQuorum, type Suite } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
+import { shownMachine, shownName } from '@cipherlog/registry'
 
 /** Labels of clients and keysets that earlier events gave, by id in hex. */
 export type Labels = ReadonlyMap<string, string>
@@ -25,7 +26,7 @@ const words: Words = {
   compromiseKeyVersion: ({ keyset, keyEpoch, reason }, nameOf) =>
     `Marks key version ${keyEpoch} of ${nameOf(keyset)} as compromised${because(reason)}`,
   createNamespace: ({ name, machine, keyset }, nameOf) =>
-    `Creates the namespace ${name} (${machine}), sealed for ${nameOf(keyset)}.`,
+    `Creates the namespace ${shownName(name)} (${shownMachine({ name, machine })}), sealed for ${nameOf(keyset)}.`,
   cosignerSet: ({ set }) => `Changes the replicas: ${set.quorum} of ${set.members.length} must sign each checkpoint.`,
   setRules: ({ rulesVersion, circuits = [] }) =>
     `Sets rules ${rulesVersion}${circuits.length === 0 ? '' : `, and accepts ${listOf(circuits.map(({ id }) => id))}`}.`,
@@ -82,7 +83,7 @@ export function labelIn(operation: KeyOperation): readonly [id: string, label: s
 }
 
 function grantInWords({ namespaces, operations }: Grant): string {
-  const where = namespaces === '*' ? 'everywhere' : `in ${namespaces}`
+  const where = namespaces === '*' ? 'everywhere' : `in ${shownName(namespaces)}`
   return `${listOf(operations)} ${where}`
 }
 

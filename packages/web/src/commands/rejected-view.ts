@@ -6,6 +6,7 @@ import { countOfText, timeText } from '../shell/text.ts'
 import type { ClusterWatch } from '../watch/cluster-watch.ts'
 import type { ShownBundle, ShownCommand } from '../watch/log-ends.ts'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
+import { shownName } from '@cipherlog/registry'
 
 interface RejectedCommand extends ShownCommand {
   /** `origin#leaf.command`. */
@@ -29,7 +30,7 @@ export function rejectedView({ ends, proof }: Pick<ClusterWatch, 'ends' | 'proof
           <strong>${why}</strong>
           <p>${what}</p>
           <p class="about">
-            ${operation} in ${namespace}, by
+            ${operation} in ${shownName(namespace)}, by
             <span title=${client}>${clientName(proof?.proven?.registry, client)}</span>, ${timeText(logTime)}
             ${group.length === 1 ? nothing : html`and ${countOfText(group.length - 1, 'time')} before`}
           </p>

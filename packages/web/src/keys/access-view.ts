@@ -1,7 +1,7 @@
 /** Shows who can open new values of each namespace and why, and where that differs from the grants. */
 import { html, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
-import type { Registry } from '@cipherlog/registry'
+import { shownName, type Registry } from '@cipherlog/registry'
 import { accessOf, describeReason, differencesOf, type Difference, type Opener } from '@cipherlog/registry/access'
 import { clientName } from '../shell/client-name.ts'
 import { tableView } from '../shell/table.ts'
@@ -15,7 +15,7 @@ export function accessView(registry: Registry, logTime: number): TemplateResult 
     return html`<div>${name} (${describeReason(opener)})</div>`
   }
   const rows = access.map(({ namespace, openers }) => [
-    namespace,
+    shownName(namespace, registry),
     openers.length === 0 ? 'no reader' : openers.map(openerView),
   ])
   return html`${differencesOf(registry, logTime).map(differenceView)} ${tableView(['Namespace', 'Opened by'], rows)}

@@ -3,7 +3,15 @@ import { toHex } from '@cipherlog/core'
 import { suites, type Grant, type Suite } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { bytesText, countOfText } from '../shell/text.ts'
-import { activeVersionOf, dueAt, endsAt, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import {
+  activeVersionOf,
+  dueAt,
+  endsAt,
+  shownGrant,
+  shownName,
+  type KeysetEntry,
+  type Registry,
+} from '@cipherlog/registry'
 
 const suiteTexts: Readonly<Record<Suite, string>> = {
   [suites.hpkeXwing]: 'X-Wing, post-quantum',
@@ -51,7 +59,7 @@ function keyLife(keyset: KeysetEntry, registry: Registry, timeOf: (event: number
   const version = active && { ...active, activatedAt }
   return {
     id: hex,
-    name: label ?? (users.map(({ name }) => name).join(', ') || hex.slice(0, 8)),
+    name: label ?? (users.map(({ name }) => shownName(name, registry)).join(', ') || hex.slice(0, 8)),
     suite: suiteTexts[suite],
     version: active?.keyEpoch,
     versions: versions.size,
@@ -93,7 +101,7 @@ export function clientRights(registry: Registry): ClientRights[] {
     return {
       id: toHex(id),
       name: label ?? toHex(id).slice(0, 8),
-      rights: grants.map(rightText),
+      rights: grants.map((grant) => rightText(shownGrant(grant, registry))),
       endsAt: ends.length === 0 ? undefined : Math.min(...ends),
       isRevoked: revoked !== undefined,
     }

@@ -3,7 +3,7 @@ import { html, nothing, type TemplateResult } from 'lit-html'
 import { live } from 'lit-html/directives/live.js'
 import { toHex } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
-import type { Registry } from '@cipherlog/registry'
+import { shownName, type Registry } from '@cipherlog/registry'
 import { nameIn, type Labels } from '../audit/key-event-words.ts'
 import { folderOf, type KnownLog } from '../watch/known-logs.ts'
 import { filterIn, fragmentOf, type Filter } from './filter.ts'
@@ -51,7 +51,7 @@ export function filterView(
     ${choice(
       'Namespace',
       'namespace',
-      namespaces.toSorted().map((name) => [name, name]),
+      namespaces.toSorted().map((name) => [name, shownName(name, registry)]),
     )}
     ${choice('Client', 'client', clients)} ${choice('Verdict', 'verdict', verdictOptions)}
     ${

@@ -1,7 +1,7 @@
 /** The Log tab: the commands and key events of all logs, filtered, and verified in the browser. */
 import { html, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
-import type { Registry } from '@cipherlog/registry'
+import { shownName, type Registry } from '@cipherlog/registry'
 import type { Labels } from '../audit/key-event-words.ts'
 import type { Shell } from '../shell/shell.ts'
 import type { ClusterWatch } from '../watch/cluster-watch.ts'
@@ -83,7 +83,7 @@ function labelsOf(registry: Registry): Labels {
   // A keyset without a label goes by its first namespace, and a reader by its client.
   const sealed = registry
     .namespaces()
-    .map(({ keyset, name }) => ({ id: keyset, label: name }))
+    .map(({ keyset, name }) => ({ id: keyset, label: shownName(name, registry) }))
     .reverse()
   const readers = registry.clients().flatMap(({ reader, label }) => (reader ? { id: reader.signingKey, label } : []))
   const named = [...sealed, ...readers, ...registry.clients(), ...registry.keysets()]

@@ -2,7 +2,7 @@
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { readPolicies } from '@cipherlog/format'
-import type { Registry } from '@cipherlog/registry'
+import { shownMachine, shownName, type Registry } from '@cipherlog/registry'
 import { keyLives } from '../keys/key-lives.ts'
 import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'
@@ -48,6 +48,7 @@ const machineTexts: ReadonlyMap<string, string> = new Map([
   ['log', 'append-only log'],
   ['counter', 'encrypted counters'],
   ['vector', 'encrypted vector sums'],
+  ['statistics', 'encrypted statistics'],
   ['poll', 'poll with secret ballots'],
 ])
 
@@ -68,7 +69,7 @@ function tableOf(registry: Registry, totals: Totals | undefined): TemplateResult
   return tableView(
     ['Name', ...(totals === undefined ? [] : ['Size', 'Commands', 'Rate']), 'Type', 'Keyset', 'Fetching ciphertext'],
     rows.map(({ namespace: { name, machine, keyset, readPolicy }, bytes, commands, commandsPerSecond }) => [
-      html`<a href=${fragmentOf({ namespace: name })}>${name}</a>`,
+      html`<a href=${fragmentOf({ namespace: name })}>${shownName(name, registry)}</a>`,
       ...(totals === undefined
         ? []
         : [
@@ -76,7 +77,7 @@ function tableOf(registry: Registry, totals: Totals | undefined): TemplateResult
             `${atLeast}${countText(commands)}`,
             rateText(commandsPerSecond),
           ]),
-      machineTexts.get(machine) ?? machine,
+      machineTexts.get(shownMachine({ name, machine })) ?? machine,
       keys.get(toHex(keyset)),
       readPolicy === readPolicies.public ? 'needs no grant' : 'needs a grant',
     ]),

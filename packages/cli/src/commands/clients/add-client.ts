@@ -15,6 +15,7 @@ import { shown } from '@cipherlog/common/shown-path'
 import { toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { everything } from '@cipherlog/format/grant-operations'
+import { resolveGrants } from '@cipherlog/registry/statistics-names'
 import { hexBytes } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
@@ -167,7 +168,8 @@ async function addClient(
     const { grantWarnings } = await import('@cipherlog/client/access')
     grantWarnings(log.view.current.registry, registered.grants).forEach(warn)
     const client = log.random.bytes(16)
-    const { number, leaf } = await operator.submit({ type: 'addClient', client, ...keys, ...registered })
+    const grants = resolveGrants(log.view.current.registry, registered.grants)
+    const { number, leaf } = await operator.submit({ type: 'addClient', client, ...keys, ...registered, grants })
     return { client, number, leaf }
   })
 }

@@ -3,6 +3,7 @@ import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { equalBytes } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
+import { shownGrant, shownNames } from '@cipherlog/registry/statistics-names'
 import { clientNamed } from '../../session/lookups.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { changeAccess } from '../../session/session.ts'
@@ -44,6 +45,9 @@ export function addGrantClient(clients: CliCommand): void {
     .handle(grant)
 }
 
+const namesIn = (keysets: readonly { readonly namespaces: readonly string[] }[]): string =>
+  shownNames(keysets.flatMap(({ namespaces }) => namespaces))
+
 async function grant(context: Context, name: string, options: GrantOptions): Promise<void> {
   const { output } = context
   const { grant: named, add = false, read = false, yes = false } = options
@@ -55,22 +59,21 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
   const { lacking, ...done } = await changeAccess(context, async (operator, log) => {
     const { KeyChange } = await import('@cipherlog/client/access')
     const { surplus, openedBeyond } = new KeyChange(log, { client, named, add, read })
-    const beyond = openedBeyond.join(', ')
+    const beyond = shownNames(openedBeyond)
     if (beyond !== '' && !yes && !(await confirm(context, `The key also opens ${beyond}. Give it to ${name}?`))) {
       throw new UsageError(
         `That key also opens ${beyond}, which ${name} may not read. Nothing was changed. Grant read there too, or accept it with --yes.`,
       )
     }
-    const names = surplus.flatMap(({ namespaces }) => namespaces).join(', ')
+    const names = namesIn(surplus)
     if (surplus.length > 0) output.note(`${name} still opens all that was written until now in ${names}.`)
     const takeKeys = yes || (surplus.length > 0 && (await confirm(context, `Replace the keys of ${names}?`)))
     const changed = await operator.setGrants(client, named, { add, read, takeKeys, force: yes || beyond !== '' })
     const rotated = surplus.filter(({ keyset }) => changed.rotated.some((each) => equalBytes(each.keyset, keyset)))
     return { client, ...changed, rotated }
   })
-  const namesIn = (keysets: Readonly<typeof done.rotated>) => keysets.flatMap(({ namespaces }) => namespaces).join(', ')
   const lines = [
-    `From leaf ${done.leaf} on ${name} may do this only: ${done.grants.map(formatGrant).join('; ')}.`,
+    `From leaf ${done.leaf} on ${name} may do this only: ${done.grants.map((each) => formatGrant(shownGrant(each))).join('; ')}.`,
     ...(done.rotated.length === 0 ? [] : [`It opens no new value of ${namesIn(done.rotated)}.`]),
     ...(done.given.length === 0 ? [] : [`It opens new values of ${namesIn(done.given)}.`]),
     ...done.given.flatMap((each) => (each.opensOlder ? [`No older value of ${namesIn([each])} needs a rewrap.`] : [])),

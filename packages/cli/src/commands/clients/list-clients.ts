@@ -4,6 +4,7 @@ import { accessWarnings } from '@cipherlog/cluster/doctor/access-findings'
 import { toHex } from '@cipherlog/core'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { accessOf, describeReason, differencesOf, type Opener } from '@cipherlog/registry/access'
+import { shownGrant, shownNames } from '@cipherlog/registry/statistics-names'
 import type { Context } from '../../session/context.ts'
 import { withAnonymousClient } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
@@ -33,7 +34,7 @@ export async function listClients(context: Context): Promise<void> {
     toHex(client.id),
     onOneLine(client.label ?? ''),
     client.revoked === undefined ? 'active' : `revoked: ${client.revoked.reason}`,
-    client.grants.map(formatGrant).join('; '),
+    client.grants.map((grant) => formatGrant(shownGrant(grant, registry))).join('; '),
     describe(byClient.get(client)),
   ])
   output.result(
@@ -45,7 +46,7 @@ export async function listClients(context: Context): Promise<void> {
     },
     table(['client', 'label', 'state', 'grants', 'opens'], rows),
   )
-  const others = strangers.map(([reader, opened]) => [reader, namesOf(opened).join(', ')])
+  const others = strangers.map(([reader, opened]) => [reader, shownNames(namesOf(opened))])
   if (others.length > 0) output.note(table(['reader without a client', 'opens'], others))
   if (!output.json) for (const warning of accessWarnings(registry, logTime)) output.warn(warning)
 }
@@ -55,7 +56,7 @@ const namesOf = (opened: readonly Opened[] = []): string[] => opened.map(({ name
 /** Such as `orders, notes (reader); audit (shared keyset, no grant)`. */
 function describe(opened: readonly Opened[] = []): string {
   const byReason = Map.groupBy(opened, ({ opener }) => describeReason(opener))
-  return [...byReason].map(([reason, each]) => `${namesOf(each).join(', ')} (${reason})`).join('; ')
+  return [...byReason].map(([reason, each]) => `${shownNames(namesOf(each))} (${reason})`).join('; ')
 }
 
 function forPrograms({ client, graceUntilMax, ...rest }: Opener): object {

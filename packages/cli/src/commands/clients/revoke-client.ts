@@ -1,6 +1,7 @@
 /** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
 import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
 import { counted, toHex } from '@cipherlog/core'
+import { shownNames } from '@cipherlog/registry/statistics-names'
 import { clientNamed } from '../../session/lookups.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand } from '../../session/context.ts'
@@ -36,7 +37,7 @@ export function addRevokeClient(clients: CliCommand): void {
         const { event } = await operator.removeClient(client, reason, { onGroup, takeKeys: false })
         const opens = openedBy(log, client)
         if (opens.length > 0) {
-          const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
+          const names = shownNames(opens.flatMap(({ namespaces }) => namespaces))
           output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
         const { registry } = log.view.current

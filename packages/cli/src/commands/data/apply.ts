@@ -5,6 +5,7 @@ import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { exitCodes } from '@cipherlog/common/exit-codes'
 import { requireAbsent, writeNew } from '@cipherlog/common/files'
 import { counted } from '@cipherlog/core'
+import { shownName } from '@cipherlog/registry/statistics-names'
 import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
@@ -123,12 +124,12 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
       draft: requestFile !== undefined,
       onStep: (step) => {
         begun.push(step)
-        output.progress(`${step.action} ${step.target} …`)
+        output.progress(`${step.action} ${shownName(step.target)} …`)
       },
       onProgress: dataProgress(output, plan.data),
       onWarning: ({ message }) => output.warn(message),
     }).catch((error: unknown) => {
-      const taken = begun.slice(0, -1).map(({ action, target }) => `${action} ${target}`)
+      const taken = begun.slice(0, -1).map(({ action, target }) => `${action} ${shownName(target)}`)
       if (taken.length > 0 && requestFile === undefined)
         output.warn(`These steps were taken before the failure: ${taken.join(', ')}.`)
       throw error
@@ -172,7 +173,7 @@ function linesOf({ steps, later = [], undeclared }: Plan): string[] {
     lines.push(
       `undeclared   Keep the ${kind === 'retention' ? 'retention of' : kind}: ${all
         .slice(0, namedMax)
-        .map(({ target }) => target)
+        .map(({ target }) => shownName(target))
         .join(', ')}${more}.`,
     )
   }

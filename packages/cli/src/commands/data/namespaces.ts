@@ -15,6 +15,7 @@ import {
   type Retention,
   type Suite,
 } from '@cipherlog/format'
+import { declaredNameOf, shownMachine, shownName } from '@cipherlog/registry/statistics-names'
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
@@ -157,17 +158,24 @@ export function addNamespaces(program: CliCommand): void {
     .description('list all namespaces')
     .onClosedPipe('stop')
     .handle(async (context) => {
-      const list = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.namespaces()))
+      const registry = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry))
+      const list = registry.namespaces()
       const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention }) => [
-        name,
-        machine,
+        shownName(name, registry),
+        shownMachine({ name, machine }),
         suiteNames[suite as Suite],
         toHex(keyset),
         readPolicy === readPolicies.public ? 'public' : 'granted',
         keptText(machine, retention),
       ])
       context.output.result(
-        { namespaces: list.map((namespace) => ({ ...namespace, suite: suiteNames[namespace.suite as Suite] })) },
+        {
+          namespaces: list.map((namespace) => ({
+            ...namespace,
+            suite: suiteNames[namespace.suite as Suite],
+            statistics: declaredNameOf(namespace),
+          })),
+        },
         table(['namespace', 'machine', 'suite', 'keyset', 'ciphertext', 'keeps'], rows),
       )
     })
@@ -208,6 +216,8 @@ async function create(context: Context, name: string, options: CreateOptions): P
     ...parts,
   }
   const created = await changeAccess(context, async (operator, log) => {
+    const { requireFreeName, takeBackKey } = await import('@cipherlog/client/access')
+    requireFreeName(log.view.current.registry, wanted)
     if (options.ifNotExists) await endIfExists(context, log, operator, wanted)
     else requireCreatable(log, name)
     const circuit = machine === 'counter' ? await circuitOfCounter(log, options.circuit) : undefined
@@ -226,7 +236,7 @@ async function create(context: Context, name: string, options: CreateOptions): P
         await endIfExists(context, log, operator, wanted)
       throw error
     })
-    await (await import('@cipherlog/client/access')).takeBackKey(operator, log, definition, members)
+    await takeBackKey(operator, log, definition, members)
     return { ...definition, number, leaf }
   })
   context.output.result(
@@ -280,6 +290,10 @@ async function isolationOf(
 async function machineOf(text: string): Promise<{ machine: Machine; own?: LoadedMachine }> {
   const machine = machines.find((each) => each === text)
   if (machine !== undefined) return { machine }
+  if (text === 'statistics')
+    throw new UsageError(
+      'Statistics need their measures. Declare them in a schema, and create them with `cipherlog apply FILE`.',
+    )
   if (!/\.m?[jt]s$/.test(text)) {
     throw new UsageError(
       `${JSON.stringify(text)} is not a machine; choose one of ${machines.join(', ')}, or give the file of your own, such as machines/queue.ts.`,

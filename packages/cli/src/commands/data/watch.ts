@@ -4,6 +4,7 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { isPosition, longLosses, longPosition, shortPosition } from '@cipherlog/common/positions'
 import { parsePeriod } from '@cipherlog/common/units'
 import { toHex } from '@cipherlog/core'
+import { shownName } from '@cipherlog/registry/statistics-names'
 import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
@@ -137,7 +138,7 @@ export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): stri
     shortPosition(position),
     toHex(client).slice(0, 8),
     verdictName,
-    `${namespace} ${op}`,
+    `${shownName(namespace)} ${op}`,
     ...contentOf(entry),
     ...(op === 'append' ? labelsOf(entry) : []),
     ...(entry.transaction === undefined ? [] : [`(transaction ${entry.transaction.slice(0, 8)})`]),

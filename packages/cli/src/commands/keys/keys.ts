@@ -6,6 +6,7 @@ import { readBytes, writeNew } from '@cipherlog/common/files'
 import { formatDuration, formatSize, parseDuration } from '@cipherlog/common/units'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, suites, type KeyState, type Suite } from '@cipherlog/format'
+import { shownName, shownNames } from '@cipherlog/registry/statistics-names'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
 import { changeAccess, withAnonymousClient, withOperator } from '../../session/session.ts'
@@ -126,7 +127,7 @@ export function addKeys(program: CliCommand): void {
         versions.map(({ keyEpoch, written, ...state }) => {
           const shown = shownState({ written, ...state })
           const use = written === undefined ? '' : `${written.entries} (${formatSize(written.bytes)})`
-          return [toHex(keyset), suite, String(keyEpoch), shown, use, label ?? '', namespaces.join(', ')]
+          return [toHex(keyset), suite, String(keyEpoch), shown, use, label ?? '', shownNames(namespaces)]
         }),
       )
       context.output.result(
@@ -195,7 +196,7 @@ function addRekey(keys: CliCommand): void {
       const what = moved === 1 ? '1 sum' : `${moved} sums`
       context.output.result({ keyset, ...result }, `Moved ${what} to version ${keyEpoch}.`)
       if (left.length === 0) return context.output.note('No sum is under an older version.')
-      const rows = left.map((slice) => [slice.namespace, slice.cell, String(slice.keyEpoch)])
+      const rows = left.map((slice) => [shownName(slice.namespace), slice.cell, String(slice.keyEpoch)])
       context.output.note(
         `These stay under older versions, because somebody added to them or they are at their limits. Run it again when the grace period is over:\n${table(['namespace', 'sum', 'version'], rows)}`,
       )

@@ -2,7 +2,14 @@
 import type { Warning } from '@cipherlog/core'
 import type { Grant, NamespaceDefinition } from '@cipherlog/format'
 import { builtInOperations, formatGrant } from '@cipherlog/format/grant-operations'
-import { covers, hasErasablePartitions, hasRule, partitionErasuresSince, type Registry } from '@cipherlog/registry'
+import {
+  covers,
+  declaredNameOf,
+  hasErasablePartitions,
+  hasRule,
+  partitionErasuresSince,
+  type Registry,
+} from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
 
 type Namespaces = Pick<Registry, 'namespaces'>
@@ -13,7 +20,20 @@ export function grantWarnings(
   grants: readonly Grant[],
   reads: (namespace: NamespaceDefinition) => boolean = () => false,
 ): Warning[] {
-  return [...unknownOperations(registry, grants), ...resets(registry, grants), ...indexWriters(registry, grants, reads)]
+  return [
+    ...unknownOperations(registry, grants),
+    ...resets(registry, grants),
+    ...indexWriters(registry, grants, reads),
+    ...registry.namespaces().flatMap((namespace) => coveredByHash(namespace, grants)),
+  ]
+}
+
+/** `flights/*` covers no namespace `flights`, but it covers the one that stores the statistics of that name. */
+export function coveredByHash(namespace: NamespaceDefinition, grants: readonly Grant[]): Warning[] {
+  const name = declaredNameOf(namespace)
+  if (name === undefined || !grants.some(({ namespaces }) => namespaces === `${name}/*`)) return []
+  const message = `A grant for ${name}/* also covers the statistics ${name}, and with read it can bring their key. If that is not intended, find it with \`cipherlog clients list\`, and name its namespaces one by one.`
+  return [{ code: 'pattern-covers-statistics', severity: 'warning', message }]
 }
 
 /** Names the clients whose grants allow more once the rules are raised to this version. */

@@ -6,7 +6,16 @@
  */
 import { CipherlogError, equalBytes, PolicyError, toHex, type Warning } from '@cipherlog/core'
 import { readPolicies, suites, type Grant, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
-import { decodeKeyEvent, findGrant, readersOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import {
+  decodeKeyEvent,
+  findGrant,
+  readersOf,
+  resolveGrants,
+  shownName,
+  shownNames,
+  type KeysetEntry,
+  type Registry,
+} from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { hasEnvelopesOnlyUnder } from '../../values/rewrap.ts'
@@ -55,14 +64,15 @@ export class KeyChange {
   readonly #wanted: readonly KeysetEntry[]
 
   /** @throws RangeError, CipherlogError `ERR_KEY_MISSING` if keys are to be given and cannot be. */
-  constructor(log: Cipherlog, wish: Wish, registry = log.view.current.registry) {
+  constructor(log: Cipherlog, given: Wish, registry = log.view.current.registry) {
+    const wish = { ...given, named: resolveGrants(registry, given.named) }
     const known = registry.client(wish.client)
     this.#log = log
     this.#registry = registry
     this.#wish = wish
     this.#name = known === undefined ? toHex(wish.client) : nameOfClient(known)
     this.#reader = known?.reader
-    this.grants = wish.add ? joinGrants(known?.grants ?? [], wish.named) : [...wish.named]
+    this.grants = wish.add ? joinGrants(resolveGrants(registry, known?.grants ?? []), wish.named) : [...wish.named]
     this.surplus = openedBy(log, wish.client, registry).filter(
       ({ namespaces }) => namespaces.length > 0 && !namespaces.some((name) => this.#allows(this.grants, name)),
     )
@@ -96,7 +106,7 @@ export class KeyChange {
       .flatMap(({ id }) => this.#named(id).namespaces)
       .filter((name) => this.#allows(this.#wish.named, name) && !this.#allows(before, name))
     if (names.length === 0) return []
-    const message = `${this.#name} may read ${names.join(', ')} again, but has lost the key, so it cannot decrypt new values. Repeat this change with \`read: true\` (in the command, --read). Values that were written meanwhile then need a rewrap. To suspend a client and leave it its keys, pass \`takeKeys: false\` (in the command, omit --yes and decline the question).`
+    const message = `${this.#name} may read ${shownNames(names)} again, but has lost the key, so it cannot decrypt new values. Repeat this change with \`read: true\` (in the command, --read). Values that were written meanwhile then need a rewrap. To suspend a client and leave it its keys, pass \`takeKeys: false\` (in the command, omit --yes and decline the question).`
     return [{ code: 'grant-without-key', severity: 'warning', message }]
   }
 
@@ -138,7 +148,7 @@ export class KeyChange {
       const names = this.#wanted
         .flatMap(({ id }) => this.#named(id).namespaces)
         .filter((name) => this.#allows(this.#wish.named, name))
-      const message = `${this.#name} gets no key, so its grants to read ${names.join(', ')} let it fetch only ciphertext. ${becomingReader}.`
+      const message = `${this.#name} gets no key, so its grants to read ${shownNames(names)} let it fetch only ciphertext. ${becomingReader}.`
       events.warn({ code: 'grant-without-key', severity: 'info', message })
     }
     // Another call may take the grant away, or revoke the client, between any two events of this one.
@@ -168,7 +178,7 @@ export class KeyChange {
       warn({ code: 'older-data-closed', severity: 'info', message })
       return { opensOlder: false, older }
     }
-    const cannot = `${this.#name} cannot open ${isOfValues ? 'older values' : 'sums with older amounts'} of ${namespaces.join(', ')}.`
+    const cannot = `${this.#name} cannot open ${isOfValues ? 'older values' : 'sums with older amounts'} of ${shownNames(namespaces)}.`
     // Both roles in a rekey of vectors need the old key, so the client can take neither.
     const others = [...entry.readers.values()].filter((reader) => !this.#isIt(reader))
     if (suite === suites.bfv2048 || (suite === suites.bfv4096 && others.length < 2)) {
@@ -176,7 +186,7 @@ export class KeyChange {
         `${cannot} Only an invitation can give it their keys: pass a new request of its \`cipherlog join\` to \`cipherlog clients add --read\`. Replace a client that runs from a secret.`,
       )
     }
-    const older = `cipherlog keys ${isOfValues ? 'rewrap' : 'rekey'} ${namespaces[0]}`
+    const older = `cipherlog keys ${isOfValues ? 'rewrap' : 'rekey'} ${shownName(namespaces[0]!, this.#registry)}`
     const hasIndexes = namespaces.some((name) => this.#registry.indexesOf(name)?.definitions !== undefined)
     const until = hasIndexes ? ' Until then it can neither write nor look up where there are indexes.' : ''
     const second =
@@ -217,7 +227,7 @@ export class KeyChange {
       )
     }
     for (const entry of this.#wanted.filter((each) => !this.#isReaderOf(each))) {
-      const names = this.#named(entry.id).namespaces.join(', ')
+      const names = shownNames(this.#named(entry.id).namespaces)
       if (entry.readers.size >= readersMax[entry.suite]) {
         throw new RangeError(
           `the key of ${names} has no room for another reader. Nothing was changed. Remove one with \`cipherlog keys rotate --without\`, or add only the grants of other namespaces`,

@@ -6,6 +6,7 @@
  */
 import { errorCode } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
+import { shownNames } from '@cipherlog/registry'
 import type { CallOptions } from '../../model/deadline.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
@@ -57,7 +58,7 @@ export async function setGrants(
   const event = await events.submit(async () => {
     await events.log.view.fresh()
     change = new KeyChange(events.log, { client, named, add, read }, events.registry)
-    const beyond = change.openedBeyond.join(', ')
+    const beyond = shownNames(change.openedBeyond)
     if (beyond !== '' && !force) {
       throw new RangeError(
         `that key also opens ${beyond}, which the client may not read; grant read there too, or accept it with the option force`,

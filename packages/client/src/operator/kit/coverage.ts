@@ -7,7 +7,14 @@ import { equalBytes, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { suiteNames, type KeysetMember, type Suite } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { readersOf, type ClientEntry, type KeysetEntry, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
+import {
+  readersOf,
+  shownNames,
+  type ClientEntry,
+  type KeysetEntry,
+  type KeyVersionEntry,
+  type Registry,
+} from '@cipherlog/registry'
 import { isMarkedAsKit, lastEpochInKit, operatorKeysInKit } from '@cipherlog/registry/access'
 import { findSecret } from '../../keys/key-shares.ts'
 import type { Keyring } from '../../keys/keyring.ts'
@@ -155,7 +162,7 @@ export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
 /** A keyset for people: by its namespaces, or else by its label or id. */
 export function describeKeyset(registry: Registry, keyset: Uint8Array): string {
   const names = namespacesOf(registry, keyset)
-  return `the key of ${names.length > 0 ? names.join(', ') : (registry.keyset(keyset)?.label ?? toHex(keyset))}`
+  return `the key of ${names.length > 0 ? shownNames(names, registry) : (registry.keyset(keyset)?.label ?? toHex(keyset))}`
 }
 
 export function describeVersions(

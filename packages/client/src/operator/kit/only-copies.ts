@@ -1,7 +1,7 @@
 /** Warns of the secrets that exist in one keyring only, because no share on the log repeats them. */
 import { equalBytes, toHex, type Warning } from '@cipherlog/core'
 import type { KeysetMember } from '@cipherlog/format'
-import { readersOf, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
+import { readersOf, shownNames, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
 import type { Keyring } from '../../keys/keyring.ts'
 import { describeVersions, kitsBeside, kitsOf, namespacesOf } from './coverage.ts'
 
@@ -56,7 +56,7 @@ export function earlierRotationWarnings(registry: Registry, keyring: Keyring, re
     // An interrupted rotation may have left a pending version between the two.
     const previous = [...versions.values()].findLast((held) => held !== current && held.activatedBy !== undefined)
     if (!isOnlyCopy || has(current) || !has(previous)) return []
-    const names = namespacesOf(registry, id).join(', ') || toHex(id)
+    const names = shownNames(namespacesOf(registry, id), registry) || toHex(id)
     return onlyCopy(
       `This keyring holds the only copy of the newest key of ${names}. Back it up, unless you have done so.`,
     )

@@ -1,6 +1,7 @@
 /** Compares a namespace with the definition that a deployment wants. */
 import { RefusedError, formatDuration, toHex } from '@cipherlog/core'
 import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
+import { shownName } from '@cipherlog/registry'
 import type { WantedNamespace } from './namespaces.ts'
 
 /** @throws RefusedError `ERR_REGISTRY_ID_USED` with `details.fields`. */
@@ -17,7 +18,7 @@ export function requireSame(existing: NamespaceDefinition, wanted: WantedNamespa
       : 'A definition is permanent, so give the present one or choose another name.'
   throw new RefusedError(
     'ERR_REGISTRY_ID_USED',
-    `The namespace ${existing.name} exists with another definition: ${differences.join('; ')}. ${remedy}`,
+    `The namespace ${shownName(existing.name)} exists with another definition: ${differences.join('; ')}. ${remedy}`,
     { details: { namespace: existing.name, fields } },
   )
 }

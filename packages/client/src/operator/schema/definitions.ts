@@ -3,8 +3,10 @@ import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
 import { isolatedMachinesSince } from '@cipherlog/registry'
 import { defaultCircuit } from '../../verify/namespaces.ts'
 import { judgeCircuits, warningOf } from '../access/findings.ts'
+import { coveredByHash } from '../access/grant-warnings.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
+import { requireFreeName } from './statistics.ts'
 
 type Given = Parameters<Operator['createNamespace']>[0]
 
@@ -13,9 +15,12 @@ export async function createNamespace(events: EventSender, given: Given, options
   let definition!: NamespaceDefinition
   const event = await events.submit(async () => {
     definition = await withDefaults(events, given)
+    requireFreeName(events.registry, definition)
     return { type: 'createNamespace', ...definition }
   }, options)
   events.warn(...judgeCircuits(events.registry, [definition]).map(warningOf))
+  const grants = events.registry.clients().flatMap((client) => (client.revoked === undefined ? client.grants : []))
+  events.warn(...coveredByHash(definition, grants))
   return event
 }
 

@@ -13,7 +13,7 @@ import {
   type NamespaceDefinition,
   type Suite,
 } from '@cipherlog/format'
-import { checkDefinition } from '@cipherlog/registry'
+import { checkDefinition, shownName } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
 import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
 import { defaultCircuit } from '../../verify/namespaces.ts'
@@ -164,6 +164,6 @@ export function otherReadersFor(
   )
   if (others.length < readersMax[suite]) return others
   throw new RangeError(
-    `${others.length} clients may read ${name}, and a key of ${suiteNames[suite]} supports ${readersMax[suite] - 1} readers besides you; narrow their grants first`,
+    `${others.length} clients may read ${shownName(name)}, and a key of ${suiteNames[suite]} supports ${readersMax[suite] - 1} readers besides you; narrow their grants first`,
   )
 }
