@@ -194,7 +194,11 @@ async function readPage(context: CellListContext, query: CellsQuery): Promise<Pa
   }
   const askQuorum = async (): Promise<KeyedPage<GivenNames>> => {
     const { items, more } = await quorumPage(log, query, ask)
-    return { items: items.map(({ answers }) => answers.find((cell) => cell !== undefined)!), more }
+    // One replica could also leave out the name of a cell. Each name is checked against the key.
+    return {
+      items: items.map(({ key, answers }) => ({ key, names: answers.flatMap((cell) => cell?.names ?? []) })),
+      more,
+    }
   }
   const { items: cells, more } = await (context.isByQuorum === true ? askQuorum() : log.replicas.read(ask))
   return { cells, next: more ? cells.at(-1)!.key : lastOfLog }
