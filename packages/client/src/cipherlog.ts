@@ -503,8 +503,13 @@ export class Cipherlog {
    * @param declaration - the one with which they were created.
    * @throws TypeError, RangeError on a wrong declaration, or on one that does not fit.
    */
-  statistics<const D extends StatisticsDeclaration>(name: string, declaration: D): Statistics<D> {
+  statistics<const D extends StatisticsDeclaration>(
+    name: string,
+    declaration: D,
+    options: NoOptions = {},
+  ): Statistics<D> {
     checkArgument('the name of the statistics', name, 'string')
+    checkOptions('statistics', options, {})
     return new Statistics(name, declaration, this.#cells)
   }
 

@@ -6,6 +6,8 @@ import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 type Untyped = Record<string, (...args: unknown[]) => unknown>
 
+const declaration = { measures: { n: { min: 0, max: 1 } } }
+
 let world: TestWorld
 let log: Cipherlog
 let handles: Record<string, object>
@@ -19,6 +21,7 @@ beforeAll(async () => {
     appendLog: log.log('audit'),
     counter: log.counter('c'),
     vector: log.vector('v'),
+    statistics: log.statistics('s', declaration),
     poll: log.poll('p'),
   }
 })
@@ -37,6 +40,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     log: ['a'],
     counter: ['a'],
     vector: ['a'],
+    statistics: ['a', declaration],
     atomic: [[]],
     watch: [],
     read: [],
@@ -91,6 +95,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
   },
   counter: { add: [1n], sealAdd: [1n], read: [], total: [['a']], contributions: [], list: [], page: [] },
   vector: { add: [[1]], addSample: [[1]], read: [], statistics: [], list: [], page: [] },
+  statistics: { add: [[]], read: [], cells: [] },
   poll: { info: [], vote: [['a']], open: [], result: [] },
 }
 

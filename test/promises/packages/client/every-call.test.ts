@@ -32,6 +32,7 @@ import type { CommandOutcomeUnknownError } from '../../../../packages/client/src
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Poll } from '../../../../packages/client/src/polls/poll.ts'
+import { Statistics } from '../../../../packages/client/src/statistics/statistics.ts'
 import { Vector } from '../../../../packages/client/src/sums/vector.ts'
 
 let world: TestWorld
@@ -69,6 +70,7 @@ function freezing(connection: Connection): Connection {
 const dial: Dial = (...args) => freezing(world.testLog.dial(...args))
 
 const timeoutMs = 10
+const statistics = { measures: { ms: { min: 0, max: 1000 } } }
 
 /** While the cluster is frozen, timers beyond `timeoutMs` never fire. So a call that ignores its own limits never ends. */
 const clock: TimedClock = {
@@ -97,6 +99,7 @@ beforeAll(async () => {
     circuit: circuit.id,
   })
   await operator.createNamespace({ name: 'times', machine: 'vector', suite: bfv, keyset: vectors, vector })
+  await operator.ensureNamespace({ name: 'latency', machine: 'statistics', statistics })
   // Only a version that has a successor can be retired.
   await operator.rotateKey({ keyset: amounts, readers: [keyring], graceMs: 0 })
   await addPendingVersion()
@@ -221,6 +224,9 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Vector.statistics': (options) => log.vector('times').statistics(options),
   'Vector.list': (options) => next(log.vector('times').list(options)),
   'Vector.page': (options) => log.vector('times').page(options),
+  'Statistics.add': (options) => log.statistics('latency', statistics).add([{ ms: 1 }], options),
+  'Statistics.read': (options) => log.statistics('latency', statistics).read(options),
+  'Statistics.cells': (options) => log.statistics('latency', statistics).cells(options),
   'Poll.info': (options) => log.poll('lunch').info(options),
   'Poll.vote': (options) => log.poll('lunch').vote(['pasta'], options),
   'Poll.open': (options) => log.poll('lunch').open(options),
@@ -300,6 +306,7 @@ const others = new Set([
   'Cipherlog.files',
   'Cipherlog.counter',
   'Cipherlog.vector',
+  'Cipherlog.statistics',
   'Cipherlog.close',
   'Cipherlog.status',
   'Kv.toPut',
@@ -320,7 +327,7 @@ const failure = (work: Promise<unknown>): Promise<unknown> =>
 
 test('this file covers every method of the SDK', () => {
   const known = new Set([...Object.keys({ ...calls, ...followers }).map((name) => name.split(',')[0]), ...others])
-  const methods = Object.entries({ Cipherlog, Kv, AppendLog, Counter, Vector, Poll, Operator }).flatMap(
+  const methods = Object.entries({ Cipherlog, Kv, AppendLog, Counter, Vector, Statistics, Poll, Operator }).flatMap(
     ([name, { prototype }]) =>
       Object.entries(Object.getOwnPropertyDescriptors(prototype))
         .filter(([method, { value }]) => method !== 'constructor' && typeof value === 'function')
