@@ -39,7 +39,7 @@ export interface Regression {
 }
 
 type MeasureName<D extends StatisticsDeclaration> = keyof D['measures'] & string
-type RelatedName<D extends StatisticsDeclaration> = NonNullable<D['related']>[number]
+type RelatedName<D extends StatisticsDeclaration> = Extract<NonNullable<D['related']>[number], string>
 type Groups<D extends StatisticsDeclaration> = NonNullable<D['groups']>
 
 /** The statistics of some rows. Its methods throw a RangeError for a name that is not declared for them. */
