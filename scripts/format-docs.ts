@@ -29,6 +29,11 @@ const handWritten: readonly (IndexEntry & { readonly files: readonly string[] })
     files: ['command-tree'],
     summary: 'Excerpts: some heads of a bundle, proven under the root of all.',
   },
+  {
+    page: 'statistics',
+    files: ['statistics'],
+    summary: 'Statistics: the canonical declaration, and the place of each total in a vector.',
+  },
   { page: 'backup-folder', files: [], summary: 'The folder of a backup of each kind, and its `backup.json`.' },
   { page: 'peer-frame', files: ['peer-frame'], summary: 'Frames between replicas.' },
 ]

@@ -24,6 +24,7 @@ import { pollSamples } from './poll-samples.ts'
 import { ownCircuitSamples } from './own-circuit-samples.ts'
 import { rekeySamples } from './rekey-samples.ts'
 import { rescueSamples } from './rescue-samples.ts'
+import { statisticsSamples } from './statistics-samples.ts'
 import { sweepSamples } from './sweep-samples.ts'
 import { transactionSamples } from './transaction-samples.ts'
 import { caseOf, sample, type Sample } from './sample.ts'
@@ -776,4 +777,5 @@ export const samples: readonly Sample[] = [
   ...pollSamples,
   ...transactionSamples,
   ...rescueSamples,
+  ...statisticsSamples,
 ]
