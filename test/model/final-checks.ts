@@ -21,6 +21,7 @@ import { checkPoll } from './operations/polls.ts'
 import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
 import { checkMachines } from './operations/replicated.ts'
 import { checkRights } from './operations/rights.ts'
+import { checkStatistics } from './operations/statistics.ts'
 import { checkTenants } from './operations/tenants.ts'
 import { checkViews } from './operations/views.ts'
 import { writeEverywhere } from './operations/writes.ts'
@@ -159,6 +160,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
     await checkLookups(scene, log)
     await checkViews(scene)
     await checkSums(scene, log)
+    await checkStatistics(scene, log)
     await checkTickets(scene, log)
     await cluster.command('--dir', directory, 'keys', 'rotate', 'people')
   },
@@ -184,6 +186,7 @@ async function checkReads(scene: Scene): Promise<void> {
   )
   await checkLookups(scene, log)
   await checkSums(scene, log)
+  await checkStatistics(scene, log)
   for (const namespace of counters)
     for (const cell of cells) await checkContributions(scene, 'veteran', { namespace, cell })
   await checkTenants(scene, log)

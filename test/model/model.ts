@@ -5,6 +5,7 @@
  * Time is counted in whole hours, and passes only in {@link Model.wait}.
  */
 import { PollModel, type StoredPoll } from './poll-model.ts'
+import type { AddedRows } from './statistics-model.ts'
 
 export interface Target {
   readonly namespace: string
@@ -123,6 +124,8 @@ interface Stored {
   readonly consumed: Map<string, Set<string>>
   /** All uploads, the oldest first, once the namespace of files exists. */
   files?: FileVersion[]
+  /** The calls that have added rows, once the statistics exist. No erasure and no retention changes them. */
+  addedRows?: AddedRows[]
   /** The last hour in which an upload was killed. */
   uploadKilledAt?: number
   /** The copy of the merging set that is on the log. */

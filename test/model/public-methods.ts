@@ -10,6 +10,7 @@ import { LowLevel } from '../../packages/client/src/low-level.ts'
 import { Machine } from '../../packages/client/src/values/machine.ts'
 import { Poll } from '../../packages/client/src/polls/poll.ts'
 import { Replicated } from '../../packages/client/src/replicate/replicated.ts'
+import { Statistics } from '../../packages/client/src/statistics/statistics.ts'
 import { Vector } from '../../packages/client/src/sums/vector.ts'
 
 const classes = {
@@ -19,6 +20,7 @@ const classes = {
   AppendLog,
   Counter,
   Vector,
+  Statistics,
   Poll,
   Machine,
   Replicated,
@@ -40,9 +42,6 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     'LowLevel.eraseHidden',
   ],
   'It only adds a leaf, which no read shows. `cluster add` needs one right after a restore.': ['LowLevel.openSession'],
-  'A rekey of vectors needs megabytes of keys and seconds of work in each run (rekey.test.ts).': [
-    'Cipherlog.makeKeySwitches',
-  ],
   'It changes who may sign events, which no read of an application shows (operators.test.ts).': [
     'Operator.setOperators',
     'Operator.recoverOperators',

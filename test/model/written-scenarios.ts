@@ -9,6 +9,8 @@ const put = (namespace: string, name: string, more: object = {}): Step => ({
   ...more,
 })
 
+const addRows = (by: string, cell: string, more: object = {}): Step => ({ op: 'addRows', by, cell, rows: 3, ...more })
+
 /** The mutant `ended-log-waits-for-no-group` shows that these steps still reach the fault. */
 export const erasureOnFollower: Scenario = {
   nodes: 1,
@@ -103,7 +105,7 @@ export const appendsAfterTransactions: Scenario = {
 
 const [bank, namespaces] = [{ partition: 'bank' }, ['events', 'people', 'prices', 'scans']]
 
-/** Two tenants leave a cluster with groups, an index and new keys, once it has rules 7. Then a backup with rules 5 is restored. */
+/** Two tenants leave a cluster with groups, an index, statistics and new keys, once it has rules 7. Then a backup with rules 5 is restored. */
 export const tenantsLeave: Scenario = {
   nodes: 1,
   rules: 5,
@@ -113,8 +115,10 @@ export const tenantsLeave: Scenario = {
     put('people', 'ada'),
     { op: 'tenantTransaction', by: 'veteran', namespace: 'events', partition: 'acme' },
     ...[bank, bank, {}].map((where) => ({ op: 'putFile', by: 'veteran', name: 'ada', size: 5000, ...where })),
+    addRows('veteran', 'jan'),
     { op: 'splitFiles' },
     { op: 'rotateNames' },
+    addRows('admin', 'jan'),
     { op: 'view' },
     { op: 'backup' },
     { op: 'eraseTenant', ...bank, namespaces },
@@ -129,5 +133,32 @@ export const tenantsLeave: Scenario = {
     { op: 'untilErased' },
     { op: 'restore' },
     { op: 'tenantAppend', by: 'veteran', namespace: 'events', partition: 'acme' },
+  ],
+}
+
+/** Statistics whose parts hold two calls meet a second reader, new keys, groups, an erasure and a restore. */
+export const statisticsStayExact: Scenario = {
+  nodes: 1,
+  steps: [
+    addRows('veteran', 'jan', { key: 'job-1' }),
+    { op: 'raceRows', cell: 'jan' },
+    { op: 'invite' },
+    addRows('guest', 'jan/1/0'),
+    { op: 'splitStatistics' },
+    { op: 'rotateStatistics', rekeys: true },
+    { op: 'rotateNames' },
+    { op: 'repeat' },
+    addRows('fresh', 'jan', { key: 'job-1' }),
+    { op: 'interruptRows', cell: 'jan', how: 'request' },
+    { op: 'interruptRows', cell: '', how: 'killed', effects: 16 },
+    { op: 'addBadRow', by: 'veteran', cell: 'jan', fault: 'out of range' },
+    { op: 'revoke' },
+    { op: 'eraseSubject', by: 'admin', subject: 'ada' },
+    { op: 'backup' },
+    addRows('veteran', 'jan', { key: 'job-2' }),
+    { op: 'restore' },
+    { op: 'repeat' },
+    { op: 'mergeGroups', group: 0 },
+    { op: 'readStatistics', by: 'fresh', cells: ['jan', 'never'] },
   ],
 }

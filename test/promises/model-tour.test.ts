@@ -5,6 +5,7 @@ import { excused, publicMethods } from '../model/public-methods.ts'
 import { report, runJob } from '../model/runner.ts'
 import { accessTour, operatorsTour, tour } from '../model/tours.ts'
 import type { Result } from '../model/worker.ts'
+import { statisticsStayExact } from '../model/written-scenarios.ts'
 
 const runMsMax = 900_000
 
@@ -37,6 +38,17 @@ test(
     const all = allCommands()
     const run = commands.map((line) => commandOf(line, all))
     expect(all.filter((command) => !run.includes(command)).toSorted()).toEqual(excusedCommands.toSorted())
+  },
+  runMsMax,
+)
+
+test(
+  'statistics count each row once through full parts, a rekey, groups, interrupted writers and a restore',
+  async () => {
+    const results: Result[] = []
+    for await (const result of runJob({ runs: [statisticsStayExact] })) results.push(result)
+    expect(results[0]!.failures, report(results[0]!)).toEqual([])
+    expect(results[0]!.taken).toEqual(statisticsStayExact.steps.map(({ op }) => op))
   },
   runMsMax,
 )

@@ -1,6 +1,7 @@
 /** Operations on the cluster: groups, restarts, time and calls that fail. */
 import { peerIdOf } from '@cipherlog/cli/cluster'
 import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
@@ -122,6 +123,25 @@ export async function groupsOn({ cluster, history }: Scene): Taken {
   history.hasGroups = true
   await eventually(() => cluster.command('cluster', 'groups', 'on', '--members-min', '1', '--yes'))
   await cluster.command('cluster', 'groups', 'pause')
+}
+
+/** Splits a namespace before the stored keys that begin with `prefix`. */
+export async function splitWithin(scene: Scene, namespace: string, prefix: Uint8Array): Taken {
+  await groupsOn(scene)
+  const at = Buffer.concat([Buffer.from(`${namespace}\0`), prefix])
+  const holder = (await serving(scene)).findLast(({ from }) => at.compare(from.subarray(0, at.length)) >= 0)!
+  if (at.equals(holder.from.subarray(0, at.length))) return skipped
+  scene.history.hasSplit = true
+  await scene.cluster.command(
+    'cluster',
+    'groups',
+    'split',
+    holder.group,
+    '--at',
+    namespace,
+    '--partition-id',
+    toHex(prefix),
+  )
 }
 
 export async function rulesOf(scene: Scene): Promise<number> {

@@ -17,6 +17,7 @@ import { ofValues, rewrap } from './keys.ts'
 import { codeOf, killedAfter, oneOf, operation, pick, picked, skipped, type Taken } from './operation.ts'
 import { checkSums, checkValues } from './reads.ts'
 import { activeVersion, fingerprintOf, takeAway } from './rights.ts'
+import { checkStatistics } from './statistics.ts'
 import { writes } from './writes.ts'
 
 export const custody = {
@@ -134,6 +135,7 @@ export async function useKeptKeyring(scene: Scene): Promise<void> {
   const log = await scene.handle('veteran')
   await checkValues(scene, log)
   await checkSums(scene, log)
+  await checkStatistics(scene, log)
 }
 
 /** No program has saved a destroyed secret again. */

@@ -10,7 +10,7 @@ import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.t
 import { storedKeysOf } from '../../support/dishonest/writer.ts'
 import { filesNamespace as namespace, targetOf, type FileVersion } from '../model.ts'
 import type { Scene } from '../scene.ts'
-import { groupsOn, rulesOf, serving } from './cluster.ts'
+import { rulesOf, splitWithin } from './cluster.ts'
 import { erased, erasing } from './erasing.ts'
 import { bytesOf, checkFile, checkFiles, filesOf } from './file-checks.ts'
 import { keys } from './keys.ts'
@@ -254,20 +254,5 @@ async function split(scene: Scene): Taken {
   if (scene.model.stored.files === undefined) return skipped
   const stored = await storedKeysOf(await scene.handle('admin'), namespace)
   const prefix = stored.sort((a, b) => Buffer.compare(a, b))[stored.length >> 1]?.subarray(0, 4)
-  if (prefix === undefined) return skipped
-  await groupsOn(scene)
-  const at = Buffer.concat([Buffer.from(`${namespace}\0`), prefix])
-  const holder = (await serving(scene)).findLast(({ from }) => at.compare(from.subarray(0, at.length)) >= 0)!
-  if (at.equals(holder.from.subarray(0, at.length))) return skipped
-  scene.history.hasSplit = true
-  await scene.cluster.command(
-    'cluster',
-    'groups',
-    'split',
-    holder.group,
-    '--at',
-    namespace,
-    '--partition-id',
-    toHex(prefix),
-  )
+  return prefix === undefined ? skipped : splitWithin(scene, namespace, prefix)
 }

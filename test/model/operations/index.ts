@@ -31,6 +31,7 @@ import { rules } from './rules.ts'
 import { schema } from './schema.ts'
 import { tenants } from './tenants.ts'
 import { stateDamage } from './state-damage.ts'
+import { statistics } from './statistics.ts'
 import { fullDisks } from './full-disks.ts'
 import { trailDamage } from './trail-damage.ts'
 import { trailIndex } from './trail-index.ts'
@@ -47,6 +48,7 @@ const ofApplications = [
   partitions,
   retention,
   polls,
+  statistics,
   rules,
   transactions,
   files,

@@ -9,6 +9,7 @@ import type { Revocation } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { codeOf, killedAfter, operation, skipped } from './operation.ts'
+import { checkShutOutOfStatistics } from './statistics.ts'
 import { writes } from './writes.ts'
 
 export const rights = {
@@ -33,6 +34,7 @@ export const rights = {
     const guest = await scene.handle('guest')
     await takeAway(scene, { of: 'client', client }, step)
     await checkShutOut(scene, guest, /^ERR_.*(REVOKED|CLIENT)$/)
+    await checkShutOutOfStatistics(scene, guest)
     await scene.close([client])
   }),
 

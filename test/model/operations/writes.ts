@@ -236,7 +236,7 @@ function contribute(
 }
 
 /** Makes a call, and compares its outcome with the model's verdict. */
-async function decide(
+export async function decide(
   scene: Scene,
   step: Sender,
   command: { readonly namespace: string; readonly content: string; readonly all: readonly Write[] },
