@@ -79,6 +79,7 @@ for (const run of job.runs) {
     commands: [...commandLines],
     excerpts: excerpts(),
   }
-  console.log(`result ${JSON.stringify(result)}`)
+  // The exit would cut off a line that is longer than the pipe holds.
+  await new Promise((resolve) => process.stdout.write(`result ${JSON.stringify(result)}\n`, resolve))
 }
 process.exit(0)
