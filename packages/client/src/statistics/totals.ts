@@ -1,6 +1,6 @@
 /** Adds rows up in this process, before anything is encrypted. Nothing is rounded or guessed, and a bad row refuses them all. */
 import { foldLabel, recognizeCopies } from '@cipherlog/core'
-import { decimalText, readDecimal } from '../fields/numbers.ts'
+import { decimalText, readDecimal, readDouble } from '../fields/numbers.ts'
 import { categoryText, missingText, othersText, type Grouping, type Measure } from './declaration.ts'
 import { emptyTotals, productIndex, rowsMax, type Layout } from './layout.ts'
 
@@ -112,7 +112,7 @@ function unitsOf({ decimals, starts: [min], max }: Measure, value: unknown): big
 /** @returns a function that returns the index of a value's category, or else its problem. */
 function categoryFinder({ texts }: Grouping): (value: unknown) => number | string {
   const indexes = new Map(texts.map((text, i) => [text, i]))
-  const similar = new Map(texts.map((text) => [foldLabel(text), text]))
+  const similar = new Map(texts.map((text) => [folded(text), text]))
   return (value) => {
     if (value === undefined) return absent
     const text = categoryText(value)
@@ -121,9 +121,16 @@ function categoryFinder({ texts }: Grouping): (value: unknown) => number | strin
     if (index !== undefined) return index
     if (text === missingText) return 'is missing, and its categories do not include null'
     // Such a row would vanish among the others, and its own category would be too low.
-    const meant = similar.get(foldLabel(text))
+    const meant = similar.get(folded(text))
     if (meant === missingText) return 'holds only spaces; give null for a missing value'
-    if (meant !== undefined) return `differs from the category ${meant} only in letter case or spaces`
+    if (meant !== undefined)
+      return `differs from the category ${meant} only in letter case, spaces or the form of its number`
     return indexes.get(othersText) ?? 'is not one of its categories, which do not include *'
   }
+}
+
+/** Data frames write the whole numbers of a column with gaps as `200.0`. */
+function folded(text: string): string {
+  const label = foldLabel(text)
+  return String(readDouble(label) ?? label)
 }

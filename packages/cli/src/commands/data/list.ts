@@ -16,6 +16,7 @@ import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
+import { requireMachine } from '../../session/lookups.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
@@ -168,6 +169,7 @@ async function* entriesOf(
     yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem, onWarning })
     return
   }
+  if (machine === undefined) requireMachine(log, namespace, 'kv')
   if (namesOnly)
     throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
   if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
