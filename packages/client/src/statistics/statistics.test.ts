@@ -122,15 +122,18 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
     await expectAll(reader, '15')
   })
 
-  test('by hiding the newest key version, and the names of the parts', async () => {
+  test('by hiding the newest key version, even if the parts have no names', async () => {
     const [reader, old] = [await connect(), await frozen()]
     await rotate()
     await add(8, {}, await connect())
-    lie(['checkpoint', 'status', 'keyEvents', 'cell', 'cells'], async (call, next) => {
-      if (call.method !== 'cells') return old(call, next)
+    lie(['checkpoint', 'status', 'keyEvents', 'cell'], old)
+    const lying = testLog.intercept
+    // Without any name, the reader must derive the stored keys from the key versions that it knows.
+    testLog.intercept = async (call, next) => {
+      if (call.method !== 'cells') return lying(call, next)
       const page = (await next()) as Listed
       return { ...page, cells: page.cells.map(({ key }) => ({ key, names: [] })) }
-    })
+    }
     expect(await sumOf(reader, ['jan'])).toBe('15')
     await expectAll(reader, '15')
   })
