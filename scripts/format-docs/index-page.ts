@@ -23,6 +23,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   dealing: ['signature, reader key', 'CBOR [plan of the trustees, dealing]'],
   decide: ['signature, client key', 'bytes of a request to decide'],
   base: ['signature, answer key', 'base statement'],
+  export: ['signature, client key', 'CBOR [cluster, client, digest, records, leftOut, unreadable] of an export'],
   context: ['SHA-256', 'command context: `H`'],
   envelopeId: ['SHA-256', 'key envelope: its id'],
   readerKey: ['SHA-256', "a reader's public key: its id"],

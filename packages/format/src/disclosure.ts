@@ -28,7 +28,7 @@ export const clientKeyProof = record('client-key-proof', {
 })
 export type ClientKeyProof = TypeOf<typeof clientKeyProof>
 
-const clientKeyProofBytesMax =
+export const clientKeyProofBytesMax: number =
   operatorChangesMax * (setOperatorsBytesMax + 3) + addClientBytesMax + keyChangesMax * 101 + 32
 
 /** Version 1. It lacks the writer's key, so the keys of any quorum of present or former replicas can forge one. */

@@ -24,8 +24,10 @@ export {
   encodeReceipt,
   notApplied,
   openReceipt,
+  openReceiptTree,
   receiptBytesMax,
   verifyReceipt,
+  type ReceiptTree,
   type VerifiedReceipt,
 } from './verify/receipt.ts'
 export {

@@ -139,7 +139,7 @@ test('replicas cannot excuse an append by applying an erasure without its grant'
 })
 
 test.each([
-  ['activity', 'erased'],
+  ['activity', { because: 'subject erased', logTime: expect.any(Number) }],
   ['own', undefined],
 ])('an applied erase in the namespace %s gives the excuse %s', async (name, excuse) => {
   const { driver, write, erase } = await scene({
@@ -157,7 +157,7 @@ test.each([
     ),
   ).toEqual([applied])
   const { owed } = await audit(driver)
-  expect(owed.excuseOf(owed.get(0))).toBe(excuse)
+  expect(owed.excuseOf(owed.get(0))).toEqual(excuse)
 })
 
 test('an erasure that a rescue has carried over excuses an append', async () => {
@@ -176,7 +176,7 @@ test('an erasure that a rescue has carried over excuses an append', async () => 
       policyOf(driver),
     ),
   })
-  expect(owed.excuseOf(owed.get(0))).toBe('erased')
+  expect(owed.excuseOf(owed.get(0))).toMatchObject({ because: 'subject erased' })
 })
 
 test("the verdicts of an application's machine are recomputed only if it is given", async () => {

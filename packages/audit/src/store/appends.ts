@@ -61,7 +61,23 @@ export interface AppendRange {
   readonly partitionId: string | undefined
   readonly since: number
   readonly until: number
+  /** Erasures and retention count only up to this log time. Otherwise a check that comes late enough would forgive any cut. */
+  readonly asOf?: number | undefined
 }
+
+/** Why an export may lack an append. The time is that of the erasure, or of the expired append. */
+export interface Excuse {
+  readonly because: 'subject erased' | 'partition erased' | 'expired'
+  readonly logTime: number
+}
+
+interface Erasure {
+  readonly at: Order
+  /** That of its own leaf, which an exporter's later leaf follows even in the same batch. */
+  readonly logTime: number
+}
+
+type Covering = Excuse & { readonly coversShown: boolean }
 
 /** An applied append in the range. */
 export interface OwedAppend {
@@ -110,9 +126,9 @@ export class OwedAppends implements AuditObserver {
   /** By id: the subject, and the log time, generation and leaf at which the envelope was first put on a log. */
   readonly #envelopes: TableMap<{ readonly subject: string; readonly keyset: string; readonly at: Order }>
   /** The ends of the batches that erased a subject. Times come first, because generations do not order parallel groups. */
-  readonly #erasures: TableMap<Order[]>
+  readonly #erasures: TableMap<Erasure[]>
   /** By partition id: the positions of its erasures in the namespace. Generations order the logs of one partition. */
-  readonly #erasedPartitions: TableMap<Order[]>
+  readonly #erasedPartitions: TableMap<Erasure[]>
   /** The first append that the export shows of a partition, and of each subject in it. */
   readonly #firstShown: TableMap<ShownAppend>
   /** The log time and the order of the earliest append that the export shows. */
@@ -152,30 +168,35 @@ export class OwedAppends implements AuditObserver {
     this.#logs.set(origin, log)
     this.#isReplayed &&= unreplayed === undefined
     const { generation } = splitOrigin(origin)
-    const erasedInBatch = new Set<string>()
+    const erasedInBatch = new Map<string, number>()
+    const { asOf = Infinity } = this.#range
     return ({ index, record: bytes, signed }) => {
       if (index >= size) return
       if (kindOf(bytes) === leafKinds.batchRecord) {
         const batch = decode(batchRecord, bytes)
         log.logTime = batch.logTime
-        this.#retention.seeBatch(batch)
+        if (batch.logTime <= asOf) this.#retention.seeBatch(batch)
+        else this.#retention.seeTime(asOf)
         if (unreplayed !== undefined && batch.registryHead.number > unreplayed.head.number) this.#aheadOfRoot ??= origin
         const at = [batch.logTime, generation, index]
-        for (const subject of erasedInBatch) this.#erasures.set(subject, [...(this.#erasures.get(subject) ?? []), at])
+        for (const [subject, logTime] of erasedInBatch)
+          this.#erasures.set(subject, [...(this.#erasures.get(subject) ?? []), { at, logTime }])
         erasedInBatch.clear()
         return
       }
       const leaf = verifyLeaf({ entry: bytes, signed }, 'proven')
       const { kind, decided, logTime, bundle } = leaf
-      if (kind === leafKinds.keyEvent && decided.every((each) => each === verdicts.applied)) {
+      if (kind === leafKinds.keyEvent && logTime <= asOf && decided.every((each) => each === verdicts.applied)) {
         this.#retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
       }
       const { subjects, partitions, listed } = erasuresOf(leaf)
       for (const { namespace, key, command = 0 } of listed === undefined ? partitions : [])
         this.#seeErasedPartition(namespace, key, [generation, index, command], logTime)
       // The lists of restores name no keyset, and are taken at the end.
-      for (const { namespace = ofRescue.name, keyset, subject } of subjects)
-        if (keyset !== undefined) erasedInBatch.add(`${namespace} ${toHex(keyset)}/${toHex(subject)}`)
+      for (const { namespace = ofRescue.name, keyset, subject } of subjects) {
+        const name = keyset && `${namespace} ${toHex(keyset)}/${toHex(subject)}`
+        if (name !== undefined && !erasedInBatch.has(name)) erasedInBatch.set(name, logTime)
+      }
       if (bundle === undefined) return
       const { heads, client } = bundle
       const commands = heads.map((head, command) => {
@@ -227,7 +248,7 @@ export class OwedAppends implements AuditObserver {
   #seeErasedPartition(namespace: string, id: Uint8Array, at: Order, logTime: number): void {
     const partitionId = toHex(id)
     if (namespace !== this.#range.namespace || partitionId !== (this.#range.partitionId ?? partitionId)) return
-    this.#erasedPartitions.set(partitionId, [...(this.#erasedPartitions.get(partitionId) ?? []), at])
+    this.#erasedPartitions.set(partitionId, [...(this.#erasedPartitions.get(partitionId) ?? []), { at, logTime }])
     if (logTime >= this.#range.since && ++this.erasedPartitions <= partitionErasuresMax)
       this.partitionErasures.push({ partitionId, logTime })
   }
@@ -349,11 +370,6 @@ export class OwedAppends implements AuditObserver {
     return Object.hasOwn(reasons, found) ? reasons[found as keyof typeof reasons] : `was rejected (${found})`
   }
 
-  /** Whether the first append comes before the second in the logs of one partition. */
-  isInOrder(first: Order, second: Order): boolean {
-    return isBefore(first, second)
-  }
-
   get count(): number {
     return this.#owed.length
   }
@@ -381,30 +397,35 @@ export class OwedAppends implements AuditObserver {
    * Why an export may lack an append. Only log times count, and never the auditor's clock.
    * @returns `contradicted` if each erasure that covers the append also covers one that the export shows.
    */
-  excuseOf({ head, logTime, order }: OwedAppend): 'erased' | 'expired' | 'contradicted' | undefined {
+  excuseOf({ head, logTime, order }: OwedAppend): Excuse | 'contradicted' | undefined {
+    const { asOf = Infinity } = this.#range
     const erasures = [...this.#erasuresOfPartition(head, order), ...this.#erasuresOfSubject(head)]
+      .filter((erasure) => erasure.logTime <= asOf)
+      .sort((a, b) => a.logTime - b.logTime)
+    const first = erasures.find(({ coversShown }) => !coversShown)
     // `requireCoverage` has checked that the namespace is a built-in log, and that its trails were read.
     const verdict = judgeBody(head, {
       canErase: true,
-      isErased: erasures.some(({ coversShown }) => !coversShown),
+      isErased: first !== undefined,
       isComplete: true,
       lifetime: { writtenAt: logTime, endedAt: logTime },
       retention: this.#retention,
       hasGroups: this.#end!.ledger.directory !== undefined,
     })
-    if (verdict === 'erased' || verdict === 'expired') return verdict
+    if (verdict === 'erased') return { because: first!.because, logTime: first!.logTime }
+    if (verdict === 'expired') return { because: verdict, logTime }
     return erasures.length > 0 ? 'contradicted' : undefined
   }
 
-  #erasuresOfPartition(head: CommandHead, order: Order): { coversShown: boolean }[] {
+  #erasuresOfPartition(head: CommandHead, order: Order): Covering[] {
     const shown = this.#firstShown.get(nameOf(head))?.order ?? [Infinity]
     return (this.#erasedPartitions.get(nameOf(head)) ?? [])
-      .filter((erasure) => isBefore(order, erasure))
-      .map((erasure) => ({ coversShown: isBefore(shown, erasure) }))
+      .filter(({ at }) => isBefore(order, at))
+      .map(({ at, logTime }) => ({ because: 'partition erased', logTime, coversShown: isBefore(shown, at) }))
   }
 
   /** A shown append counts by its own leaf, because a group can get an older envelope after it has erased the subject. */
-  #erasuresOfSubject(head: CommandHead): { coversShown: boolean }[] {
+  #erasuresOfSubject(head: CommandHead): Covering[] {
     const envelope = this.#envelopeOf(head)
     if (envelope === undefined) return []
     const { subject, keyset, at } = envelope
@@ -412,14 +433,14 @@ export class OwedAppends implements AuditObserver {
     const routingKey = routingKeyOf(head.namespace, head.key)
     const ofRestores = this.#listed
       .filter((each) => each.subjects.has(subject) && at[0]! <= each.startedAt && rangeContains(each, routingKey))
-      .map(({ generation }) => ({ coversShown: order[0]! < generation }))
+      .map(({ generation, startedAt }) => ({ logTime: startedAt, coversShown: order[0]! < generation }))
     // In an application's own machine, an operation of the same name erases nothing.
     const builtIn = this.#end!.ledger.registry.namespaces().filter(({ application }) => application === undefined)
     const ofBatches = [ofRescue, ...builtIn]
       .flatMap(({ name }) => this.#erasures.get(`${name} ${keyset}/${subject}`) ?? [])
-      .filter((erasure) => isBefore(at, erasure))
-      .map((erasure) => ({ coversShown: isBefore([logTime, ...order], erasure) }))
-    return [...ofRestores, ...ofBatches]
+      .filter((erasure) => isBefore(at, erasure.at))
+      .map((erasure) => ({ logTime: erasure.logTime, coversShown: isBefore([logTime, ...order], erasure.at) }))
+    return [...ofRestores, ...ofBatches].map((erasure) => ({ because: 'subject erased', ...erasure }))
   }
 
   #envelopeOf({ envelope }: CommandHead) {

@@ -45,6 +45,8 @@ export async function auditExport(file: string, trail: string, options: ExportAu
     until: true,
     trustWriter: true,
     acceptUnreadable: true,
+    writerKeys: true,
+    policyChain: true,
     verifyCertificate: true,
     machines: true,
     onProgress: true,
@@ -64,11 +66,18 @@ export async function auditExportAt(
   const { withScratchTables } = await import('@cipherlog/storage')
   return withScratchTables(async (tables) =>
     verifyExport(
-      await openStream(file),
+      () => openStream(file),
       options,
-      (scope) =>
+      (scope, checkpoints) =>
         auditAppends(scope, tables, async (store, { observer, headsOnly }) => {
-          const checks = { trustPolicy, machines, earlier, onProgress, observer, headsOnly }
+          const checks = {
+            trustPolicy,
+            machines,
+            earlier: [...earlier, ...checkpoints],
+            onProgress,
+            observer,
+            headsOnly,
+          }
           return auditTrails(store, await openTrails(places, trustPolicy), checks)
         }),
       onProgress,

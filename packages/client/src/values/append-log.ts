@@ -67,12 +67,18 @@ interface ExportOptions extends CallOptions, LossOptions {
    * verifier of release 0.2.0 cannot read.
    */
   readonly skipUnreadable?: boolean | undefined
+  /**
+   * Adds the proof of each record and this client's signature, so that the file can be opened without the cluster. It then holds the
+   * public heads of other tenants' commands in the same bundles. It has version 3, which needs a verifier of release 0.6.0.
+   */
+  readonly selfContained?: boolean | undefined
 }
 
 const exportOptionKinds: OptionKinds<ExportOptions> = {
   ...callOptionKinds,
   ...lossOptionKinds,
   skipUnreadable: ['boolean'],
+  selfContained: ['boolean'],
   since: ['Date', 'number'],
   until: ['Date', 'number'],
   allPartitions: ['boolean'],

@@ -25,8 +25,8 @@ export interface ExportScope {
 }
 
 export interface ExportHeader extends ExportScope {
-  /** Only version 2 may have lines for records that nobody can open. */
-  readonly version: 1 | 2
+  /** Version 2 may have lines for records that nobody can open. Version 3 may too, and is self-contained. */
+  readonly version: 1 | 2 | 3
 }
 
 export interface ExportedRecord extends Omit<Content, 'name'> {
@@ -56,9 +56,13 @@ export function unreadableLine({
   return lineOf({ position, time: new Date(logTime), client, unreadable: true })
 }
 
-/** Computes the last line. Its digest is no signature: it finds damage that leaves every other line true. */
+/** Computes the last line. Before version 3 its digest is not signed, and only finds damage that leaves every other line true. */
 export class Trailer {
   #digest: Uint8Array = new Uint8Array(32)
+
+  get digest(): Uint8Array {
+    return this.#digest
+  }
 
   add(line: Uint8Array): void {
     this.#digest = sha256(concatBytes(this.#digest, line))
@@ -70,19 +74,17 @@ export class Trailer {
   }
 }
 
-export const isTrailer = (line: string): boolean => line.startsWith('{"records":')
-
 const headerPattern =
-  /^\{"cipherlogExport":([12]),"namespace":"([\w./-]+)"(?:,"partitionId":"([0-9a-f]{32})")?,"since":"([^"]+)","until":"([^"]+)"\}\n$/
+  /^\{"cipherlogExport":([123]),"namespace":"([\w./-]+)"(?:,"partitionId":"([0-9a-f]{32})")?,"since":"([^"]+)","until":"([^"]+)"\}\n$/
 
 /** @throws VerificationError `ERR_EXPORT_FORMAT` */
 export function parseHeader(line: string): ExportHeader {
   const [, version, namespace, partitionId, since = '', until = ''] =
     (line.length <= headerBytesMax && headerPattern.exec(line)) || []
   const scope = { namespace: namespace!, partitionId, since: Date.parse(since), until: Date.parse(until) }
-  const header = { version: version === '2' ? 2 : 1, ...scope } as const
+  const header = { version: Number(version) as ExportHeader['version'], ...scope }
   if (scope.since < scope.until && headerLine(header) === line) return header
-  throw malformed('Line 1 is not the header that `cipherlog export --proof` writes')
+  throw malformed('Line 1 is not the header that `cipherlog export --proof` writes', 1)
 }
 
 /** The unverified parts of a line from which the verifier makes it again. Undefined if the line has none. */
@@ -106,8 +108,9 @@ export function parseUnreadable(line: string): string | undefined {
 const positionIn = (line: string): string | undefined => /^\{"position":"([!#-[\]-~]{1,300})",/.exec(line)?.[1]
 
 /** @param what - a sentence without its full stop. */
-export function malformed(what: string): VerificationError {
-  return new VerificationError('ERR_EXPORT_FORMAT', `${what}; ask for the export again, and copy it unchanged.`)
+export function malformed(what: string, line?: number): VerificationError {
+  const message = `${what}; ask for the export again, and copy it unchanged.`
+  return new VerificationError('ERR_EXPORT_FORMAT', message, { details: line === undefined ? {} : { line } })
 }
 
 /** Names a record by its position, its writer and its time. */
@@ -123,7 +126,7 @@ export function describeRecord(record: {
 
 const proofField = ',"proof":"'
 
-function lineOf(fields: Readonly<Record<string, Value | undefined>>): string {
+export function lineOf(fields: Readonly<Record<string, Value | undefined>>): string {
   return `${jsonOf(fields as Value)}\n`
 }
 

@@ -8,6 +8,7 @@ import { BoundedCache, CipherlogError, emptyBytes, errorCode, sleep, toHex, utf8
 import { appendOperation, erasesPartition, verdicts } from '@cipherlog/format'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
 import { EnvelopeFetcher } from '../keys/envelope-fetcher.ts'
+import { requireIdentity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import type { NameScope } from '../keys/names.ts'
 import { isErasure } from '../model/value-problems.ts'
@@ -17,7 +18,8 @@ import { findNamespace } from '../verify/namespaces.ts'
 import type { Connection } from '../transport/connection.ts'
 import { awaitPublished, fetchRecord, logTimeOf } from '../verify/stored-command.ts'
 import { ClientSession, type SessionOptions } from '../write/session.ts'
-import { contextsFor, type LogContext, type StoredEntry } from './log-entry.ts'
+import { ExportEvidence } from './export-evidence.ts'
+import { contextsFor, type LogContext, type StoredEntry, type WatchEntry } from './log-entry.ts'
 import { leafAt, millisecondsOf, type Moment } from './log-time.ts'
 import { AcceptedLosses, lost, type LossOptions } from './proven/accepted-losses.ts'
 import { describeRecord, messageKeyOf, opensForNobody } from './unreadable.ts'
@@ -46,6 +48,7 @@ export async function* provenExport(
     readonly since?: Moment | undefined
     readonly until?: Moment | undefined
     readonly skipUnreadable?: boolean | undefined
+    readonly selfContained?: boolean | undefined
   },
   signal: AbortSignal,
 ): AsyncGenerator<string> {
@@ -54,6 +57,7 @@ export async function* provenExport(
   const since = Math.max(0, Math.ceil(millisecondsOf('since', range.since ?? 0)))
   const demanded = range.until === undefined ? undefined : Math.ceil(millisecondsOf('until', range.until))
   const losses = AcceptedLosses.from(view, range)
+  const signer = range.selfContained === true ? requireIdentity(whole.session?.identity) : undefined
   await findNamespace(view, namespace, 'log')
   const definition = view.current.registry.namespace(namespace)!
   if (hasRule(definition) || definition.application !== undefined) {
@@ -75,8 +79,11 @@ export async function* provenExport(
     trailer.add(utf8(line))
     return line
   }
-  const version = range.skipUnreadable === true || (range.acceptedLosses?.length ?? 0) > 0 ? 2 : 1
-  yield added(headerLine({ version, namespace, partitionId: selection && toHex(selection.partition), since, until }))
+  const version = signer ? 3 : range.skipUnreadable === true || (range.acceptedLosses?.length ?? 0) > 0 ? 2 : 1
+  const header = { version, namespace, partitionId: selection && toHex(selection.partition), since, until } as const
+  const evidence = signer && new ExportEvidence(log, header)
+  const linesFor = (entry: WatchEntry, line: string) => evidence?.add(entry, line, signal) ?? [added(line)]
+  yield added(headerLine(header))
   let [records, leftOut, unreadable] = [0, 0, 0]
   // An audit would blame the exporter for a record that one replica has left out.
   for await (const entry of follow(
@@ -95,7 +102,7 @@ export async function* provenExport(
         if (range.skipUnreadable !== true) throw notReadable(entry as StoredEntry)
       }
       unreadable++
-      yield added(unreadableLine(entry))
+      yield* linesFor(entry, unreadableLine(entry))
     } else {
       const line = entry.problem === undefined ? await lineOf(log, entry as StoredEntry) : undefined
       if (line === undefined) {
@@ -104,17 +111,20 @@ export async function* provenExport(
       } else {
         records++
         races.seeShown(entry as StoredEntry)
-        yield added(line)
+        yield* linesFor(entry, line)
       }
     }
   }
+  if (evidence !== undefined) yield* evidence.flush()
   await races.finish(signal, whole.readMsMax)
   // An iteration that was stopped ends as if there were no more.
   replicas.connection()
   signal.throwIfAborted()
   // The auditor needs a checkpoint that covers the erasures, and the time at which retention has dropped a record.
-  if (leftOut > 0) await inEachLog((each) => stamp(each, whole))
-  yield trailer.line(records, leftOut, version === 1 ? undefined : unreadable)
+  const stamps = leftOut > 0 || signer ? await inEachLog((each) => stamp(each, whole)) : []
+  const receipts = stamps.map(({ receipt }) => receipt)
+  if (evidence !== undefined) yield* evidence.end(receipts, { records, leftOut, unreadable }, signer!)
+  else yield trailer.line(records, leftOut, version === 1 ? undefined : unreadable)
 }
 
 /** Notices an erasure that has taken a record and also an earlier one in the file. An audit would refuse that file. */
@@ -192,7 +202,7 @@ async function lineOf(log: LogContext, entry: StoredEntry): Promise<string | und
 
 async function present(log: LogContext, whole: ExportContext): Promise<number> {
   for (let stamps = 1; ; stamps++) {
-    const now = await stamp(log, whole)
+    const { now } = await stamp(log, whole)
     if (log.clock.now() - now < waitMsMax || stamps === stampsMax) return now
   }
 }
@@ -210,7 +220,7 @@ async function cover(log: LogContext, whole: ExportContext, until: number): Prom
     if (!(await leafAt(log, log.view.generation, until)).isAhead) return
   }
   for (let stamps = 1; ; stamps++) {
-    const now = await stamp(log, whole)
+    const { now } = await stamp(log, whole)
     if (now >= until) return
     if (until - now > waitMsMax || stamps === stampsMax) {
       const message = `The range has not ended yet: the log's time is ${new Date(now).toISOString()}. Export it later, or leave out its end to export up to the present.`
@@ -221,17 +231,21 @@ async function cover(log: LogContext, whole: ExportContext, until: number): Prom
 }
 
 /**
- * Makes a log publish its present time, and returns that. The time of a quiet log stands still, and the time of a
+ * Makes a log publish its present time, and returns that with its receipt. The time of a quiet log stands still, and the time of a
  * cosignature does not bind later leaves. Opening a session adds a leaf, and needs no grant.
  */
-async function stamp({ view, replicas }: LogContext, { session, readMsMax }: ExportContext): Promise<number> {
+async function stamp(
+  { view, replicas }: LogContext,
+  { session, readMsMax }: ExportContext,
+): Promise<{ now: number; receipt: Uint8Array }> {
   if (session === undefined) {
     const message = 'This export must make the log publish its time, which needs a client; connect with an identity.'
     throw new CipherlogError('ERR_IDENTITY_MISSING', message)
   }
   const { leaf } = await ClientSession.open({ ...session, view, replicas })
   const wanted = { index: leaf, waitMs: Math.min(readMsMax, waitMsMax) }
-  return logTimeOf((await replicas.read((connection) => fetchRecord(view, connection, wanted))).record)
+  const { record, receipt } = await replicas.read((connection) => fetchRecord(view, connection, wanted))
+  return { now: logTimeOf(record), receipt }
 }
 
 function incomplete(what: string, why: string): CipherlogError {

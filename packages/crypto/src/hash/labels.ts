@@ -23,6 +23,7 @@ export const labels = Object.freeze({
   dealing: 'cipherlog/v1/dealing',
   decide: 'cipherlog/v1/decide',
   base: 'cipherlog/v1/base',
+  export: 'cipherlog/v1/export',
   // Hashes, SHA-256(label ‖ 00 ‖ bytes).
   context: 'cipherlog/v1/context',
   envelopeId: 'cipherlog/v1/envelope-id',

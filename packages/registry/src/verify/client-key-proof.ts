@@ -17,6 +17,8 @@ import type { Registry } from '../registry.ts'
 
 export interface BundleSigner {
   readonly key: Uint8Array
+  /** The label with which operators have added the client. */
+  readonly label?: string | undefined
   /** The events that lead from the first operators to those who have added the client, each with the operators after it. */
   readonly operatorChanges: readonly { readonly digest: Uint8Array; readonly operators: OperatorSet }[]
 }
@@ -24,10 +26,20 @@ export interface BundleSigner {
 /** The proof of the key that has signed a bundle. Undefined if the registry knows no such key of the bundle's client. */
 export function proveKeyOfBundle(registry: Registry, signedBundle: Uint8Array): ClientKeyProof | undefined {
   const [bytes, signature] = decode(signedCommandBundle, signedBundle)
-  const entry = registry.client(decode(commandBundle, bytes).client)
+  const { client } = decode(commandBundle, bytes)
+  return proveKeyOfClient(registry, client, (key) => verifyLabelled(key, labels.bundle, bytes, signature))
+}
+
+/** The proof of the newest key of a client that passes a test. Undefined if none does. */
+export function proveKeyOfClient(
+  registry: Registry,
+  client: Uint8Array,
+  isSigner: (key: Uint8Array) => boolean,
+): ClientKeyProof | undefined {
+  const entry = registry.client(client)
   if (entry === undefined) return undefined
   const keys = [entry.publicKey, ...(entry.earlierKeys ?? [])].toReversed()
-  const signer = keys.findLastIndex((key) => verifyLabelled(key, labels.bundle, bytes, signature))
+  const signer = keys.findLastIndex(isSigner)
   if (signer < 0) return undefined
   return {
     operatorChanges: registry.cosignerSets
@@ -55,22 +67,36 @@ export function verifyBundleSigner(parts: {
   readonly signedBundle: Uint8Array
 }): BundleSigner {
   const { openedGenesis, proof, client } = parts
-  const { cluster } = openedGenesis
-  const [bytes, signature] = decode(signedCommandBundle, parts.signedBundle)
+  const signer = verifyClientKey(openedGenesis, proof, client)
+  verifyBundleWith(openedGenesis.cluster, { client, key: signer.key }, parts.signedBundle)
+  return signer
+}
+
+/** Returns the key at the end of a proof. @throws VerificationError `ERR_VERIFY_WRITER` */
+export function verifyClientKey(openedGenesis: OpenedGenesis, proof: ClientKeyProof, client: Uint8Array): BundleSigner {
+  const registered = registrationOf(openedGenesis, proof, client)
+  let { key } = registered
+  for (const [next, endorsement] of proof.keyChanges) {
+    const claim = encode(clientKeyClaim, [openedGenesis.cluster, client, next])
+    if (!verifyLabelled(key, labels.clientKey, claim, endorsement))
+      throw notOfWriter(client, 'a change of its key is not signed by the key before')
+    key = next
+  }
+  return { ...registered, key }
+}
+
+/** As {@link verifyBundleSigner}, with a key that is proven already. */
+export function verifyBundleWith(
+  cluster: Uint8Array,
+  { client, key }: { readonly client: Uint8Array; readonly key: Uint8Array },
+  signedBundle: Uint8Array,
+): void {
+  const [bytes, signature] = decode(signedCommandBundle, signedBundle)
   const bundle = decode(commandBundle, bytes)
   if (!equalBytes(bundle.cluster, cluster)) throw notOfWriter(client, 'the bundle is for another cluster')
   if (!equalBytes(bundle.client, client)) throw notOfWriter(client, 'the bundle names another client')
-  const { key: first, operatorChanges } = registrationOf(openedGenesis, proof, client)
-  let key = first
-  for (const [next, endorsement] of proof.keyChanges) {
-    if (!verifyLabelled(key, labels.clientKey, encode(clientKeyClaim, [cluster, client, next]), endorsement)) {
-      throw notOfWriter(client, 'a change of its key is not signed by the key before')
-    }
-    key = next
-  }
   if (!verifyLabelled(key, labels.bundle, bytes, signature))
     throw notOfWriter(client, 'its key has not signed the bundle')
-  return { key, operatorChanges }
 }
 
 function registrationOf({ cluster, genesis }: OpenedGenesis, proof: ClientKeyProof, client: Uint8Array): BundleSigner {
@@ -95,7 +121,7 @@ function registrationOf({ cluster, genesis }: OpenedGenesis, proof: ClientKeyPro
   })
   const { operation } = open(proof.addClient, operators).event
   if (operation.type === 'addClient' && equalBytes(operation.client, client))
-    return { key: operation.publicKey, operatorChanges }
+    return { key: operation.publicKey, label: operation.label, operatorChanges }
   throw notOfWriter(client, 'the key event does not add that client')
 }
 

@@ -143,6 +143,26 @@ export function openReceipt(
   },
   opened?: (chain: Uint8Array) => PolicyView | undefined,
 ): (command?: number) => VerifiedReceipt {
+  return openReceiptTree(parts, opened).ownLeaf(parts.bundle)
+}
+
+type ProvenLeaf = Pick<Parameters<typeof openLeaf>[0], 'leafRecord' | 'leafIndex' | 'proof' | 'bundle'>
+
+/** The verified checkpoint of a receipt. Each method verifies a leaf under it, and returns what {@link openReceipt} does. */
+export interface ReceiptTree {
+  ownLeaf(bundle?: Uint8Array): (command?: number) => VerifiedReceipt
+  leaf(parts: ProvenLeaf): (command?: number) => VerifiedReceipt
+}
+
+function treeOf(own: Omit<Parameters<typeof openLeaf>[0], 'bundle'>): ReceiptTree {
+  return { ownLeaf: (bundle) => openLeaf({ ...own, bundle }), leaf: (parts) => openLeaf({ ...own, ...parts }) }
+}
+
+/** Verifies the checkpoint of a receipt once for several leaves. It takes the arguments of {@link openReceipt}. */
+export function openReceiptTree(
+  parts: { readonly receipt: Uint8Array; readonly trustPolicy: TrustPolicy },
+  opened?: (chain: Uint8Array) => PolicyView | undefined,
+): ReceiptTree {
   const bytes = ownCopy(parts.receipt, receiptBytesMax, 'receipt')
   const open = (chain: Uint8Array) => opened?.(chain) ?? openPolicyChain(chain, parts.trustPolicy)
   if (isOfGroup(bytes)) return openGroupReceipt(decode(groupReceiptCodec, bytes), parts, open)
@@ -157,7 +177,7 @@ export function openReceipt(
   const isLost = isLostTree(tail, { treeSize: checkpoint.size, rootHash: checkpoint.rootHash })
   const endedAt = isLost ? tail!.cosigned : next?.start.end.treeSize
   const { leafRecord } = receipt
-  return openLeaf({ leafRecord, leafIndex, proof, checkpoint, group, bundle: parts.bundle, endedAt })
+  return treeOf({ leafRecord, leafIndex, proof, checkpoint, group, endedAt })
 }
 
 /** The encoded policy chain in a receipt of either kind. Nothing is verified. @throws {@link DecodeError} */
@@ -176,9 +196,9 @@ function isOfGroup(bytes: Uint8Array): boolean {
  */
 function openGroupReceipt(
   { leafRecord, tlogProof, entry: entryProof, rootBatchRecord, rootTlogProof, policyChain }: GroupReceipt,
-  { trustPolicy, bundle }: { readonly trustPolicy: TrustPolicy; readonly bundle?: Uint8Array },
+  { trustPolicy }: { readonly trustPolicy: TrustPolicy },
   open: (chain: Uint8Array) => PolicyView,
-): (command?: number) => VerifiedReceipt {
+): ReceiptTree {
   const policy = open(policyChain)
   const { batchRecord } = openRootAttestation(policy, rootBatchRecord, rootTlogProof)
   const entry = openEntry(entryProof, batchRecord)
@@ -195,7 +215,7 @@ function openGroupReceipt(
       'The root log has not recorded this checkpoint, so no witness has seen it; ask for the receipt again in a minute.',
     )
   }
-  return openLeaf({ leafRecord, leafIndex, proof, checkpoint, group, bundle })
+  return treeOf({ leafRecord, leafIndex, proof, checkpoint, group })
 }
 
 /**

@@ -49,9 +49,9 @@ export interface AuditRequest {
   readonly acceptedLosses?: readonly string[]
 }
 
-/** The check of an export has a further step, which counts its records. */
+/** The check of an export has further steps: `file` counts its bytes, and `records` its records. */
 export interface Progress extends Omit<AuditProgress, 'step'> {
-  readonly step: AuditProgress['step'] | 'records'
+  readonly step: AuditProgress['step'] | 'file' | 'records'
 }
 
 export interface AuditProgressEvent extends Progress {

@@ -31,30 +31,38 @@ export const restoresOf = ({ groupStarts }: PolicyView): DisclosedRestore[] =>
   groupStarts.map(({ start: { generation, startedAt } }) => ({ generation, startedAt }))
 
 /** The changes in the policy chain, and then those that only the proof of the writer's key has. */
-export function operatorChangesOf(chain: PolicyView, signer: BundleSigner | undefined): DisclosedOperators[] {
+export function operatorChangesOf(
+  chain: PolicyView,
+  signer: Pick<BundleSigner, 'operatorChanges'> | undefined,
+): DisclosedOperators[] {
   const changes = [...changesIn(chain), ...(signer?.operatorChanges ?? [])]
   const byDigest = new Map(changes.map(({ digest, operators }) => [toHex(digest), operators]))
   return [...byDigest.values()].map(({ version, quorum: { threshold, keys } }) => ({ event: version, threshold, keys }))
 }
 
 /** @throws PolicyError `ERR_POLICY_CHAIN` unless the newer chain begins with all links and changes of operators of the file. */
-export function checkAgreement(newer: PolicyView, own: PolicyView, signer: BundleSigner | undefined): void {
+export function checkAgreement(
+  newer: PolicyView,
+  own: PolicyView,
+  signer: BundleSigner | undefined,
+  file = 'disclosure',
+): void {
   type Events = readonly { readonly digest: Uint8Array }[]
   const begins = (all: Events, first: Events): boolean =>
     first.every(({ digest }, i) => i < all.length && equalBytes(digest, all[i]!.digest))
   if (begins(newer.cosignerSets, own.cosignerSets) && begins(changesIn(newer), signer?.operatorChanges ?? [])) return
   throw new PolicyError(
     'ERR_POLICY_CHAIN',
-    'The disclosure rests on a restore, or on a change of operators or replicas, that your policy chain lacks. If that chain is the newest, do not accept the file, and keep it as evidence.',
+    `The ${file} rests on a restore, or on a change of operators or replicas, that your policy chain lacks. If that chain is the newest, do not accept the file, and keep it as evidence.`,
   )
 }
 
-/** @throws PolicyError `ERR_POLICY_WRITER_KEY` unless the demanded key has signed. */
-export function checkWriterKey(demanded: Uint8Array, { key }: BundleSigner): void {
-  if (equalBytes(demanded, key)) return
+/** @throws PolicyError `ERR_POLICY_WRITER_KEY` unless one of the demanded keys has signed. */
+export function checkWriterKey(demanded: readonly Uint8Array[], { key }: BundleSigner): void {
+  if (demanded.some((each) => equalBytes(each, key))) return
   throw new PolicyError(
     'ERR_POLICY_WRITER_KEY',
-    `The record is signed with the key ${toHex(key)}, and not with ${toHex(demanded)}. Do not accept it, unless its writer confirms that key.`,
+    `The record is signed with the key ${toHex(key)}, and not with ${demanded.map((each) => toHex(each)).join(' or ')}. Do not accept it, unless its writer confirms that key.`,
     { details: { writerKey: key } },
   )
 }

@@ -154,7 +154,7 @@ export function verifyDisclosure<T = Value>(parts: {
           signedBundle: bundle,
         })
   if (newer !== undefined) checkAgreement(newer, chain, signer)
-  if (writerKey !== undefined) checkWriterKey(writerKey, signer!)
+  if (writerKey !== undefined) checkWriterKey([writerKey], signer!)
   const { content, binding } = openDisclosed({ cluster: trustPolicy.cluster, client, head, ciphertext, messageKey })
   // This check comes last, because every other one names a more exact cause.
   if (!equalBytes(sha256(receipt), fields.receiptSha256)) {

@@ -45,17 +45,20 @@ export async function checkExport(
   let events: EventTable | undefined = new EventTable(limits)
   const { trustPolicy, onProgress } = audit
   const verified = await verifyExport(
-    chunksOf(file),
+    () => chunksOf(file),
     { ...demands, trustPolicy },
-    (scope) => auditAppends(scope, memoryTables, (store, ofHeads) => auditInto(store, trail, { ...audit, ...ofHeads })),
+    (scope, checkpoints) =>
+      auditAppends(scope, memoryTables, (store, ofHeads) =>
+        auditInto(store, trail, { ...audit, ...ofHeads, earlier: [...(audit.earlier ?? []), ...checkpoints] }),
+      ),
     onProgress,
     (record) => {
       if (events?.add(record) === false) events = undefined
     },
   )
-  const { facts, verdict } = exportText(verified)
+  const { facts, verdict, isPlain: isUnqualified } = exportText(verified)
   const cluster = toHex(trustPolicy.cluster)
-  const isPlain = policy !== undefined && verdict === 'valid' && verified.verdicts === 'recomputed'
+  const isPlain = policy !== undefined && isUnqualified && verified.verdicts === 'recomputed'
   const says =
     policy === undefined
       ? `It matches the log of the cluster ${cluster}. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`

@@ -1,0 +1,84 @@
+/** The first step of verifying an export: its events against its own evidence, with the trust policy alone. */
+import { PolicyError, refuseUnknownOptions } from '@cipherlog/core'
+import { trustPolicy as trustPolicyCodec } from '@cipherlog/format'
+import { checkArgument, checkOptions, type OptionKinds } from '../../model/arguments.ts'
+import type { ExportHeader } from '../export-lines.ts'
+import { EventCheck, type MatchedEvents } from './event-check.ts'
+import { linesOf, readHeader, requireScope, type EventDemands, type ExportChunks, type Line } from './export-file.ts'
+import type { OpenedRecord } from './record-lines.ts'
+
+export interface MatchOptions extends EventDemands {
+  /** Gets each event that matches the log, in order. A later line can still refute the file, so show none before the call returns. */
+  readonly onEvent?: ((event: OpenedRecord) => unknown) | undefined
+  /** Gets the number of bytes that are checked. Both callbacks may pause the check with a promise. */
+  readonly onProgress?: ((bytes: number) => unknown) | undefined
+}
+
+const optionKinds: OptionKinds<MatchOptions> = {
+  trustPolicy: ['object'],
+  partitionId: ['string'],
+  namespace: ['string'],
+  since: ['Date', 'number'],
+  until: ['Date', 'number'],
+  trustWriter: ['boolean'],
+  writerKeys: ['Array'],
+  policyChain: ['Uint8Array'],
+  onEvent: ['function'],
+  onProgress: ['function'],
+}
+
+/**
+ * Checks offline that each event of a self-contained export is on a log that the cluster has signed. **It does not find missing
+ * events.** For that, `auditExport` compares the file with a trail.
+ * @param file - the bytes of a file from `exportWithProof({ selfContained: true })`, or a stream of them.
+ * @throws VerificationError `ERR_EXPORT_FORMAT`, `ERR_EXPORT_RECORD`, `ERR_VERIFY_WRITER`, each with `details.line`; `ERR_EXPORT_SCOPE`.
+ * @throws PolicyError `ERR_EXPORT_NEEDS_TRAIL` for any other export; `ERR_POLICY_BINDING`, `ERR_POLICY_WRITER_KEY`, `ERR_POLICY_CHAIN`,
+ *   and as `verifyReceipt`.
+ */
+export async function matchExportedEvents(
+  file: Uint8Array | ExportChunks,
+  options: MatchOptions,
+): Promise<MatchedEvents> {
+  if (typeof file === 'string') throw new TypeError('give the bytes of the export, such as createReadStream(path)')
+  checkArgument('the export', file, 'object')
+  checkOptions('matchExportedEvents', options, optionKinds)
+  checkArgument('the trust policy', options.trustPolicy, 'object')
+  refuseUnknownOptions('matchExportedEvents', options.trustPolicy, trustPolicyCodec)
+  const lines = linesOf(ArrayBuffer.isView(file) ? [file] : file)
+  try {
+    const header = await readHeader(lines)
+    // The result says whether the caller has named the partition.
+    requireScope(header, { ...options, partitionId: options.partitionId ?? header.partitionId })
+    return (await matchLines(header, lines, options)).matched
+  } finally {
+    await lines.return(undefined)
+  }
+}
+
+/** @param lines - those after the header. @returns also the digest of all lines but the last. */
+export async function matchLines(
+  header: ExportHeader,
+  lines: AsyncIterable<Line>,
+  options: MatchOptions,
+): Promise<{ readonly matched: MatchedEvents; readonly digest: Uint8Array }> {
+  const { writerKeys, onEvent, onProgress } = options
+  if (header.version !== 3) throw notSelfContained('so only a trail can verify it')
+  if (writerKeys?.length === 0 || writerKeys?.some((key) => !ArrayBuffer.isView(key) || key.length !== 32))
+    throw new RangeError('writerKeys must have at least one key, and each must have 32 bytes')
+  const check = new EventCheck(header, options)
+  let bytes = 0
+  for await (const line of lines) {
+    const event = check.see(line)
+    if (event !== undefined) await onEvent?.(event)
+    bytes += line.bytes.length
+    await onProgress?.(bytes)
+  }
+  return { matched: check.finish(), digest: check.digest }
+}
+
+export function notSelfContained(effect: string): PolicyError {
+  return new PolicyError(
+    'ERR_EXPORT_NEEDS_TRAIL',
+    `The export is not self-contained, ${effect}. Ask for one that is made with selfContained or --self-contained.`,
+  )
+}
