@@ -104,12 +104,16 @@ function unlessUnreadable(error: unknown): undefined {
 export async function listParts(
   context: CellsContext,
   { name: namespace, keyset }: NamespaceDefinition,
+  signal: AbortSignal | undefined,
   cells?: ReadonlySet<string>,
 ): Promise<Part[]> {
   const { view, reader } = context
   const listed = new Map<string, string | undefined>()
-  for await (const each of listCells({ ...context, isByQuorum: true }, { namespace, machine: 'vector' }, {}, {}))
+  for await (const each of listCells({ ...context, isByQuorum: true }, { namespace, machine: 'vector' }, {}, {})) {
+    // A replica can invent parts without end.
+    signal?.throwIfAborted()
     listed.set(each.cursor, each.unnamed === true ? undefined : cellOf(each.name))
+  }
   await refreshByQuorum(view, () => view.logs.newestOf(namespace))
   if (cells !== undefined && [...listed.values()].includes(undefined)) {
     for (const keyEpoch of view.current.registry.keyset(keyset)!.versions.keys()) {

@@ -1,10 +1,11 @@
 /** Statistics on a log of three replicas, one of which may lie. Each call adds another power of two, so a sum shows which ones count. */
 import type { ProposalAnswer } from '@cipherlog/api'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { decode, encode, errorCode, sleep, systemClock, systemRandom, toHex } from '@cipherlog/core'
+import { decode, encode, errorCode, fromHex, sleep, systemClock, systemRandom, toHex } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, entryKinds, readPolicies, signedApplied, suites, verdicts, type Grant } from '@cipherlog/format'
+import { routingKeyOf } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis, TestLog, type Call, type Intercept } from '../fixtures/test-log.fixture.ts'
 import { everything } from '../fixtures/test-world.fixture.ts'
@@ -150,6 +151,31 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
       ])
       expect(await flightsOf(reader).cells()).toEqual(['feb', 'jan'])
     }
+  })
+
+  test('by ending its page with a key beyond the parts of the next group', async () => {
+    await operator.enableGroups()
+    const [, upper] = (await log.vector(stored.name).page()).entries
+    await testLog.groups[0]!.split(routingKeyOf(stored.name, fromHex(upper!.cursor).subarray(0, 16)))
+    await testLog.groups[0]!.record()
+    const beyond = { key: fromHex(upper!.cursor).fill(255), names: [] }
+    lie(['cells'], async (_, next) => {
+      const page = (await next()) as Listed
+      const isOfLower = page.cells.some(({ key }) => toHex(key) < upper!.cursor)
+      return isOfLower ? { ...page, cells: [...page.cells, beyond], more: true } : page
+    })
+    await expectAll(await connect(), '7')
+  })
+
+  test('or keep a read busy after its end, by inventing parts', async () => {
+    const stop = new AbortController()
+    lie(['cells'], async (_, next) => {
+      if (lies === 3) stop.abort()
+      return { ...((await next()) as Listed), cells: [{ key: Uint8Array.of(0, lies), names: [] }], more: true }
+    })
+    await expect(flightsOf().read({ signal: stop.signal })).rejects.toThrow()
+    await sleep(systemClock, 200)
+    expect(lies).toBe(3)
   })
 
   test('or change it, by inventing a part', async () => {
@@ -318,6 +344,14 @@ describe('the declared name', () => {
     expect([again.grants.length, again.warnings.filter(({ severity }) => severity === 'warning')]).toEqual([1, []])
     const pattern = await operator.setGrants(client, [{ namespaces: 'flights/*', operations: ['put'] }])
     expect(pattern.warnings.map(({ code }) => code)).toContain('pattern-covers-statistics')
+  })
+
+  test('in an earlier grant stays without effect when another grant is added', async () => {
+    const early = { namespaces: 'trains', operations: ['add', 'read'] }
+    const { client } = await operator.addClient({ grants: [early] })
+    await operator.ensureNamespace({ name: 'trains', machine: 'statistics', statistics: declaration })
+    await operator.setGrants(client, grants, { add: true })
+    expect(grantsOf(client)).toEqual([early, { namespaces: stored.name, operations: ['add'] }])
   })
 
   test('selects the commands of the statistics on the log', async () => {

@@ -129,7 +129,7 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
     const cells = options.cells && new Set(Array.from(options.cells, checkedCell))
     const [context, layout] = [this.#context, this.#layout]
     return readWithDeadline(context.replicas, options, async (signal) => {
-      const { namespace, parts } = await this.#parts(cells)
+      const { namespace, parts } = await this.#parts(signal, cells)
       const [totals, empty, turns] = [emptyTotals(layout), new Set(cells), new Semaphore(partsTogether)]
       let [contributions, partsRead, hasFailed] = [0, 0, false]
       const take = async ({ key, cell }: Part): Promise<void> => {
@@ -160,8 +160,8 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
    */
   async cells(options: CallOptions = {}): Promise<string[]> {
     checkOptions('cells', options, callOptionKinds)
-    return readWithDeadline(this.#context.replicas, options, async () => {
-      const { namespace, parts } = await this.#parts()
+    return readWithDeadline(this.#context.replicas, options, async (signal) => {
+      const { namespace, parts } = await this.#parts(signal)
       const cells = new Set<string>()
       for (const { key, cell } of parts) {
         if (cell !== undefined) cells.add(cell)
@@ -172,10 +172,13 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
     })
   }
 
-  async #parts(cells?: ReadonlySet<string>): Promise<{ namespace: string; parts: Part[] }> {
+  async #parts(
+    signal: AbortSignal | undefined,
+    cells?: ReadonlySet<string>,
+  ): Promise<{ namespace: string; parts: Part[] }> {
     const { name } = this
     const namespace = await this.#namespace()
-    const parts = await listParts(this.#context, namespace, cells).catch((error: unknown) => {
+    const parts = await listParts(this.#context, namespace, signal, cells).catch((error: unknown) => {
       // Replicas know only the stored name.
       if (error instanceof PolicyError) error.message = error.message.replace(namespace.name, name)
       throw error

@@ -4,7 +4,15 @@
  * single read.
  */
 import { valuesMax, type CellsQuery } from '@cipherlog/api'
-import { CipherlogError, decode, emitWarning, toHex, VerificationError, type Warning } from '@cipherlog/core'
+import {
+  CipherlogError,
+  compareBytes,
+  decode,
+  emitWarning,
+  toHex,
+  VerificationError,
+  type Warning,
+} from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
@@ -200,8 +208,10 @@ async function readPage(context: CellListContext, query: CellsQuery): Promise<Pa
       more,
     }
   }
-  const { items: cells, more } = await (context.isByQuorum === true ? askQuorum() : log.replicas.read(ask))
-  return { cells, next: more ? cells.at(-1)!.key : lastOfLog }
+  const { items, more } = await (context.isByQuorum === true ? askQuorum() : log.replicas.read(ask))
+  // With a key beyond its own log, a replica could make the list skip the cells of the next logs.
+  const cells = items.filter(({ key }) => lastOfLog === undefined || compareBytes(key, lastOfLog) <= 0)
+  return { cells, next: more && cells.length === items.length ? cells.at(-1)!.key : lastOfLog }
 }
 
 /** The entries with their sums, without those that cannot be opened. */

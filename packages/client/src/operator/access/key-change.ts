@@ -72,7 +72,11 @@ export class KeyChange {
     this.#wish = wish
     this.#name = known === undefined ? toHex(wish.client) : nameOfClient(known)
     this.#reader = known?.reader
-    this.grants = wish.add ? joinGrants(resolveGrants(registry, known?.grants ?? []), wish.named) : [...wish.named]
+    // A grant from before its statistics has no effect, and gets one only if this call repeats it.
+    const present = (known?.grants ?? []).flatMap((each) =>
+      joinGrants(given.named, [each]).length === given.named.length ? resolveGrants(registry, [each]) : [each],
+    )
+    this.grants = wish.add ? joinGrants(present, wish.named) : [...wish.named]
     this.surplus = openedBy(log, wish.client, registry).filter(
       ({ namespaces }) => namespaces.length > 0 && !namespaces.some((name) => this.#allows(this.grants, name)),
     )
