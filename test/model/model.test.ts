@@ -4,10 +4,12 @@ import { operations } from './operations/index.ts'
 import { Pairs } from './pairs.ts'
 import { historyOf } from './recovery/history.ts'
 import { scenarioOf, shrink, type Scenario } from './scenario.ts'
-import { operatorsTour, tour } from './tours.ts'
+import { operatorsTour, statisticsTour, tour } from './tours.ts'
 
 test('the tours cover every operation', () => {
-  expect(new Set([...tour, ...operatorsTour].map(({ op }) => op))).toEqual(new Set(Object.keys(operations)))
+  expect(new Set([...tour, ...operatorsTour, ...statisticsTour].map(({ op }) => op))).toEqual(
+    new Set(Object.keys(operations)),
+  )
 })
 
 test('the report of pairs names each operation that never came after another', () => {

@@ -1,4 +1,4 @@
-/** Two scenarios that together take every operation of the model. */
+/** Scenarios that together take every operation of the model. */
 import type { Step } from './scenario.ts'
 
 const by = 'veteran'
@@ -27,8 +27,6 @@ export const tour: readonly Step[] = [
   disclose,
   { op: 'count', by, namespace: 'revenue', cell: 'acme', amount: 250 },
   { op: 'measure', by, cell: 'acme', sample: 2 },
-  { op: 'addRows', by, cell: 'jan', rows: 8, key: 'job-1' },
-  { op: 'addBadRow', by, cell: 'jan', fault: 'absent' },
   { op: 'applySchema' },
   { op: 'addTickets' },
   { op: 'ticket', by, call: 'raise', name: 'ada' },
@@ -52,8 +50,6 @@ export const tour: readonly Step[] = [
   { op: 'invite' },
   { op: 'rotate', namespace: 'people', by: 'command' },
   { op: 'rewrap', namespace: 'people', retires: true },
-  { op: 'raceRows', cell: 'jan' },
-  { op: 'rotateStatistics', rekeys: true },
   { op: 'revoke' },
   { op: 'rekey' },
   { op: 'rotateNames' },
@@ -73,8 +69,6 @@ export const tour: readonly Step[] = [
   { op: 'tenantAppend', ...acme, partition: 'zenith', key: 'job-2' },
   ...['tenantTransaction', 'tenantRace'].map((op) => ({ op, ...acme })),
   { op: 'tenantSequence', ...acme, next: 'admin' },
-  { op: 'splitStatistics' },
-  { op: 'interruptRows', cell: '', how: 'answer' },
   { op: 'vote', by, voter: 'me', choice: 'curry' },
   ...['propose', 'proposeBriefly'].map((op) => ({ op, kills: true })),
   { op: 'deploy', namespace: 'plans', old: 'running', fault: 'cannot be stored', chooses: true },
@@ -107,7 +101,6 @@ export const tour: readonly Step[] = [
   { op: 'list', ...ada },
   { op: 'page', ...ada },
   { op: 'sums', by },
-  { op: 'readStatistics', by },
   { op: 'statement', by, cell: 0, moment: 0 },
   { op: 'ready', by },
   { op: 'read', by },
@@ -219,4 +212,33 @@ export const accessTour: readonly Step[] = [
   { op: 'writer' },
   { op: 'roll', killedAfter },
   { op: 'revokeKey', namespace: 'people', killedAfter },
+]
+
+const addRows = (by: string, cell: string, more: object = {}): Step => ({ op: 'addRows', by, cell, rows: 3, ...more })
+
+/**
+ * Statistics whose parts hold two calls meet a second reader, new keys, groups, an erasure and a restore.
+ * They have a tour of their own, because their ciphertexts would slow down each backup and restore of a longer one.
+ */
+export const statisticsTour: readonly Step[] = [
+  addRows('veteran', 'jan', { key: 'job-1' }),
+  { op: 'raceRows', cell: 'jan' },
+  { op: 'invite' },
+  addRows('guest', 'jan/1/0'),
+  { op: 'splitStatistics' },
+  { op: 'rotateStatistics', rekeys: true },
+  { op: 'rotateNames' },
+  { op: 'repeat' },
+  addRows('fresh', 'jan', { key: 'job-1' }),
+  { op: 'interruptRows', cell: 'jan', how: 'request' },
+  { op: 'interruptRows', cell: '', how: 'killed', effects: 16 },
+  { op: 'addBadRow', by: 'veteran', cell: 'jan', fault: 'out of range' },
+  { op: 'revoke' },
+  { op: 'eraseSubject', by: 'admin', subject: 'ada' },
+  { op: 'backup' },
+  addRows('veteran', 'jan', { key: 'job-2' }),
+  { op: 'restore' },
+  { op: 'repeat' },
+  { op: 'mergeGroups', group: 0 },
+  { op: 'readStatistics', by: 'fresh', cells: ['jan', 'never'] },
 ]

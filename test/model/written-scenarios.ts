@@ -9,8 +9,6 @@ const put = (namespace: string, name: string, more: object = {}): Step => ({
   ...more,
 })
 
-const addRows = (by: string, cell: string, more: object = {}): Step => ({ op: 'addRows', by, cell, rows: 3, ...more })
-
 /** The mutant `ended-log-waits-for-no-group` shows that these steps still reach the fault. */
 export const erasureOnFollower: Scenario = {
   nodes: 1,
@@ -115,10 +113,10 @@ export const tenantsLeave: Scenario = {
     put('people', 'ada'),
     { op: 'tenantTransaction', by: 'veteran', namespace: 'events', partition: 'acme' },
     ...[bank, bank, {}].map((where) => ({ op: 'putFile', by: 'veteran', name: 'ada', size: 5000, ...where })),
-    addRows('veteran', 'jan'),
+    { op: 'addRows', by: 'veteran', cell: 'jan', rows: 3 },
     { op: 'splitFiles' },
     { op: 'rotateNames' },
-    addRows('admin', 'jan'),
+    { op: 'addRows', by: 'admin', cell: 'jan', rows: 3 },
     { op: 'view' },
     { op: 'backup' },
     { op: 'eraseTenant', ...bank, namespaces },
@@ -133,32 +131,5 @@ export const tenantsLeave: Scenario = {
     { op: 'untilErased' },
     { op: 'restore' },
     { op: 'tenantAppend', by: 'veteran', namespace: 'events', partition: 'acme' },
-  ],
-}
-
-/** Statistics whose parts hold two calls meet a second reader, new keys, groups, an erasure and a restore. */
-export const statisticsStayExact: Scenario = {
-  nodes: 1,
-  steps: [
-    addRows('veteran', 'jan', { key: 'job-1' }),
-    { op: 'raceRows', cell: 'jan' },
-    { op: 'invite' },
-    addRows('guest', 'jan/1/0'),
-    { op: 'splitStatistics' },
-    { op: 'rotateStatistics', rekeys: true },
-    { op: 'rotateNames' },
-    { op: 'repeat' },
-    addRows('fresh', 'jan', { key: 'job-1' }),
-    { op: 'interruptRows', cell: 'jan', how: 'request' },
-    { op: 'interruptRows', cell: '', how: 'killed', effects: 16 },
-    { op: 'addBadRow', by: 'veteran', cell: 'jan', fault: 'out of range' },
-    { op: 'revoke' },
-    { op: 'eraseSubject', by: 'admin', subject: 'ada' },
-    { op: 'backup' },
-    addRows('veteran', 'jan', { key: 'job-2' }),
-    { op: 'restore' },
-    { op: 'repeat' },
-    { op: 'mergeGroups', group: 0 },
-    { op: 'readStatistics', by: 'fresh', cells: ['jan', 'never'] },
   ],
 }

@@ -3,9 +3,8 @@ import { expect, test } from 'vitest'
 import { allCommands, commandOf, excusedCommands } from '../model/commands.ts'
 import { excused, publicMethods } from '../model/public-methods.ts'
 import { report, runJob } from '../model/runner.ts'
-import { accessTour, operatorsTour, tour } from '../model/tours.ts'
+import { accessTour, operatorsTour, statisticsTour, tour } from '../model/tours.ts'
 import type { Result } from '../model/worker.ts'
-import { statisticsStayExact } from '../model/written-scenarios.ts'
 
 const runMsMax = 900_000
 
@@ -24,6 +23,7 @@ test(
         ],
       },
       { nodes: 1, byLibrary: true, steps: accessTour },
+      { nodes: 1, steps: statisticsTour },
     ]
     const results: Result[] = []
     await Promise.all(
@@ -38,17 +38,6 @@ test(
     const all = allCommands()
     const run = commands.map((line) => commandOf(line, all))
     expect(all.filter((command) => !run.includes(command)).toSorted()).toEqual(excusedCommands.toSorted())
-  },
-  runMsMax,
-)
-
-test(
-  'statistics count each row once through full parts, a rekey, groups, interrupted writers and a restore',
-  async () => {
-    const results: Result[] = []
-    for await (const result of runJob({ runs: [statisticsStayExact] })) results.push(result)
-    expect(results[0]!.failures, report(results[0]!)).toEqual([])
-    expect(results[0]!.taken).toEqual(statisticsStayExact.steps.map(({ op }) => op))
   },
   runMsMax,
 )
