@@ -106,8 +106,8 @@ export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): 
       if (options?.withoutPartition === true) files.put = () => Promise.reject(partitionMissing(name))
       return files
     },
-    statistics: (name: string, declaration = declaredStatistics(binding.schema, name)) =>
-      plain.statistics.call(log, name, declaration),
+    statistics: (name: string, declaration = declaredStatistics(binding.schema, name), options?: never) =>
+      plain.statistics.call(log, name, declaration, options),
     async sql(first?: readonly string[] | SqlOptions, second?: SqlOptions) {
       const { openView } = await import('./view.ts')
       return Array.isArray(first) || second !== undefined

@@ -104,7 +104,7 @@ test('a repeated import counts once, with a key or as an unchanged file', async 
 
 test.for([
   [`${january}1441,1,LAX,0`, 'line 6: the field "delay" is outside its range of -120 to 1440. Nothing was added.'],
-  [`${january}1,1,lax,0`, 'line 6: the field "origin" differs from the category LAX only in letter case'],
+  [`${january}1,1,lax,0`, 'line 6: the field "origin" differs from one of its categories only in letter case'],
   [`${january}1,1.234,LAX,0`, 'line 6, field "fare": "1.234" may be 1.234 or 1234; give --decimal-mark'],
   [`${january}1,1,LAX,2`, 'line 6: the field "stops" is not one of its categories'],
   ['delay,fare,origin\n1,1,LAX', 'stops'],
@@ -137,6 +137,7 @@ test('no argument is ignored, and a command without the schema says that it need
   const file = await fileOf('any.csv', january)
   const refusals: [words: string[], message: string][] = [
     [['import', 'flights', file, '--schema', schema, '--partition', 'a'], '--partition has no effect on statistics'],
+    [['import', 'flights', file, '--schema', schema, '--cell', ''], '--cell is empty'],
     [['import', 'notes', file, '--schema', schema, '--cell', 'a'], '--cell is for statistics'],
     [['import', 'notes', file, '--schema', schema, '--decimal-mark', 'comma'], '--decimal-mark has no effect'],
     [['read', 'notes', '--schema', schema], '--schema is for statistics'],

@@ -66,7 +66,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--yes'], with: ['--plan', '--check', '--before'] },
     { refuse: ['--out'], without: ['--secret'] },
   ],
-  'keys rekey': [{ refuse: ['--full'], without: ['--with'] }],
+  'keys rekey': [{ refuse: ['--keep-room'], without: ['--with'] }],
   erase: [
     {
       refuse: ['NAMESPACE', '--partition'],

@@ -25,8 +25,8 @@ test.each<[field: string, value: unknown, problem: string]>([
   ['origin', undefined, 'is absent; give null for a missing value'],
   ['origin', NaN, 'is not a string, a finite number, true, false or null'],
   ['origin', ['LAX'], 'is not a string, a finite number, true, false or null'],
-  ['origin', 'lax', 'differs from the category LAX only in letter case, spaces or the form of its number'],
-  ['origin', 'LAX ', 'differs from the category LAX only in letter case, spaces or the form of its number'],
+  ['origin', 'lax', 'differs from one of its categories only in letter case, spaces or the form of its number'],
+  ['origin', 'LAX ', 'differs from one of its categories only in letter case, spaces or the form of its number'],
   ['origin', ' ', 'holds only spaces; give null for a missing value'],
   ['status', 500, 'is not one of its categories, which do not include *'],
   ['status', null, 'is missing, and its categories do not include null'],
@@ -86,6 +86,6 @@ test('row 1,000,001 refuses its call', async () => {
 
 test('a number in another form does not vanish among the other categories', async () => {
   const layout = layoutOf({ measures: {}, groups: { status: [200, '*'] } })
-  await expect(totalsOf(layout, [{ status: '200.0' }])).rejects.toThrow('differs from the category 200')
+  await expect(totalsOf(layout, [{ status: '200.0' }])).rejects.toThrow('differs from one of its categories')
   expect(await totalsOf(layout, [{ status: '200' }, { status: '404.0' }, { status: 200 }])).toEqual([1n, 2n])
 })

@@ -69,7 +69,7 @@ class RowAdder {
     const { measures, groupings, widths } = this.#layout
     const number = ++this.#count
     if (number > rowsMax)
-      throw new RangeError('Nothing was added, because a contribution holds at most a million rows; divide them.')
+      throw new RangeError('nothing was added, because a contribution holds at most a million rows; divide them')
     if (typeof given !== 'object' || given === null)
       throw new TypeError(`Nothing was added, because row ${number} is not an object.`)
     const row = given as Row
@@ -124,7 +124,7 @@ function categoryFinder({ texts }: Grouping): (value: unknown) => number | strin
     const meant = similar.get(folded(text))
     if (meant === missingText) return 'holds only spaces; give null for a missing value'
     if (meant !== undefined)
-      return `differs from the category ${meant} only in letter case, spaces or the form of its number`
+      return 'differs from one of its categories only in letter case, spaces or the form of its number'
     return indexes.get(othersText) ?? 'is not one of its categories, which do not include *'
   }
 }

@@ -62,7 +62,7 @@ test('a sum is not moved if it would exceed its limit of contributions', async (
   await rotate()
   for (const values of [[3], [4]]) await log.vector('latency').add(values, { cell: 'full' })
   const keySwitchesOfAda = await log.makeKeySwitches(keyset)
-  const { moved, left } = await second.rekey(keyset, { keySwitches: keySwitchesOfAda, full: true })
+  const { moved, left } = await second.rekey(keyset, { keySwitches: keySwitchesOfAda })
   expect({ moved, left }).toEqual({ moved: 0, left: [{ namespace: 'latency', cell: 'full', keyEpoch: 1 }] })
   expect(await read('full')).toEqual([10, 0, 0])
 })

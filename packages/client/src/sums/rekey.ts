@@ -10,7 +10,7 @@ import { sealHeaderBytes } from '@cipherlog/crypto/evaluate/bfv'
 import { rekeyElgamal } from '@cipherlog/crypto/seal'
 import { suiteNames, suites, type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
 import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rekey'
-import { isNearlyFull, rekeySince } from '@cipherlog/registry'
+import { isNearlyFull, rekeySince, shownName } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
@@ -36,15 +36,15 @@ export interface RekeyProgress {
 export interface RekeyOptions extends CallOptions {
   /** For vectors: the result of another reader's {@link Cipherlog.makeKeySwitches}. */
   readonly keySwitches?: Uint8Array | undefined
-  /** For vectors: also moves the slices that make the active one nearly full. Rotate the key before such a cell is added to again. */
-  readonly full?: boolean | undefined
+  /** For vectors: leaves the slices that would make the active one nearly full. By default they move, with a warning. */
+  readonly keepRoom?: boolean | undefined
   readonly onProgress?: (progress: RekeyProgress) => void
 }
 
 export const rekeyOptionKinds: OptionKinds<RekeyOptions> = {
   ...callOptionKinds,
   keySwitches: ['Uint8Array'],
-  full: ['boolean'],
+  keepRoom: ['boolean'],
   onProgress: ['function'],
 }
 
@@ -56,7 +56,7 @@ export interface Rekeyed {
   readonly moved: number
   /**
    * Slices that are still under older versions. If they received contributions meanwhile, another run moves them. A
-   * vector also stays if moving it would make the active slice nearly full (with `full`: exceed `maxCount`), or if a writer
+   * vector also stays if moving it would exceed `maxCount` (with `keepRoom`: 90% of it), or if a writer
    * has corrupted it.
    */
   readonly left: readonly LeftSlice[]
@@ -67,7 +67,7 @@ export interface LeftSlice {
   /** Name of the sum; its stored key in hex if no name can be read. */
   readonly cell: string
   readonly keyEpoch: number
-  /** True if it stays so that the cell has room for contributions. The option `full` moves it, if it fits. */
+  /** True if it stays so that the cell has room for contributions. Only `keepRoom` causes that. */
   readonly isFull?: true
 }
 
@@ -100,9 +100,11 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
     const { keyEpoch } = activeVersion(view.current, keyset)
     const isAmount = registry.keyset(keyset)!.suite === suites.elgamalBjj
     if (!isAmount && options.keySwitches === undefined) {
+      const served = registry.namespaces().find((each) => equalBytes(each.keyset, keyset))
+      const name = served === undefined ? toHex(keyset) : shownName(served.name, registry)
       throw new PolicyError(
         'ERR_POLICY_REKEY',
-        `Sums of vectors are moved by two readers. Let another one run \`cipherlog keys rekey ${toHex(keyset)} --out FILE\`, and use that file.`,
+        `Vectors and statistics are moved by two readers. Let another one run \`cipherlog keys rekey ${name} --out FILE\`, and pass that file to --with, or as keySwitches.`,
       )
     }
     const switches = isAmount ? [] : openKeySwitches(options.keySwitches!, keyring, registry, keyset).switches
@@ -115,9 +117,10 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
         : sealVectors(context, batch, keySwitch, sealContext)
     }
     const fullAmong = (slices: readonly OldSlice[]) =>
-      fillingSlices(options.full === true ? [] : slices.filter(canMove))
+      fillingSlices(options.keepRoom === true ? slices.filter(canMove) : [])
     let old = await oldSlices(context, await cellsOf(context, keyset), keyEpoch)
     const total = old.length
+    const filling = [...fillingSlices(old.filter(canMove))]
     let moved = 0
     for (let round = 0; round < roundsMax && old.length > 0; round++) {
       const full = fullAmong(old)
@@ -139,7 +142,12 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
       moved += old.filter((each) => !there.has(nameOf(each))).length
       old = left
     }
-    const full = fullAmong(old)
+    const [full, stayed] = [fullAmong(old), new Set(old.map(nameOf))]
+    const filled = filling.find((each) => !stayed.has(nameOf(each)))
+    if (filled !== undefined) {
+      const message = `The rekey has made a cell of ${filled.cell.namespace.name} full or nearly full, so its key is due. Rotate it before writers fail, with \`cipherlog keys rotate-due\`. keepRoom or --keep-room leaves such slices under their old version.`
+      context.writer.safeguards.warn({ code: 'slice-filled', message, cause: `${message} ${keyEpoch}` })
+    }
     return {
       keyEpoch,
       moved,

@@ -1,11 +1,11 @@
-import type { Warning } from '@cipherlog/core'
+import { toHex, type Warning } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, test, vi } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
-import { keyAges } from '../verify/key-ages.ts'
+import { keyAges, keyUses } from '../verify/key-ages.ts'
 
 async function scene(maxCount: number, name = 'latency') {
   const { operator, keyring, testLog, connect } = await testWorld(await testGenesis({ replicas: 1 }))
@@ -16,7 +16,7 @@ async function scene(maxCount: number, name = 'latency') {
   await operator.createNamespace({ name, machine: 'vector', suite, keyset, vector: limits })
   const warnings: Warning[] = []
   const log = await connect({ onWarning: (warning) => warnings.push(warning) })
-  const second = await testLog.connect({ keyring: other })
+  const second = await testLog.connect({ keyring: other, onWarning: (warning) => warnings.push(warning) })
   return {
     log,
     warnings,
@@ -24,12 +24,13 @@ async function scene(maxCount: number, name = 'latency') {
     vector: log.vector(name),
     rotate: () => operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 }),
     rotateDue: () => operator.rotateDueKeys({ readers: [keyring], graceMs: 0 }),
-    rekey: async (full?: boolean) => second.rekey(keyset, { keySwitches: await log.makeKeySwitches(keyset), full }),
+    rekey: async (keepRoom?: boolean) =>
+      second.rekey(keyset, { keySwitches: await log.makeKeySwitches(keyset), keepRoom }),
   }
 }
 
-test('a slice with 90% of maxCount makes a key without rules due, and a rekey leaves the cell its room', async () => {
-  const { log, connect, vector, rotateDue, rekey } = await scene(10)
+test('a slice with 90% of maxCount makes a key without rules due, and a rekey leaves the cell its room or warns', async () => {
+  const { log, connect, vector, rotateDue, rekey, warnings } = await scene(10)
   for (let i = 0; i < 8; i++) await vector.add([1])
   await vector.add([1], { cell: 'small' })
   expect(await keyAges(log)).toEqual([])
@@ -38,10 +39,12 @@ test('a slice with 90% of maxCount makes a key without rules due, and a rekey le
   await connect({ onKeyDue })
   await eventually(() => expect(onKeyDue.mock.calls).toMatchObject([[{ isDue: true, hasFullSlice: true }]]))
   expect((await rotateDue()).rotated).toMatchObject([{ keyEpoch: 2 }])
-  expect(await rekey()).toMatchObject({ moved: 1, left: [{ cell: '', keyEpoch: 1, isFull: true }] })
+  expect(await rekey(true)).toMatchObject({ moved: 1, left: [{ cell: '', keyEpoch: 1, isFull: true }] })
   expect(await keyAges(log)).toEqual([])
   await vector.add([1])
-  expect(await rekey(true)).toMatchObject({ moved: 1, left: [] })
+  expect(warnings).toEqual([])
+  expect(await rekey()).toMatchObject({ moved: 1, left: [] })
+  expect(warnings).toMatchObject([{ code: 'slice-filled' }])
   expect(await keyAges(log)).toMatchObject([{ isDue: true, slicesLeft: 15 }])
   expect(await vector.read()).toMatchObject({ values: [10, 0, 0, 0] })
 })
@@ -69,11 +72,12 @@ test('rotations and writers warn of the last slices of a cell, and only a person
 })
 
 test('a full part of statistics makes no key due, and a rekey moves it', async () => {
-  const { log, vector, rotate, rekey } = await scene(1, `flights/stats-${'0'.repeat(32)}`)
-  await vector.add([1])
+  const namespace = `flights/stats-${'0'.repeat(32)}`
+  const { log, rotate, rekey } = await scene(1, namespace)
+  await Object.assign(log.vector('other'), { namespace }).add([1])
   expect(await keyAges(log)).toEqual([])
   await rotate()
-  expect(await rekey()).toMatchObject({ moved: 1, left: [] })
+  expect(await rekey(true)).toMatchObject({ moved: 1, left: [] })
 })
 
 test('addSample() warns once of a short sample, and refuses a hole', async () => {
@@ -84,3 +88,23 @@ test('addSample() warns once of a short sample, and refuses a hole', async () =>
   expect(warnings).toMatchObject([{ code: 'short-sample' }])
   await expect(vector.addSample(Object.assign([], { 1: 6 }))).rejects.toThrow(RangeError)
 })
+
+test.for([
+  { reported: [undefined, 1], keyEpoch: 15, slicesLeft: 1 },
+  { reported: [9, 1], keyEpoch: 15, slicesLeft: 1 },
+  { reported: [0, 14], keyEpoch: 2, slicesLeft: 14 },
+])(
+  'one replica can neither hide the last slice nor invent it early: $reported',
+  async ({ reported, keyEpoch, slicesLeft }) => {
+    const { operator, keyring, log } = await testWorld(await testGenesis({ replicas: 2 }))
+    const { keyset } = await operator.createKeyset({ suite: suites.bfv4096, readers: [keyring] })
+    await log.view.refresh()
+    for (const [i, address] of log.replicas.addresses.entries()) {
+      const connection = log.replicas.connection(address)
+      const status = await connection.status()
+      const use = { keyset: toHex(keyset), keyEpoch, entries: 0, bytes: 0, hasEnded: false, slicesLeft: reported[i] }
+      vi.spyOn(connection, 'status').mockResolvedValue({ ...status, keyUses: [use] })
+    }
+    expect((await keyUses(log))(keyset, keyEpoch).slicesLeft).toBe(slicesLeft)
+  },
+)

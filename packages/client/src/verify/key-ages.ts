@@ -13,6 +13,7 @@ import {
   endsAt,
   findEventTime,
   isDueByUse,
+  slicesPerCellMax,
   type KeysetEntry,
   type KeyVersionEntry,
   type Registry,
@@ -66,8 +67,8 @@ export interface KeyLog {
 
 /**
  * Returns a lookup for the usage of active key versions. A quorum of each log's replicas is asked and the lowest number
- * counts, so a single lying replica cannot trigger a rotation. Of `slicesLeft` the highest counts, so it cannot prevent one
- * either.
+ * counts, so a single lying replica cannot trigger a rotation. The lowest `slicesLeft` counts too, so that neither a liar nor an older
+ * node can spend a cell's last slice. A liar can thus withhold a rotation, but only of a keyset that has had enough versions.
  */
 export async function keyUses({
   view,
@@ -84,7 +85,9 @@ export async function keyUses({
       found.reduce((sum, uses) => sum + Math.min(...uses.map((use) => use?.[field] ?? 0)), 0)
     const hasEnded = found.some((uses) => uses.every((use) => use?.hasEnded === true))
     const hasFullSlice = found.some((uses) => uses.every((use) => use?.hasFullSlice === true))
-    const slicesLeft = Math.min(...found.map((uses) => Math.max(...uses.map((use) => use?.slicesLeft ?? Infinity))))
+    const { registry } = view.current
+    const possible = slicesPerCellMax(registry, registry.keyset(keyset)?.suite ?? 0) - keyEpoch
+    const slicesLeft = Math.max(possible, Math.min(...found.flat().map((use) => use?.slicesLeft ?? Infinity)))
     const slices = slicesLeft === Infinity ? {} : { hasFullSlice, slicesLeft }
     return { entries: sumOf('entries'), bytes: sumOf('bytes'), hasEnded, ...slices }
   }

@@ -157,7 +157,7 @@ function stateOf(state: KeyState, graceUntil: number, logTime: number) {
 interface RekeyOptions {
   readonly out?: string
   readonly with?: string
-  readonly full?: boolean
+  readonly keepRoom?: boolean
 }
 
 function addRekey(keys: CliCommand): void {
@@ -167,7 +167,7 @@ function addRekey(keys: CliCommand): void {
     .argument('<keyset>', keysetHelp)
     .option('--out <file>', 'vectors: write key-switching keys for another reader, and move nothing')
     .option('--with <file>', 'vectors: use the key-switching keys that another reader wrote')
-    .option('--full', 'vectors: also move slices that leave a cell nearly full; rotate afterwards')
+    .option('--keep-room', 'vectors: do not move slices that would leave a cell nearly full')
     .addHelpText('after', '\nWithout a cluster directory, it runs as the client of $CIPHERLOG_SECRET.\n')
     .handle(async (context, name: string, options: RekeyOptions) => {
       const { out, with: file } = options
@@ -190,7 +190,7 @@ function addRekey(keys: CliCommand): void {
           if (file !== undefined && log.view.current.registry.keyset(id)!.suite === suites.elgamalBjj) {
             context.output.warn('--with has no effect, because one reader moves the sums of counters alone.')
           }
-          return log.rekey(id, { keySwitches, full: options.full, onProgress })
+          return log.rekey(id, { keySwitches, keepRoom: options.keepRoom, onProgress })
         },
         withLogOrSecret,
       )
@@ -201,7 +201,7 @@ function addRekey(keys: CliCommand): void {
       for (const [isFull, slices] of Map.groupBy(left, (slice) => slice.isFull)) {
         const rows = slices.map((slice) => [shownName(slice.namespace), slice.cell, String(slice.keyEpoch)])
         const why = isFull
-          ? 'their cells would have little or no room for contributions. --full moves those that fit'
+          ? 'their cells would have little or no room for contributions. Without --keep-room, those that fit move'
           : 'somebody added to them or they are at their limits. Run it again when the grace period is over'
         context.output.note(
           `These stay under older versions, because ${why}:\n${table(['namespace', 'sum', 'version'], rows)}`,

@@ -42,6 +42,7 @@ export interface RowImport extends RowOptions {
 export async function importRows(context: Context, plan: RowImport): Promise<void> {
   const { output } = context
   const { namespace, declaration, source, cell } = plan
+  if (cell === '') throw new UsageError('--cell is empty. Name the cell, or leave the option out for the default cell.')
   const name = source === '-' ? 'Standard input' : source
   const stream = source === '-' ? (context.stdin as Readable) : await openStream(source)
   const lastingKey = plan.idempotencyKey ?? (await keyOfFile(source, cell))
@@ -96,6 +97,8 @@ export async function importRows(context: Context, plan: RowImport): Promise<voi
       `${counted(records, 'row')} added${duplicate ? '' : `, at ${shortPosition(position)}`}`,
     )
     if (duplicate) output.note(`These rows were already added, at ${shortPosition(position)}; nothing was changed.`)
+    else if (lastingKey !== plan.idempotencyKey)
+      output.note('A copy of this file, or a new download, would count again. --idempotency-key prevents that.')
   }
   try {
     await withSidecarLog(context, add, withLog)
