@@ -96,9 +96,9 @@ test.for([
 ])(
   'one replica can neither hide the last slice nor invent it early: $reported',
   async ({ reported, keyEpoch, slicesLeft }) => {
-    const { operator, keyring, log } = await testWorld(await testGenesis({ replicas: 2 }))
+    const { operator, keyring, connect } = await testWorld(await testGenesis({ replicas: 2 }))
     const { keyset } = await operator.createKeyset({ suite: suites.bfv4096, readers: [keyring] })
-    await log.view.refresh()
+    const log = await connect()
     for (const [i, address] of log.replicas.addresses.entries()) {
       const connection = log.replicas.connection(address)
       const status = await connection.status()
