@@ -20,7 +20,8 @@ test('a self-contained export matches offline, and is complete against the trail
   for (const n of [1, 2, 3]) await acme.append({ n }, { subject: `user-${n}` })
   await Promise.all([4, 5].map((n) => acme.append({ n })))
   await log.eraseSubject('user-2')
-  const lines = await Array.fromAsync<string>(acme.exportWithProof({ selfContained: true }))
+  const lines: string[] = []
+  for await (const line of acme.exportWithProof({ selfContained: true })) lines.push(line)
   const demands = { trustPolicy: log.trustPolicy, partitionId: await acme.partitionId() }
   const values: unknown[] = []
   const matched = await matchExportedEvents(lines, { ...demands, onEvent: ({ value }) => values.push(value) })
