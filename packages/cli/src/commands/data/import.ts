@@ -95,7 +95,9 @@ export function addImport(program: CliCommand): void {
           (each) => each.attributeName() in command.opts() && !rowOptions.includes(each.attributeName()),
         )
         if (other !== undefined) throw new UsageError(`${other.long} has no effect on statistics. Leave it out.`)
-        return importRows(context, { ...options, namespace, declaration, source })
+        const { format, separator, decimalMark, cell, idempotencyKey } = options
+        const ofFile = { source, format, separator, decimalMark, null: options.null }
+        return importRows(context, { ...ofFile, namespace, declaration, cell, idempotencyKey })
       }
       const { output } = context
       const plan = planOf(options)

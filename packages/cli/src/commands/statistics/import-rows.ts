@@ -7,7 +7,7 @@ import { FieldFinder } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
 import { shortPosition } from '@cipherlog/common/positions'
-import { CipherlogError, counted, errorCode, ProposalOutcomeUnknownError, toHex, utf8 } from '@cipherlog/core'
+import { counted, errorCode, ProposalOutcomeUnknownError, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { FieldTypes, type TypePlan } from '../../import/field-types.ts'
 import { sourceValues, type SourceOptions } from '../../import/source-values.ts'
@@ -84,7 +84,7 @@ export async function importRows(context: Context, plan: RowImport): Promise<voi
         ? `${name} was already imported, with options that gave other rows`
         : 'This --idempotency-key was already used for other rows or another cell'
     const message = `${used}. Nothing was added now, and the earlier rows stay. To add these too, give a new --idempotency-key.`
-    return new CipherlogError('ERR_REJECTED_REPEATED', message, { cause: error })
+    return Object.assign(error as Error, { message })
   }
   const add = async (log: Cipherlog): Promise<void> => {
     const adding = log.statistics(namespace, declaration).add(rows(), { cell, idempotencyKey })
