@@ -2,8 +2,10 @@
 import type { AuditOptions, TrailSource } from '@cipherlog/audit'
 import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
-import { exportText, type ExportText } from '@cipherlog/client/verify/export-text'
+import { matchExportedEvents } from '@cipherlog/client/verify/export-events'
+import { eventsText, exportText, otherHistory, type ExportText } from '@cipherlog/client/verify/export-text'
 import { CipherlogError, toHex } from '@cipherlog/core'
+import type { TrustPolicy } from '@cipherlog/format'
 import { bytesIn } from '../dropped-files.ts'
 import type { AuditRequest, Progress } from '../thread-api.ts'
 import { EventTable } from '../viewer/event-table.ts'
@@ -18,19 +20,51 @@ export interface CheckedExport {
   readonly tone: 'good' | 'warning' | 'critical'
   readonly headline: string
   readonly says: string
-  /** Only a valid export has them. */
+  /** Only an export that has passed its check has these two. */
   readonly facts?: ExportText['facts']
   readonly contents?: ExportContents
 }
 
-export interface ExportContents extends Pick<
-  ProvenExport,
-  'namespace' | 'since' | 'until' | 'records' | 'erased' | 'expired' | 'unreadable' | 'restores' | 'erasedPartitions'
-> {
+export interface ExportContents extends Pick<ProvenExport, 'namespace' | 'since' | 'until' | 'records'> {
+  /** Undefined after the offline step, which cannot find missing events. */
+  readonly gaps: Pick<ProvenExport, 'erased' | 'expired' | 'unreadable' | 'restores' | 'erasedPartitions'> | undefined
   readonly fitsViewer: boolean
 }
 
+export interface ExportResult {
+  readonly checked: CheckedExport
+  readonly events: EventTable | undefined
+}
+
 const chunkBytes = 1_048_576
+
+/**
+ * The offline step. The events leave this function only if the whole file has passed, and only if all of them fit the viewer.
+ * @throws as `matchExportedEvents`.
+ */
+export async function matchExport(
+  { file, demands }: Pick<ExportRequest, 'file' | 'demands'>,
+  {
+    trustPolicy,
+    onProgress,
+  }: { readonly trustPolicy: TrustPolicy; readonly onProgress: (progress: Progress) => unknown },
+  limits?: ViewerLimits,
+): Promise<ExportResult> {
+  let events: EventTable | undefined = new EventTable(limits)
+  // Only a trail tells which records are unreadable, so this step just repeats the exporter's number.
+  const { acceptUnreadable: _, ...ofEvents } = demands
+  const matched = await matchExportedEvents(chunksOf(file), {
+    ...ofEvents,
+    trustPolicy,
+    onProgress: (done) => onProgress({ step: 'file', done, total: file.size }),
+    onEvent: (record) => {
+      if (events?.add(record) === false) events = undefined
+    },
+  })
+  const { namespace, since, until, records } = matched
+  const contents = { namespace, since, until, records, gaps: undefined, fitsViewer: events !== undefined }
+  return { checked: { tone: 'warning', ...eventsText(matched), contents }, events }
+}
 
 /**
  * The events leave this function only with a valid verdict, and only if all of them fit the viewer.
@@ -41,7 +75,7 @@ export async function checkExport(
   trail: TrailSource,
   audit: AuditOptions & { readonly onProgress: (progress: Progress) => unknown },
   limits?: ViewerLimits,
-): Promise<{ readonly checked: CheckedExport; readonly events: EventTable | undefined }> {
+): Promise<ExportResult> {
   let events: EventTable | undefined = new EventTable(limits)
   const { trustPolicy, onProgress } = audit
   const verified = await verifyExport(
@@ -51,7 +85,7 @@ export async function checkExport(
       auditAppends(scope, memoryTables, (store, ofHeads) =>
         auditInto(store, trail, { ...audit, ...ofHeads, earlier: [...(audit.earlier ?? []), ...checkpoints] }),
       ),
-    onProgress,
+    (progress) => onProgress(progress.step === 'file' ? { ...progress, total: file.size } : progress),
     (record) => {
       if (events?.add(record) === false) events = undefined
     },
@@ -64,20 +98,17 @@ export async function checkExport(
       ? `It matches the log of the cluster ${cluster}. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
   const { namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
-  const contents = {
-    namespace,
-    since,
-    until,
-    records,
-    erased,
-    expired,
-    unreadable,
-    restores,
-    erasedPartitions,
-    fitsViewer: events !== undefined,
-  }
+  const gaps = { erased, expired, unreadable, restores, erasedPartitions }
+  const contents = { namespace, since, until, records, gaps, fitsViewer: events !== undefined }
+  const isBound = trustPolicy.witnessesRequired > 0 || (audit.earlier ?? []).length > 0
   return {
-    checked: { tone: isPlain ? 'good' : 'warning', headline: `This export is ${verdict}`, says, facts, contents },
+    checked: {
+      tone: isPlain ? 'good' : 'warning',
+      headline: `This export is ${verdict}`,
+      says: verified.exporter === undefined || isBound ? says : `${says} ${otherHistory}`,
+      facts,
+      contents,
+    },
     events,
   }
 }

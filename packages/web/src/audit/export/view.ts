@@ -38,7 +38,12 @@ interface ExportActions {
   readonly onClose: () => void
 }
 
-const steps = { files: 'Reading the trail', replay: 'Recomputing its verdicts', records: 'Comparing the records' }
+const steps = {
+  file: 'Checking the events',
+  files: 'Reading the trail',
+  replay: 'Recomputing its verdicts',
+  records: 'Comparing the records',
+}
 
 export function exportView(open: OpenExport, actions: ExportActions): TemplateResult {
   const { receipts, trailUrl, onVerify, onEdit, onStop, onClose } = actions
@@ -132,19 +137,24 @@ function partitionField(receipts: OwnReceipts): TemplateResult {
   </select>`
 }
 
-function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): TemplateResult {
-  const { since, until, records, erased, expired, unreadable, restores, erasedPartitions, fitsViewer } = contents
+function gapsView(gaps: ExportContents['gaps']): TemplateResult {
+  if (gaps === undefined) return html`<strong>The log may have others in that range.</strong>`
+  const { erased, expired, unreadable, restores, erasedPartitions } = gaps
   const leftOut = Object.entries({ erased, expired, unreadable }).flatMap(([why, count]) =>
     count === 0 ? [] : countOfText(count, `${why} event`),
   )
+  return html`${leftOut.length === 0 ? 'The log has no others in that range.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
+  ${erasedPartitions === 0 ? nothing : html`<strong>A whole partition was erased; “Verified contents” says when.</strong>`}
+  ${restores.length === 0 ? nothing : html`<strong>A restore of the log may have lost further events.</strong>`}`
+}
+
+function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): TemplateResult {
+  const { since, until, records, gaps, fitsViewer } = contents
   return html`<section class="events" aria-labelledby="events-title">
     <h2 id="events-title">Events</h2>
     <p class="about">
-      ${countOfText(records, 'verified event')} from ${since <= 0 ? 'the start of the log' : momentText(since)} until
-      ${momentText(until)}.
-      ${leftOut.length === 0 ? 'The log has no others in that range.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
-      ${erasedPartitions === 0 ? nothing : html`<strong>A whole partition was erased; “Verified contents” says when.</strong>`}
-      ${restores.length === 0 ? nothing : html`<strong>A restore of the log may have lost further events.</strong>`}
+      ${countOfText(records, gaps === undefined ? 'event' : 'verified event')} from
+      ${since <= 0 ? 'the start of the log' : momentText(since)} until ${momentText(until)}. ${gapsView(gaps)}
     </p>
     ${
       fitsViewer
