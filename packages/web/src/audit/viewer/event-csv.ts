@@ -6,15 +6,19 @@ import type { OpenedRecord } from '@cipherlog/client/verify/export'
 export const csvFieldsMax = 256
 const linesPerPart = 1000
 
-/** An event whose fields would exceed the limit is written whole into `cipherlog.value`. */
-export function csvOf(records: readonly OpenedRecord[]): Blob {
+/**
+ * An event whose fields would exceed the limit is written whole into `cipherlog.value`.
+ * @param caveat - goes into every row, so that it outlasts a renamed file and copied rows.
+ */
+export function csvOf(records: readonly OpenedRecord[], caveat?: string): Blob {
   const [added, fields] = [new Set<string>(), new Set<string>()]
   const rows = records.map(({ position, logTime, partition, tags, value }) => {
     const described = { position, time: new Date(logTime).toISOString(), partition, tags }
     const flat = exportedFields(described, value)
     const fresh = Object.keys(flat).filter((name) => !isAdded(name) && !fields.has(name))
-    const row =
+    const own =
       fields.size + fresh.length <= csvFieldsMax ? flat : { ...exportedFields(described, {}), [valueField]: value }
+    const row = caveat === undefined ? own : { ...own, 'cipherlog.caveat': caveat }
     for (const name of Object.keys(row)) (isAdded(name) ? added : fields).add(name)
     return row
   })

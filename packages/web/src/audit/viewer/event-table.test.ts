@@ -22,19 +22,28 @@ test.each<[Value, string]>([
   [new Date(0), '1970-01-01T00:00:00.000Z'],
   [Uint8Array.of(1, 255), "h'01ff'"],
   [new Uint8Array(5000), '<5,000 bytes>'],
-  ['a\n\u001b\u2066b', String.raw`a\u{a}\u{1b}\u{2066}b`],
+  ['a\r\n\u001b\u2066b\rc', 'a\n\\u{1b}\\u{2066}b\\u{d}c'],
+  ['\nadmin\n', String.raw`\u{a}admin\u{a}`],
+  ['1\n2\n3\n4\n5', '1\n2\n3\n4…'],
+  ['ad\u200dmin\u200c\ufe0f 😀\u200d😀', String.raw`ad\u{200d}min\u{200c}\u{fe0f} 😀\u{200d}😀`],
+  ['رو\u200cز', String.raw`رو\u{200c}ز`],
+  ...['👩🏽\u200d💻 ❤\ufe0f', 'می\u200cخواهم', 'क्\u200dष'].map((text): [Value, string] => [text, text]),
   [`x${'😀'.repeat(100)}`, `x${'😀'.repeat(59)}…`],
   [JSON.parse(`${'['.repeat(64)}${']'.repeat(64)}`) as Value, `${'['.repeat(64)}${']'.repeat(56)}…`],
-])('value %# is shown as one short line', (value, text) => {
+])('value %# is shown as a short text that hides nothing', (value, text) => {
   expect(tableOf([{ value }]).page(all, 0, true).rows[0]!.cells).toEqual([text])
 })
 
 test('a search finds text beyond the end of a cell, in either Unicode form and any case', () => {
-  const table = tableOf([{ value: { a: { b: `${'x'.repeat(9000)} Zoe\u0308` } } }, { value: 'Zoe' }])
+  const table = tableOf([{ value: { a: { b: `${'x'.repeat(9000)} Zoe\u0308` } } }, { value: 'Zoa xx' }])
   expect(table.page({ ...all, search: ' ZO\u00cb  xx' }, 0, true).rows.map(({ id }) => id)).toEqual([0])
 })
 
 test.each<[string, Value]>([
+  ['zoe', { actor: { name: 'Zoë' } }],
+  ['lodz', 'Łódź'],
+  ['other', 'another'],
+  ['admin2', 'ad\u200bmin2'],
   ['WEISS', 'Frau Weiß'],
   ['groß', 'GROẞ'],
   ['izmir', 'İzmir'],
@@ -44,8 +53,36 @@ test.each<[string, Value]>([
   [String.raw`corp\\ada`, { actor: { login: String.raw`corp\ada` } }],
   ['role="admin"', { changes: ['role="admin"'] }],
 ])('a search for %s finds %j', (search, value) => {
-  const table = tableOf([{ value: { other: ['corp ada', 'role=admin'] } }, { value }])
+  const table = tableOf([{ value: { other: [{ other: 'corp ada' }, 'role=admin'] } }, { value }])
   expect(table.page({ ...all, search }, 0, true).rows.map(({ id }) => id)).toEqual([1])
+})
+
+test('nested fields become columns, constant ones are skipped, and the user can choose', () => {
+  const table = tableOf(
+    [0, 1].map((i) => ({
+      value: {
+        region: 'eu',
+        id: i,
+        actor: { email: i, id: i, name: i },
+        context: { ip: i },
+        success: i === 0,
+        targets: [{ id: i }],
+      },
+    })),
+  )
+  const { columns, choices } = table.page(all, 0, true)
+  expect(columns).toEqual(['actor.name', 'context.ip', 'success', 'targets[0].id', 'actor.email'])
+  expect(choices.at(-1)).toMatchObject({ name: 'region', isConstant: true })
+  expect(table.page(all, 0, true, [choices.at(-1)!.id]).rows[0]!.cells).toEqual(['eu'])
+})
+
+test('a name with a dot cannot hide a nested field, and deep or long paths stay whole', () => {
+  const deep = JSON.parse(`${'{"d":'.repeat(60)}1${'}'.repeat(60)}`) as Value
+  const value = { a: { b: 1 }, 'a.b': 2, d: deep, ['x'.repeat(121)]: { y: 1, z: 2 } }
+  const names = tableOf([{ value }])
+    .details(0)
+    .fields.map(([name]) => name)
+  expect(names).toEqual(['a.b', '"a.b"', 'd.d.d.d.d.d', 'x'.repeat(121)])
 })
 
 test('thousands of field names make a bounded page, and a CSV file that loses none of them', async () => {
@@ -55,7 +92,7 @@ test('thousands of field names make a bounded page, and a CSV file that loses no
     ...Array.from({ length: 300 }, (_, i) => ({ value: { kind: 'own', [`f${i}`]: i } })),
   ])
   const { columns, rows } = table.page(all, 0, false)
-  expect([columns.length, columns[0], rows.length, rows[0]!.otherFields]).toEqual([5, 'kind', 50, 5000])
+  expect([columns.length, columns[0], rows.length, rows[0]!.otherFields]).toEqual([5, 'kind', 50, 4996])
   expect(table.details(0).fieldsLeftOut).toBe(4800)
   const saved = await rowsOf(table)
   expect(Object.keys(saved[0]!)).toHaveLength(3 + 256)
@@ -65,7 +102,7 @@ test('thousands of field names make a bounded page, and a CSV file that loses no
 
 test('a field name can be no formula, no inherited property, and not the log time', async () => {
   const table = tableOf([{ value: { '=A1': 1, constructor: 2 } }, { value: { 'cipherlog.time': 'never' } }])
-  expect(table.page(all, 0, true).rows[0]!.cells).toEqual(['', 'never', ''])
+  expect(table.page(all, 0, true).rows[0]!.cells).toEqual(['never', '', ''])
   expect(await rowsOf(table)).toMatchObject([{ '\t=A1': '1' }, { 'cipherlog.time': '1970-01-01T00:00:00.000Z' }])
 })
 

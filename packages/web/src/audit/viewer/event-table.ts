@@ -8,8 +8,9 @@ import type { OpenedRecord } from '@cipherlog/client/verify/export'
 import { toHex } from '@cipherlog/core'
 import { chartOf, type EventChart } from './event-chart.ts'
 import { csvOf } from './event-csv.ts'
+import { EventFields, fieldsOf, type FieldChoice } from './event-fields.ts'
 import { EventTags, type ShownTag } from './event-tags.ts'
-import { exactText, fieldsOf, formsOfWord, plainText, searchForm, shortened } from './event-text.ts'
+import { formsOfWord, searchForm, shownText, typedText, valuesText } from './event-text.ts'
 import { rowsPerPage, viewerLimits, type ViewerLimits } from './limits.ts'
 
 export interface EventFilter {
@@ -35,6 +36,9 @@ export interface EventRow {
 export interface EventPage {
   readonly matches: number
   readonly columns: readonly string[]
+  readonly choices: readonly FieldChoice[]
+  /** The ids of the choices that have a column. */
+  readonly chosen: readonly number[]
   readonly rows: readonly EventRow[]
   readonly menus: readonly (readonly ShownTag[])[]
   readonly chart: EventChart | undefined
@@ -56,9 +60,8 @@ interface KeptEvent {
   readonly searched: string
 }
 
-const columnsMax = 5
-const [nameLengthMax, cellLengthMax] = [40, 120]
-const [detailsMax, detailLengthMax] = [200, 2000]
+const [cellLengthMax, cellLinesMax] = [120, 4]
+const [detailsMax, detailLengthMax, detailLinesMax] = [200, 2000, 100]
 /** An estimate for each part of a value, however small its encoding is. */
 const partBytes = 64
 
@@ -66,8 +69,7 @@ export class EventTable {
   readonly #limits: ViewerLimits
   readonly #events: KeptEvent[] = []
   readonly #tags = new EventTags()
-  /** The number of events that have each field. */
-  readonly #fields = new Map<string, number>()
+  readonly #fields = new EventFields()
   #bytes = 0
   #hasSeveralPartitions = false
 
@@ -78,32 +80,29 @@ export class EventTable {
   /** Returns false if the event exceeds a limit. The table is then incomplete, and must not be shown. */
   add(record: OpenedRecord): boolean {
     const { value, tags = {}, partition = '' } = record
-    const fields = fieldsOf(value)
-    const searched = searchForm([...Object.values(fields), ...Object.values(tags)].map(plainText).join('\n'))
+    const searched = searchForm(valuesText([value, tags]))
     this.#bytes += memoryOf([value, tags, partition, searched])
+    if (this.#bytes <= this.#limits.bytesMax) this.#bytes += this.#fields.add(value)
     if (this.#events.length >= this.#limits.eventsMax || this.#bytes > this.#limits.bytesMax) return false
-    for (const name of Object.keys(fields)) this.#fields.set(name, (this.#fields.get(name) ?? 0) + 1)
     const ids = Object.entries(tags).map(([name, text]) => this.#tags.add(name, text))
     this.#events.push({ id: this.#events.length, record, tags: ids, searched })
     this.#hasSeveralPartitions ||= record.partition !== this.#events[0]!.record.partition
     return true
   }
 
-  page(filter: EventFilter, from: number, isNewestFirst: boolean): EventPage {
+  /** @param chosen - the ids of the fields that the user wants as columns. */
+  page(filter: EventFilter, from: number, isNewestFirst: boolean, chosen?: readonly number[]): EventPage {
     const found = this.#select(filter)
     // The columns do not follow the filter, so that they stay in place while the user types.
-    const names = [...this.#fields]
-      .sort(([a, ofA], [b, ofB]) => ofB - ofA || (a < b ? -1 : 1))
-      .slice(0, columnsMax)
-      .map(([name]) => name)
+    const columns = this.#fields.columns(chosen)
+    const paths = columns.map(({ path }) => path)
     const rows = (isNewestFirst ? found.toReversed() : found).slice(from, from + rowsPerPage)
     return {
       matches: found.length,
-      columns: [
-        ...(this.#hasSeveralPartitions ? ['Partition'] : []),
-        ...names.map((name) => shortened(plainText(name), nameLengthMax)),
-      ],
-      rows: rows.map((event) => this.#rowOf(event, names)),
+      columns: [...(this.#hasSeveralPartitions ? ['Partition'] : []), ...columns.map(({ name }) => name)],
+      choices: this.#fields.choices(),
+      chosen: columns.map(({ id }) => id),
+      rows: rows.map((event) => this.#rowOf(event, paths)),
       menus: this.#tags.menus(filter.tags),
       chart: chartOf(found.map(({ record }) => record.logTime)),
     }
@@ -111,11 +110,11 @@ export class EventTable {
 
   details(id: number): EventDetails {
     const { position, logTime, client, partition, tags, value } = this.#events[id]!.record
-    const fields = Object.entries(fieldsOf(value))
+    const fields = [...fieldsOf(value)]
     return {
       fields: fields
         .slice(0, detailsMax)
-        .map(([name, inner]) => [shortened(plainText(name), cellLengthMax), detailText(inner)]),
+        .map(([name, inner]) => [shownText(name, 2 * cellLengthMax), detailText(inner, detailLinesMax)]),
       fieldsLeftOut: Math.max(0, fields.length - detailsMax),
       facts: [
         ['Log time', new Date(logTime).toISOString()],
@@ -127,15 +126,18 @@ export class EventTable {
     }
   }
 
-  csv(filter: EventFilter): Blob {
-    return csvOf(this.#select(filter).map(({ record }) => record))
+  csv(filter: EventFilter, caveat?: string): Blob {
+    return csvOf(
+      this.#select(filter).map(({ record }) => record),
+      caveat,
+    )
   }
 
   /** Oldest first. An export of several groups is not in that order. */
   #select({ search, tags, since = -Infinity, until = Infinity }: EventFilter): KeptEvent[] {
     const words = search.split(/\s+/).map(formsOfWord)
     const isInPartition = ({ partition = '' }: OpenedRecord, word: string): boolean =>
-      this.#hasSeveralPartitions && searchForm(plainText(partition)).includes(word)
+      this.#hasSeveralPartitions && searchForm(partition).includes(word)
     return this.#events
       .filter(
         ({ record, searched, tags: own }) =>
@@ -147,21 +149,23 @@ export class EventTable {
       .sort((a, b) => a.record.logTime - b.record.logTime)
   }
 
-  #rowOf({ id, record, tags }: KeptEvent, names: readonly string[]): EventRow {
+  #rowOf({ id, record, tags }: KeptEvent, paths: readonly string[]): EventRow {
     const fields = fieldsOf(record.value)
-    const values = names.map((name) => (Object.hasOwn(fields, name) ? fields[name]! : ''))
-    if (this.#hasSeveralPartitions) values.unshift(record.partition ?? '')
+    const cells = paths.map((path) =>
+      fields.has(path) ? shownText(fields.get(path)!, cellLengthMax, cellLinesMax) : '',
+    )
+    if (this.#hasSeveralPartitions) cells.unshift(shownText(record.partition ?? '', cellLengthMax))
     return {
       id,
       logTime: record.logTime,
       tags: tags.map((tag) => this.#tags.show(tag)),
-      cells: values.map((value) => shortened(plainText(value), cellLengthMax)),
-      otherFields: Object.keys(fields).filter((name) => !names.includes(name)).length,
+      cells,
+      otherFields: fields.size - paths.filter((path) => fields.has(path)).length,
     }
   }
 }
 
-const detailText = (value: Value): string => shortened(exactText(value), detailLengthMax)
+const detailText = (value: Value, linesMax = 1): string => shownText(typedText(value), detailLengthMax, linesMax)
 
 /** The decoder has bounded the depth of the value. */
 function memoryOf(value: Value): number {

@@ -1,5 +1,5 @@
 /** The distinct tags of an export. A filter names them by number, because two tags can look alike once they are shortened. */
-import { plainText, shortened } from './event-text.ts'
+import { shownText } from './event-text.ts'
 
 export interface ShownTag {
   readonly id: number
@@ -29,7 +29,7 @@ export class EventTags {
 
   show(id: number): ShownTag {
     const { name, text } = this.#tags[id]!
-    return { id, name: shortened(plainText(name), lengthMax), text: shortened(plainText(text), lengthMax) }
+    return { id, name: shownText(name, lengthMax), text: shownText(text, lengthMax) }
   }
 
   /** One menu for each common name, with its common tags. The `chosen` tags are always among them. */

@@ -10,3 +10,4 @@ export interface ViewerLimits {
 export const viewerLimits: ViewerLimits = { eventsMax: 200_000, bytesMax: 400_000_000 }
 
 export const rowsPerPage = 50
+export const columnsMax = 12
