@@ -46,6 +46,22 @@ export function fetchWhole(url: string, path: string, bytesMax: number, options:
   return request(url, path, {}, () => bytesMax, options)
 }
 
+/** Asks once for the size of a file, without its content. It is 0 if the server refuses the file, and NaN if it does not tell. */
+export async function fetchSize(url: string, path: string, { fetch, signal }: HttpTrailOptions): Promise<number> {
+  try {
+    const init = { headers: { range: 'bytes=0-0' }, signal, credentials: 'omit' } as const
+    const { status, headers, body } = await fetch(url + path, init)
+    // A server that ignores the range would send the whole file.
+    await body?.cancel()
+    if (status === 206) return Number(/\/(\d+)$/.exec(headers.get('content-range') ?? '')?.[1])
+    if (status === 200) return Number(headers.get('content-length') ?? NaN)
+    return status < 500 && status !== 429 ? 0 : NaN
+  } catch (error) {
+    if (error instanceof TypeError) throw sourceError(`The server does not answer the request for ${path}`)
+    throw error
+  }
+}
+
 async function request(
   url: string,
   path: string,

@@ -19,7 +19,7 @@ import {
 } from '@cipherlog/merkle/verify'
 import { pathAt } from '../listing/tile-runs.ts'
 import type { TrailFile, TrailSource } from '../trail-source.ts'
-import { fetchRange, isAbsent, sourceError, type HttpTrailOptions } from './fetch-file.ts'
+import { fetchRange, fetchSize, isAbsent, sourceError, type HttpTrailOptions } from './fetch-file.ts'
 
 // Released programs import these from here.
 export { fetchRange, type HttpTrailOptions }
@@ -32,6 +32,8 @@ const heldBytesMax = 134_217_728
 const tilesAhead = 2
 /** The number of missing files that are remembered, so that they are not requested again. */
 const missingMax = 1024
+/** The files of a run whose sizes an estimate asks for. */
+const samplesMax = 32
 /** A browser keeps the state of its replay in memory. */
 const browserLeavesMax = 16_777_216
 
@@ -53,6 +55,16 @@ interface Piece {
  */
 export function httpTrail(url: string, options: HttpTrailOptions, mirrored?: MirroredNotes): TrailSource {
   return new HttpTrail(url.endsWith('/') ? url : `${url}/`, options, mirrored)
+}
+
+/**
+ * Estimates the bytes that an audit of heads alone will download, from the sizes of some files. No tile is fetched.
+ * @returns undefined if a source is not from {@link httpTrail}, or its server does not tell sizes.
+ */
+export async function estimateHeadBytes(sources: readonly TrailSource[]): Promise<number | undefined> {
+  let bytes = 0
+  for (const source of sources) bytes += source instanceof HttpTrail ? await source.estimateHeadBytes() : NaN
+  return Number.isNaN(bytes) ? undefined : Math.round(bytes)
 }
 
 class HttpTrail implements TrailSource {
@@ -114,6 +126,28 @@ class HttpTrail implements TrailSource {
         .map(({ path, count }) => ({ ...unsized(path), run: { count, sizeOf } })),
       ...edge.filter(isServed).map(unsized),
     ]
+  }
+
+  /** NaN if a size is unknown. */
+  async estimateHeadBytes(): Promise<number> {
+    let [held, rest] = [0, 0]
+    for (const { path, bytes, run } of await this.list({ runs: true })) {
+      if (isBody(path)) continue
+      const count = run?.count ?? 1
+      const samples = Math.min(count, samplesMax)
+      const sizeOfSample = async (_: unknown, i: number): Promise<number> => {
+        if (bytes !== undefined) return bytes
+        const tile = parseTilePath(path)
+        const sample = run ? pathAt(tile, tile.index + Math.floor(((i + 0.5) * count) / samples)) : path
+        return fetchSize(this.#url, sample, this.#options)
+      }
+      for (const size of await Promise.all(Array.from({ length: samples }, sizeOfSample))) {
+        held += (Math.min(size, pieceBytes) * count) / samples
+        rest += (Math.max(size - pieceBytes, 0) * count) / samples
+      }
+    }
+    // The audit has two passes, and the second fetches again what the cache could not hold.
+    return (held > heldBytesMax ? 2 * held : held) + 2 * rest
   }
 
   async sizeOf(path: string): Promise<number | undefined> {

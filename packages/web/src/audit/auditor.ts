@@ -8,19 +8,31 @@ import { auditTrail, trailFiles, type AuditRemark, type TrailSource } from '@cip
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
 import { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
-import { CipherlogError, InvariantViolation } from '@cipherlog/core'
+import { CipherlogError, InvariantViolation, toHex } from '@cipherlog/core'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { splitOrigin, type TrustPolicy } from '@cipherlog/format'
+import { noteBytesMax } from '@cipherlog/merkle/verify'
 import type { ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
-import { httpTrail } from '@cipherlog/audit/http-trail'
+import { fetchWhole, sourceError } from '@cipherlog/audit/fetch-file'
+import { estimateHeadBytes, httpTrail } from '@cipherlog/audit/http-trail'
 import { BrowsedLogs } from './browsed-logs.ts'
 import { findTrails, isOfTrail, identifyFile, trustPolicyName, type FoundTrails } from './dropped-files.ts'
 import { choosePolicy, type DroppedPolicy } from './dropped-policies.ts'
 import { checkDisclosure, type CheckedDisclosure, type DisclosureDemands } from './disclosure/check.ts'
-import { checkExport, failedExport, type CheckedExport, type ExportRequest } from './export/check.ts'
+import {
+  checkExport,
+  failedExport,
+  matchExport,
+  withoutPolicy,
+  type CheckedExport,
+  type ExportRequest,
+} from './export/check.ts'
+import { claimedTrust } from './export/claimed-trust.ts'
+import type { TrailStep } from './export/trail-step.ts'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter } from './record-index.ts'
+import { certificateHint } from './silence.ts'
 import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Progress, Selection } from './thread-api.ts'
 import { TimeLeft } from './time-left.ts'
 import { trustIn } from './trust-in.ts'
@@ -60,7 +72,7 @@ export class Auditor implements AuditThread {
   #found: FoundTrails | undefined
   #running: Running | undefined
   #logs = new BrowsedLogs()
-  /** The events of the last export, if it is valid. */
+  /** The events of the last export, if it has passed its check. */
   #events: EventTable | undefined
   #verifier: Promise<ProofVerifier> | undefined
   #signatures: Promise<VerifyBeside | undefined> | undefined
@@ -110,7 +122,7 @@ export class Auditor implements AuditThread {
       const known = await identifyFile(file)
       if (known?.is === 'policy') policies.push({ path, bytes: known.bytes, isEnclosed })
       else if (known === undefined || isEnclosed) found.unused.push(path)
-      else if (known.is === 'export') found.exports.push({ name: path, file })
+      else if (known.is === 'export') found.exports.push({ name: path, file, isSelfContained: known.isSelfContained })
       else if (known.is === 'receipt') found.receipts.push({ name: path, bytes: known.bytes })
       else if (known.is === 'disclosure') found.disclosures.push({ name: path, bytes: known.bytes })
       else if (known.is === 'checkpoint') found.earlier = found.earlier.concat(known.seen)
@@ -193,13 +205,42 @@ export class Auditor implements AuditThread {
     }
   }
 
-  async export(request: ExportRequest): Promise<CheckedExport | undefined> {
-    this.stop()
+  match(request: Pick<ExportRequest, 'file' | 'demands' | 'policy'>): Promise<CheckedExport | undefined> {
+    const { file, policy } = request
     this.#events = undefined
-    const running: Running = { gate: undefined, abort: new AbortController(), progress: undefined }
-    this.#running = running
-    try {
-      const { trail, olderGenerations, groups } = await this.#sourcesOf(request.url, running.abort.signal)
+    return this.#run(async (running) => {
+      const trustPolicy = policy ? decodeTrustPolicy(policy) : await claimedTrust(file)
+      const { checked, events } = await matchExport(request, { trustPolicy, onProgress: this.#pacer(running) })
+      running.abort.signal.throwIfAborted()
+      this.#events = events
+      if (policy !== undefined) return checked
+      return {
+        ...checked,
+        says: `The file names the cluster ${toHex(trustPolicy.cluster)}. ${withoutPolicy} ${checked.says}`,
+      }
+    }, failedExport)
+  }
+
+  estimate(url: string): Promise<TrailStep | undefined> {
+    return this.#run<TrailStep>(
+      async ({ abort }) => {
+        const { trail, olderGenerations, groups } = await this.#sourcesOf(url, abort.signal, true)
+        const sources = [trail, ...[...olderGenerations, ...groups].map(({ source }) => source)]
+        return { estimate: { url, bytes: await estimateHeadBytes(sources) } }
+      },
+      ({ message }) => ({ obstacle: message }),
+    )
+  }
+
+  export(request: ExportRequest, isMatched = false): Promise<CheckedExport | undefined> {
+    if (!isMatched) this.#events = undefined
+    const onError = (error: ReturnType<typeof errorParts>): CheckedExport => {
+      const failed = failedExport(error)
+      if (!failed.isUndecided) this.#events = undefined
+      return failed
+    }
+    return this.#run(async (running) => {
+      const { trail, olderGenerations, groups } = await this.#sourcesOf(request.url, running.abort.signal, true)
       const signatures = await (this.#signatures ??= this.#options.signatures())
       const trustPolicy = request.policy
         ? decodeTrustPolicy(request.policy)
@@ -214,28 +255,48 @@ export class Auditor implements AuditThread {
         groups: groups.map(({ source }) => source),
         onProgress: this.#pacer(running),
       }
-      const { checked, events } = await checkExport(request, trail, audit)
+      // A second copy of the events would double the memory.
+      const limits = isMatched ? { eventsMax: 0, bytesMax: 0 } : undefined
+      const { checked, events } = await checkExport(request, trail, audit, limits)
       // A check may reach its end after it was stopped, and its events must not appear under the next file's verdict.
-      if (running.abort.signal.aborted) return undefined
-      this.#events = events
-      return checked
+      running.abort.signal.throwIfAborted()
+      if (!isMatched) this.#events = events
+      return { ...checked, contents: { ...checked.contents!, fitsViewer: this.#events !== undefined } }
+    }, onError)
+  }
+
+  /** Stops what is running, and runs `task`. Undefined if that is stopped in turn. */
+  async #run<T>(
+    task: (running: Running) => Promise<T>,
+    onError: (error: ReturnType<typeof errorParts>) => T,
+  ): Promise<T | undefined> {
+    this.stop()
+    const running: Running = { gate: undefined, abort: new AbortController(), progress: undefined }
+    this.#running = running
+    try {
+      return await task(running)
     } catch (error) {
-      return running.abort.signal.aborted ? undefined : failedExport(errorParts(error))
+      return running.abort.signal.aborted ? undefined : onError(errorParts(error))
     } finally {
       if (this.#running === running) this.#running = undefined
     }
   }
 
-  events(filter: EventFilter, from: number, isNewestFirst: boolean): EventPage | undefined {
-    return this.#events?.page(filter, from, isNewestFirst)
+  events(
+    filter: EventFilter,
+    from: number,
+    isNewestFirst: boolean,
+    columns?: readonly number[],
+  ): EventPage | undefined {
+    return this.#events?.page(filter, from, isNewestFirst, columns)
   }
 
   event(id: number): EventDetails | undefined {
     return this.#events?.details(id)
   }
 
-  eventsAsCsv(filter: EventFilter): Blob | undefined {
-    return this.#events?.csv(filter)
+  eventsAsCsv(filter: EventFilter, caveat?: string): Blob | undefined {
+    return this.#events?.csv(filter, caveat)
   }
 
   /** Called after every leaf. Mostly returns nothing, which is cheap. */
@@ -313,14 +374,25 @@ export class Auditor implements AuditThread {
     return checkDisclosure(bytes, policy && decodeTrustPolicy(policy), demands)
   }
 
-  async #sourcesOf(url: string | undefined, signal: AbortSignal): Promise<Sources> {
+  /** @param needsAnswer - a server that has not answered once is reported, instead of awaited. */
+  async #sourcesOf(url: string | undefined, signal: AbortSignal, needsAnswer = false): Promise<Sources> {
     if (url !== undefined) {
       const { emit, fetch, wait } = this.#options
-      const onSilence = (why: string | undefined): void => emit({ type: 'silence', why })
+      const onSilence = (why: string | undefined): void => {
+        if (needsAnswer && why !== undefined)
+          throw sourceError(
+            `${url} is unavailable (${why})${why === 'no answer' ? `. ${certificateHint(url).slice(0, -1)}` : ''}`,
+          )
+        needsAnswer = false
+        emit({ type: 'silence', why })
+      }
       const options = { fetch, wait, signal, onSilence }
-      const folder = url.endsWith('/') ? url : `${url}/`
+      let folder = url.endsWith('/') ? url : `${url}/`
       const mirror = await mirroredTrails(folder, options)
       if (mirror !== undefined) return mirror
+      // The commands take the bare address of a node too.
+      const isBare = URL.parse(folder)?.pathname === '/'
+      if (isBare && (await fetchWhole(folder, 'checkpoint', noteBytesMax, options)).status === 404) folder += 'trail/'
       const beside = await trailsBeside(folder, options, trustIn)
       return { ...beside, trail: httpTrail(folder, options) }
     }

@@ -39,7 +39,7 @@ export interface FoundTrails {
 export type KnownFile =
   | { readonly is: 'receipt'; readonly bytes: Uint8Array }
   | { readonly is: 'disclosure'; readonly bytes: Uint8Array }
-  | { readonly is: 'export' }
+  | { readonly is: 'export'; readonly isSelfContained: boolean }
   | { readonly is: 'policy'; readonly bytes: Uint8Array }
   | { readonly is: 'checkpoint'; readonly seen: readonly EarlierCheckpoint[] }
   /** Perhaps the bundle that a receipt is about. */
@@ -114,8 +114,9 @@ function inRoles(trails: readonly FoundTrail[]): FoundTrails | undefined {
 /** Identifies a single file. Undefined if it is too large to be of any known kind. */
 export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
   // An export has any size. The decoder drops a byte order mark, so that the check can name that damage.
-  if (new TextDecoder().decode(await bytesIn(file.slice(0, 32))).startsWith('{"cipherlogExport":'))
-    return { is: 'export' }
+  const start = new TextDecoder().decode(await bytesIn(file.slice(0, 32)))
+  if (start.startsWith('{"cipherlogExport":'))
+    return { is: 'export', isSelfContained: start.startsWith('{"cipherlogExport":3,') }
   if (file.size > Math.max(disclosureBytesMax, receiptBytesMax, reportBytesMax)) return undefined
   const bytes = await bytesIn(file)
   if (bytes === undefined) return { is: 'unreadable' }

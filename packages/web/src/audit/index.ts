@@ -8,7 +8,8 @@ import { countOfText } from '../shell/text.ts'
 import { conclude, plainProblem, type AuditContext, type Conclusion, type PlainProblem } from './conclusion.ts'
 import type { DisclosureDemands } from './disclosure/check.ts'
 import { disclosureView, type OpenDisclosure } from './disclosure/view.ts'
-import type { ExportRequest } from './export/check.ts'
+import type { CheckedExport, ExportRequest } from './export/check.ts'
+import { estimateText } from './export/trail-step.ts'
 import { exportView, type OpenExport, type OwnReceipts } from './export/view.ts'
 import { droppedFiles, pickedFiles, type PickedFile } from './picked-files.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
@@ -16,6 +17,7 @@ import { receiptView } from './receipt-view.ts'
 import { RecordsView } from './records-view.ts'
 import { checkedView, levelsView, problemsView } from './result-view.ts'
 import { reportPage, savedReport } from './saved-report.ts'
+import { certificateHint } from './silence.ts'
 import { startView } from './start-view.ts'
 import type { AuditEnd, AuditEvent, AuditProgressEvent, AuditRequest, AuditThread, Found } from './thread-api.ts'
 import { ThreadClient } from './thread-client.ts'
@@ -174,9 +176,15 @@ class AuditTab {
       trailUrl: this.#page.trailUrl,
       onVerify: (url, demands) => void this.#checkExport(open, url, demands),
       onEdit: () => {
-        open.checked = undefined
+        open.checked = open.matched = undefined
         this.draw()
       },
+      onEstimate: (url) => void this.#estimate(open, url),
+      onEditUrl: () => {
+        open.matched!.step = {}
+        this.draw()
+      },
+      onCheckTrail: (url, acceptUnreadable) => void this.#checkTrail(open, url, acceptUnreadable),
       onStop: () => void this.#call('stop'),
       onClose: () => {
         void this.#call('forgetFiles')
@@ -197,7 +205,10 @@ class AuditTab {
         ${
           silence === undefined
             ? nothing
-            : html`<p role="status">The server is unavailable (${silence}). The audit resumes when it is back.</p>`
+            : html`<p role="status">
+                The server is unavailable (${silence}). The audit resumes when it is back.
+                ${silence === 'no answer' ? certificateHint(context.trail) : nothing}
+              </p>`
         }
       </section>
       ${problems.length === 0 ? nothing : problemsView(problems, (leaf) => void this.#records?.open(leaf))}
@@ -241,7 +252,7 @@ class AuditTab {
     this.#disclosures = []
     this.#records = undefined
     // The export stays open, because its trail and its trust policy may be dropped after it.
-    this.#export &&= { name: this.#export.name, file: this.#export.file, trail: undefined }
+    this.#export &&= reopened(this.#export, undefined)
   }
 
   async #takeNext(files: AsyncIterable<PickedFile[]>): Promise<void> {
@@ -277,7 +288,7 @@ class AuditTab {
       disclosures.length + (bundle ? 0 : others.length) + found.unused.length + unreadable.length === 0 &&
       checked.every(({ receipt }) => receipt.valid)
     const exported = exports[0] ?? (keepsExport ? this.#export : undefined)
-    this.#export = exported && { name: exported.name, file: exported.file, trail }
+    this.#export = exported && reopened(exported, trail)
     const audits = trail !== undefined && exported === undefined
     if ((trail ?? exported) !== undefined) this.#proofs = [...this.#proofs, ...proofs]
     if (!audits) await this.#showProofs(checked, disclosures)
@@ -294,34 +305,84 @@ class AuditTab {
     const ofExport = exported === undefined ? [] : ['The export is not verified yet.']
     this.#page.announce([this.#notice, ...results.map(({ says }) => says), ...ofExport].join(' ').trim())
     this.draw()
+    // The offline step needs nothing else. It goes through the form, so that it heeds the fields that the user sees.
+    if (exported?.isSelfContained) this.#element.querySelector<HTMLFormElement>('form[name=demands]')?.requestSubmit()
   }
 
-  async #checkExport(open: OpenExport, url: string | undefined, demands: ExportRequest['demands']): Promise<void> {
+  /** The offline step of a self-contained export, or the whole check of any other. */
+  async #checkExport(
+    open: OpenExport,
+    url: string | undefined,
+    given: Promise<ExportRequest['demands']>,
+  ): Promise<void> {
     // Files that are still being read may replace the export.
     if (this.#notice === lookingNotice) return
-    const { policy } = this.#trust()
-    open.checked = undefined
+    open.checked = open.matched = undefined
     open.running = {}
     this.draw()
-    const request = {
-      file: open.file,
+    const demands = await given
+    if (this.#export !== open) return
+    const checked = await this.#call(open.isSelfContained ? 'match' : 'export', this.#requestOf(open, url, demands))
+    open.checked = checked && (await this.#withViewer(checked))
+    if (open.isSelfContained && checked?.contents !== undefined) open.matched = { demands, step: {} }
+    this.#endStep(open, checked && `${checked.headline}. ${checked.says}`)
+  }
+
+  async #estimate(open: OpenExport, url: string): Promise<void> {
+    open.running = {}
+    this.draw()
+    const step = await this.#call('estimate', url)
+    open.matched!.step = step ?? {}
+    this.#endStep(open, step && (step.obstacle ?? estimateText(step.estimate!.bytes)), true)
+  }
+
+  async #checkTrail(open: OpenExport, url: string | undefined, acceptUnreadable: boolean): Promise<void> {
+    const matched = open.matched!
+    open.running = {}
+    this.draw()
+    this.#focusHeading()
+    const checked = await this.#call(
+      'export',
+      this.#requestOf(open, url, { ...matched.demands, acceptUnreadable }),
+      true,
+    )
+    if (checked === undefined || checked.isUndecided) {
+      if (checked !== undefined) matched.step = { ...matched.step, obstacle: checked.says }
+      return this.#endStep(open, checked?.says, true)
+    }
+    open.checked = await this.#withViewer(checked)
+    open.matched = undefined
+    this.#endStep(open, `${checked.headline}. ${checked.says}`)
+  }
+
+  #requestOf({ file }: OpenExport, url: string | undefined, demands: ExportRequest['demands']): ExportRequest {
+    const { policy } = this.#trust()
+    return {
+      file,
       demands,
       earlier: this.#earlierFor(url),
       proofs: this.#proofs,
       ...(url && { url }),
       ...(policy && { policy }),
     }
-    const checked = await this.#call('export', request)
-    const { contents } = checked ?? {}
+  }
+
+  async #withViewer(checked: CheckedExport): Promise<OpenExport['checked']> {
+    const { contents } = checked
     const viewer =
       contents?.fitsViewer && contents.records > 0 ? new EventViewer(await this.#thread(), contents) : undefined
     await viewer?.load()
+    return { ...checked, viewer: viewer?.element }
+  }
+
+  /** @param keepsVerdict - the user continues in the form of the trail. */
+  #endStep(open: OpenExport, says = 'The check was stopped.', keepsVerdict = false): void {
     if (this.#export !== open) return
     open.running = undefined
-    open.checked = checked && { ...checked, viewer: viewer?.element }
     this.draw()
-    this.#focusHeading()
-    this.#page.announce(checked === undefined ? 'The check was stopped.' : `${checked.headline}. ${checked.says}`)
+    if (keepsVerdict) this.#element.querySelector<HTMLElement>('form[name=trail] button')?.focus()
+    else this.#focusHeading()
+    this.#page.announce(says)
   }
 
   async #checkReceipts(receipts: Found['receipts'], bundle: Uint8Array | undefined): Promise<OpenReceipt[]> {
@@ -478,6 +539,12 @@ class AuditTab {
     return (await this.#thread()).call(name, ...args)
   }
 }
+
+/** The export without its verdict. */
+const reopened = (
+  { name, file, isSelfContained }: Found['exports'][number],
+  trail: string | undefined,
+): OpenExport => ({ name, file, isSelfContained, trail })
 
 /** Names every dropped file that gets no verdict. */
 function noticeOf(

@@ -120,5 +120,5 @@ export const barOf = (title: string, { step, done, total, log, msLeft }: AuditPr
   html`<progress aria-label=${title} max=${total} .value=${done}></progress>
     <p class="about">
       ${log === undefined ? nothing : `${log}: `}${countText(done)} of ${countText(total)}
-      ${step === 'records' ? 'records' : 'leaves'}${msLeft === undefined ? nothing : `, ${timeLeftText(msLeft)}`}
+      ${step === 'records' ? 'records' : step === 'file' ? 'bytes' : 'leaves'}${msLeft === undefined ? nothing : `, ${timeLeftText(msLeft)}`}
     </p>`

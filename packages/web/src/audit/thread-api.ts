@@ -3,6 +3,7 @@ import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
 import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 import type { CheckedDisclosure, DisclosureDemands } from './disclosure/check.ts'
 import type { CheckedExport, ExportRequest } from './export/check.ts'
+import type { TrailStep } from './export/trail-step.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter, TimeSpan } from './record-index.ts'
 import type { RecordRow, RowDetails } from './read-leaf.ts'
@@ -25,7 +26,7 @@ export interface Found {
   readonly ignoredPolicies: readonly string[]
   readonly receipts: readonly { readonly name: string; readonly bytes: Uint8Array }[]
   readonly disclosures: readonly { readonly name: string; readonly bytes: Uint8Array }[]
-  readonly exports: readonly { readonly name: string; readonly file: Blob }[]
+  readonly exports: readonly { readonly name: string; readonly file: Blob; readonly isSelfContained: boolean }[]
   /** Files that are too large for their kind, and folders without a trail or a trust policy. */
   readonly unused: readonly string[]
   /** Perhaps a bundle that a receipt is about. */
@@ -116,12 +117,16 @@ export interface AuditThread {
   /** @param loaded - the trust policy that the user has given before. */
   look(loaded?: Uint8Array): Promise<Found>
   audit(request: AuditRequest): Promise<AuditEnd>
-  /** Undefined if the check was stopped. */
-  export(request: ExportRequest): Promise<CheckedExport | undefined>
-  /** This and the next two return undefined unless the last export was valid, and fits the viewer. */
-  events(filter: EventFilter, from: number, isNewestFirst: boolean): EventPage | undefined
+  /** The offline step of a self-contained export. This and the next two return undefined if they were stopped. */
+  match(request: Pick<ExportRequest, 'file' | 'demands' | 'policy'>): Promise<CheckedExport | undefined>
+  /** Asks for the sizes of the files that {@link AuditThread.export} would download. */
+  estimate(url: string): Promise<TrailStep | undefined>
+  /** @param isMatched - the file has just passed `match`. Its events stay unless this check refutes it. */
+  export(request: ExportRequest, isMatched?: boolean): Promise<CheckedExport | undefined>
+  /** This and the next two return undefined unless the last export has passed its check, and fits the viewer. */
+  events(filter: EventFilter, from: number, isNewestFirst: boolean, columns?: readonly number[]): EventPage | undefined
   event(id: number): EventDetails | undefined
-  eventsAsCsv(filter: EventFilter): Blob | undefined
+  eventsAsCsv(filter: EventFilter, caveat?: string): Blob | undefined
   pause(): void
   resume(): void
   stop(): void

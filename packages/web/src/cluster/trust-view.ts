@@ -19,8 +19,9 @@ export function trustView(shell: Shell): TemplateResult {
     ${
       isServed()
         ? html`<p>
-            The code of this page comes from the node that served it.
-            <a href="cipherlog.html" download>Download a copy</a>, and use that copy if you don't trust the node.
+            The code of this page comes from the node that served it. So does
+            <a href="cipherlog.html" download>a downloaded copy</a>. If you don't trust the node, or to read an export,
+            use the copy that <code>cipherlog audit page viewer.html</code> writes.
           </p>`
         : ''
     }

@@ -23,6 +23,8 @@ export interface CheckedExport {
   /** Only an export that has passed its check has these two. */
   readonly facts?: ExportText['facts']
   readonly contents?: ExportContents
+  /** The check has ended before it could say anything about the file. */
+  readonly isUndecided?: boolean
 }
 
 export interface ExportContents extends Pick<ProvenExport, 'namespace' | 'since' | 'until' | 'records'> {
@@ -35,6 +37,9 @@ export interface ExportResult {
   readonly checked: CheckedExport
   readonly events: EventTable | undefined
 }
+
+export const withoutPolicy =
+  'Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.'
 
 const chunkBytes = 1_048_576
 
@@ -95,7 +100,7 @@ export async function checkExport(
   const isPlain = policy !== undefined && isUnqualified && verified.verdicts === 'recomputed'
   const says =
     policy === undefined
-      ? `It matches the log of the cluster ${cluster}. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
+      ? `It matches the log of the cluster ${cluster}. ${withoutPolicy}`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
   const { namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
   const gaps = { erased, expired, unreadable, restores, erasedPartitions }
@@ -116,6 +121,9 @@ export async function checkExport(
 /** The other errors are about the trail or the user's demands, and do not show that the file is wrong. */
 const faultsOfFile = new Set(['ERR_EXPORT_FORMAT', 'ERR_EXPORT_RECORD', 'ERR_EXPORT_INCOMPLETE', 'ERR_VERIFY_WRITER'])
 
+/** The trail or a field was lacking, which leaves the result of the offline step as it is. */
+const obstacles = new Set(['ERR_AUDIT_SOURCE', 'ERR_AUDIT_MISSING', 'ERR_EXPORT_SCOPE', 'ERR_EXPORT_UNREADABLE'])
+
 /** The messages name the options of the command, for which the page has fields. */
 const fieldsOfOptions = [
   ['with --partition-id', 'under “Partition id”, or drop your receipt with its bundle'],
@@ -129,7 +137,7 @@ const fieldsOfOptions = [
 export function failedExport({ code, message }: { readonly code: string; readonly message: string }): CheckedExport {
   const says = `${fieldsOfOptions.reduce((text, [option, field]) => text.replace(option, field), message)} (${code})`
   const headline = faultsOfFile.has(code) ? 'This export is not valid' : 'This export could not be verified'
-  return { tone: 'critical', headline, says }
+  return { tone: 'critical', headline, says, isUndecided: obstacles.has(code) }
 }
 
 async function* chunksOf(file: Blob): AsyncGenerator<Uint8Array> {

@@ -5,8 +5,11 @@
  */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { keyed } from 'lit-html/directives/keyed.js'
+import { fromHex } from '@cipherlog/core'
+import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { bytesText, countOfText, countText } from '../../shell/text.ts'
 import { factList } from '../disclosure/view.ts'
+import { bytesIn } from '../dropped-files.ts'
 import { momentText } from '../moment.ts'
 import type { ReceiptPartition } from '../receipt-steps.ts'
 import { commandsText } from '../receipt-view.ts'
@@ -15,23 +18,26 @@ import type { AuditProgressEvent } from '../thread-api.ts'
 import { viewerLimits } from '../viewer/limits.ts'
 import type { CheckedExport, ExportContents, ExportRequest } from './check.ts'
 import { servedWarning } from './served-warning.ts'
+import { trailField, trailStepView, unreadableField, type TrailActions, type TrailStep } from './trail-step.ts'
 
 export interface OpenExport {
   readonly name: string
   readonly file: Blob
+  readonly isSelfContained: boolean
   /** The folder of a dropped trail, which replaces the address. */
   readonly trail: string | undefined
   running?: { progress?: AuditProgressEvent; silence?: string | undefined } | undefined
   checked?: (CheckedExport & { readonly viewer: HTMLElement | undefined }) | undefined
+  /** Set from the end of the offline step until a trail gives a verdict. */
+  matched?: { readonly demands: ExportRequest['demands']; step: TrailStep } | undefined
 }
 
 /** The valid receipts that the user has dropped last. */
 export type OwnReceipts = readonly { readonly name: string; readonly partitions: readonly ReceiptPartition[] }[]
 
-interface ExportActions {
+interface ExportActions extends TrailActions {
   readonly receipts: OwnReceipts
-  readonly trailUrl: string | undefined
-  readonly onVerify: (url: string | undefined, demands: ExportRequest['demands']) => void
+  readonly onVerify: (url: string | undefined, demands: Promise<ExportRequest['demands']>) => void
   /** A verdict holds only for the fields with which it was made. */
   readonly onEdit: () => void
   readonly onStop: () => void
@@ -47,60 +53,83 @@ const steps = {
 
 export function exportView(open: OpenExport, actions: ExportActions): TemplateResult {
   const { receipts, trailUrl, onVerify, onEdit, onStop, onClose } = actions
+  const { isSelfContained, running, matched } = open
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
     const form = new FormData(event.target as HTMLFormElement)
-    const text = (name: string) => (form.get(name) as string | null)?.trim() || undefined
-    const [since, until] = [text('since'), text('until')].map((day) => (day === undefined ? day : Date.parse(day)))
-    onVerify(text('url'), {
-      partitionId: text('partitionId'),
-      namespace: text('namespace'),
-      since,
-      until,
-      trustWriter: form.has('trustWriter'),
-      acceptUnreadable: form.has('acceptUnreadable'),
-    })
+    onVerify(textIn(form, 'url'), demandsIn(form))
   }
-  return html`${servedWarning()} ${stateView(open, onStop)}
-    <section class="card export" ?hidden=${open.running !== undefined}>
+  return html`${servedWarning()} ${running === undefined ? nothing : runningView(open.name, running, onStop)}
+    ${running !== undefined && matched === undefined ? nothing : verdictView(open)}
+    ${open.checked?.contents === undefined ? nothing : eventsView(open.checked.contents, open.checked.viewer)}
+    ${
+      matched === undefined
+        ? nothing
+        : html`<section class="card export" ?hidden=${running !== undefined}>
+            ${trailStepView(open.trail, matched.step, actions)}
+          </section>`
+    }
+    ${open.checked === undefined ? nothing : factsView(open.checked)}
+    <section class="card export" ?hidden=${running !== undefined}>
       <h2>The export that you expect</h2>
-      <p class="about">${receiptsText(receipts)} The namespace and the dates are optional.</p>
-      <form @submit=${submit} @input=${onEdit}>
+      <p class="about">
+        ${receiptsText(receipts)} ${isSelfContained ? 'The other fields' : 'The namespace and the dates'} are optional.
+      </p>
+      <form name="demands" @submit=${submit} @input=${onEdit}>
         <div class="filters">
           <label>Partition id ${keyed(receipts, partitionField(receipts))}</label>
           <label>Namespace <input name="namespace" /></label>
           <label>From (UTC) <input name="since" type="date" max="9999-12-31" /></label>
           <label>Before (UTC) <input name="until" type="date" max="9999-12-31" /></label>
-          ${
-            open.trail === undefined
-              ? html`<label
-                  >URL of the trail or a mirror
-                  <input
-                    name="url"
-                    type="url"
-                    size="38"
-                    required
-                    placeholder="https://node.example.org:7443/trail/"
-                    value=${trailUrl ?? ''}
-                /></label>`
-              : html`<p>Trail: <code>${open.trail}</code></p>`
-          }
+          ${isSelfContained ? signerFields : trailField(open.trail, trailUrl)}
         </div>
+        ${isSelfContained ? html`<p class="about">Take the keys and the chain from a source that you trust.</p>` : nothing}
         <p>
           <label><input name="trustWriter" type="checkbox" /> Trust the writers of values from before rules 5</label>
         </p>
-        <p>
-          <label
-            ><input name="acceptUnreadable" type="checkbox" /> Accept unreadable records, although they could hide any
-            record</label
-          >
-        </p>
+        ${isSelfContained ? nothing : unreadableField}
         <div class="line">
-          <button>Verify the export</button>
+          <button>${isSelfContained ? 'Check the events' : 'Verify the export'}</button>
           <button type="button" class="plain" @click=${onClose}>Check something else</button>
         </div>
       </form>
     </section>`
+}
+
+const signerFields = html`<label
+    >Writers' keys
+    <input
+      name="writerKeys"
+      size="38"
+      pattern=" *[0-9a-fA-F]{64}([ ,]+[0-9a-fA-F]{64})* *"
+      title="Keys of 64 hex digits, with spaces between them"
+  /></label>
+  <label>Policy chain <input name="policyChain" type="file" /></label>`
+
+const textIn = (form: FormData, name: string): string | undefined =>
+  (form.get(name) as string | null)?.trim() || undefined
+
+async function demandsIn(form: FormData): Promise<ExportRequest['demands']> {
+  const [since, until] = [textIn(form, 'since'), textIn(form, 'until')].map((day) =>
+    day === undefined ? day : Date.parse(day),
+  )
+  const chain = form.get('policyChain') as File | null
+  return {
+    partitionId: textIn(form, 'partitionId'),
+    namespace: textIn(form, 'namespace'),
+    since,
+    until,
+    trustWriter: form.has('trustWriter'),
+    acceptUnreadable: form.has('acceptUnreadable'),
+    writerKeys: textIn(form, 'writerKeys')
+      ?.toLowerCase()
+      .split(/[ ,]+/)
+      .map((key) => fromHex(key)),
+    // A chain that cannot be read must fail the check.
+    policyChain: chain?.name
+      ? ((await bytesIn(chain.slice(0, policyChainBytesMax + 1))) ?? new Uint8Array())
+      : undefined,
+  }
 }
 
 const idsOf = (receipts: OwnReceipts): string[] => [
@@ -109,9 +138,9 @@ const idsOf = (receipts: OwnReceipts): string[] => [
 
 function receiptsText(receipts: OwnReceipts): string {
   if (receipts.length === 0) {
-    return 'Drop the receipt of your first event together with its bundle, or enter its partition id. Without an id, the export must cover a whole namespace.'
+    return 'Drop the receipt of your first event together with its bundle, or enter its partition id. Without an id, an export that is checked against a trail must cover a whole namespace.'
   }
-  const valid = `Valid: ${receipts.map(({ name }) => name).join(', ')}.`
+  const valid = `Verified: ${receipts.map(({ name }) => name).join(', ')}.`
   const { length } = idsOf(receipts)
   if (length === 0)
     return `${valid} To fill in the partition id, drop one receipt of an event together with its bundle.`
@@ -168,41 +197,47 @@ function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): 
   </section>`
 }
 
-function stateView({ name, running, checked }: OpenExport, onStop: () => void): TemplateResult {
-  if (running !== undefined) {
-    const { progress, silence } = running
-    return html`<section class="summary waiting">
-      <h1>Checking the export</h1>
-      <p class="about">${name}</p>
-      ${
-        progress === undefined
-          ? nothing
-          : html`<p>${steps[progress.step]}</p>
-              ${barOf(steps[progress.step], progress)}`
-      }
-      ${silence === undefined ? nothing : html`<p role="status">The server is unavailable (${silence}). The check resumes when it is back.</p>`}
-      <div class="line"><button class="plain" @click=${onStop}>Stop</button></div>
-    </section>`
-  }
-  return html`<section class="summary ${checked?.tone ?? 'waiting'}">
-      <h1>${checked?.headline ?? 'This export is not verified yet'}</h1>
-      <p>${checked?.says ?? 'The check needs the trail of its cluster. Enter its URL below, or drop its folder.'}</p>
-      <p class="about">${name}</p>
-    </section>
-    ${checked?.contents === undefined ? nothing : eventsView(checked.contents, checked.viewer)}
+function runningView(
+  name: string,
+  { progress, silence }: NonNullable<OpenExport['running']>,
+  onStop: () => void,
+): TemplateResult {
+  return html`<section class="summary waiting">
+    <h1>Checking the export</h1>
+    <p class="about">${name}</p>
     ${
-      checked?.facts === undefined
+      progress === undefined
         ? nothing
-        : html`<section class="disclosed">
-            <h2>Verified contents</h2>
-            ${factList(checked.facts)}
-            <h2>It does not prove</h2>
-            <ul>
-              <li>that the application has recorded every event, or has recorded it under this partition id</li>
-              <li>
-                that a quorum of present or former replicas has signed no other trail, which an earlier report reveals
-              </li>
-            </ul>
-          </section>`
-    }`
+        : html`<p>${steps[progress.step]}</p>
+            ${barOf(steps[progress.step], progress)}`
+    }
+    ${silence === undefined ? nothing : html`<p role="status">The server is unavailable (${silence}). The check resumes when it is back.</p>`}
+    <div class="line"><button class="plain" @click=${onStop}>Stop</button></div>
+  </section>`
+}
+
+function verdictView({ name, isSelfContained, checked }: OpenExport): TemplateResult {
+  const next = isSelfContained
+    ? 'Press “Check the events” below. That needs no network.'
+    : 'The check needs the trail of its cluster. Enter its URL below, or drop its folder. A self-contained export opens without a trail, so you can also ask your provider for one.'
+  return html`<section class="summary ${checked?.tone ?? 'waiting'}">
+    <h1>${checked?.headline ?? 'This export is not verified yet'}</h1>
+    <p>${checked?.says ?? next}</p>
+    <p class="about">${name}</p>
+  </section>`
+}
+
+function factsView({ contents, facts }: CheckedExport): TemplateResult | typeof nothing {
+  if (contents === undefined || facts === undefined) return nothing
+  const isOffline = contents.gaps === undefined
+  return html`<section class="disclosed">
+    <h2>${isOffline ? 'Contents' : 'Verified contents'}</h2>
+    ${factList(facts)}
+    <h2>It does not prove</h2>
+    <ul>
+      ${isOffline ? html`<li>that the file has all events of its range, which a check against a trail reveals</li>` : nothing}
+      <li>that the application has recorded every event, or has recorded it under this partition id</li>
+      <li>that a quorum of present or former replicas has signed no other trail, which an earlier report reveals</li>
+    </ul>
+  </section>`
 }

@@ -1,4 +1,4 @@
-/** The events of a valid export, with a search, filters, a chart and a download. The worker holds and selects them. */
+/** The events of an export that has passed its check, with a search, filters, a chart and a download. The worker holds and selects them. */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { live } from 'lit-html/directives/live.js'
 import { download } from '../../shell/download.ts'
@@ -9,13 +9,15 @@ import { chartView } from './chart-view.ts'
 import { dayMs } from './event-chart.ts'
 import type { EventDetails, EventFilter, EventPage } from './event-table.ts'
 import type { ShownTag } from './event-tags.ts'
-import { rowsPerPage } from './limits.ts'
+import { columnsMax, rowsPerPage } from './limits.ts'
 import { rowsView } from './rows-view.ts'
 
 interface Query {
   readonly filter: EventFilter
   readonly from: number
   readonly isNewestFirst: boolean
+  /** Undefined until the user chooses. */
+  readonly columns?: readonly number[] | undefined
 }
 
 const noFilter: EventFilter = { search: '', tags: [] }
@@ -43,7 +45,9 @@ export class EventViewer {
     this.#isLoading = true
     for (let asked: Query | undefined; asked !== this.#query;) {
       asked = this.#query
-      this.#page = await this.#orReport(this.#thread.call('events', asked.filter, asked.from, asked.isNewestFirst))
+      this.#page = await this.#orReport(
+        this.#thread.call('events', asked.filter, asked.from, asked.isNewestFirst, asked.columns),
+      )
     }
     this.#isLoading = false
     this.#opened.clear()
@@ -64,8 +68,10 @@ export class EventViewer {
     if (this.#isSaving) return
     this.#isSaving = true
     this.#draw()
-    const file = await this.#orReport(this.#thread.call('eventsAsCsv', this.#query.filter))
-    if (file !== undefined) download(`${this.#contents.namespace.replaceAll(/\W/g, '-')}-events.csv`, file)
+    const caveat = this.#contents.gaps === undefined ? 'not checked for missing events' : undefined
+    const file = await this.#orReport(this.#thread.call('eventsAsCsv', this.#query.filter, caveat))
+    if (file !== undefined)
+      download(`${`${this.#contents.namespace} ${caveat ?? 'events'}`.replaceAll(/\W/g, '-')}.csv`, file)
     this.#isSaving = false
     this.#draw()
   }
@@ -114,6 +120,7 @@ export class EventViewer {
           ${this.#isSaving ? 'Saving …' : 'Save as CSV'}
         </button>
       </div>
+      ${this.#chooserView(page)}
       ${
         matches === 0
           ? html`<p class="card">No event matches these filters.</p>`
@@ -144,7 +151,7 @@ export class EventViewer {
         <input
           type="search"
           spellcheck="false"
-          placeholder="Words in fields or tags"
+          placeholder="Words in values or tags"
           @input=${(event: Event) => this.#filter({ search: valueOf(event) })}
       /></label>
       ${menus.map((menu) => this.#menuView(menu))}
@@ -158,6 +165,33 @@ export class EventViewer {
       /></label>
       <button type="reset" class="plain">Clear</button>
     </form>`
+  }
+
+  #chooserView(page: EventPage): TemplateResult {
+    // The user may choose again before the worker has answered.
+    const chosen = (): readonly number[] => this.#query.columns ?? page.chosen
+    const toggle = (id: number): void => {
+      const columns = chosen().includes(id) ? chosen().filter((each) => each !== id) : [...chosen(), id]
+      void this.load({ columns: columns.slice(0, columnsMax), from: this.#query.from })
+    }
+    const choices = page.choices.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+    return html`<details class="columns">
+      <summary>Columns</summary>
+      <div role="group" aria-label="Columns">
+        ${choices.map(
+          ({ id, name, isConstant }) =>
+            html`<label
+              ><input
+                type="checkbox"
+                .checked=${live(chosen().includes(id))}
+                ?disabled=${chosen().length >= columnsMax && !chosen().includes(id)}
+                @change=${() => toggle(id)}
+              />
+              <bdi>${name}</bdi>${isConstant ? html` <small>constant</small>` : nothing}</label
+            >`,
+        )}
+      </div>
+    </details>`
   }
 
   #menuView(menu: readonly ShownTag[]): TemplateResult {
