@@ -1,6 +1,7 @@
 /**
  * A small service that keeps the audit logs, consents and attachments of its tenants. Servers cannot read them. A tenant gets an
- * export, and can check without any key that it lacks nothing. A tenant who leaves is erased, and every replica signs for that.
+ * export that opens offline, and can check without any key that it lacks nothing. A tenant who leaves is erased, and every replica
+ * signs for that.
  *
  *     npx node examples/audit-log.ts [FOLDER]
  *
@@ -12,6 +13,7 @@ import { join } from 'node:path'
 import { CipherlogError, encodeTrustPolicy } from 'cipherlog'
 import { defineSchema, open } from 'cipherlog/app'
 import { auditExport } from 'cipherlog/audit'
+import { matchExportedEvents } from 'cipherlog/verify'
 import { z } from 'zod'
 
 const namespaces = ['activity', 'consents', 'attachments'] as const
@@ -20,7 +22,11 @@ const schema = defineSchema({
     activity: {
       machine: 'log',
       partitioned: true,
-      value: z.strictObject({ action: z.string(), target: z.string() }),
+      value: z.strictObject({
+        action: z.string(),
+        actor: z.strictObject({ id: z.string(), name: z.string() }),
+        target: z.string(),
+      }),
       search: ['action', 'target'],
     },
     consents: {
@@ -38,20 +44,27 @@ const local = process.env['CIPHERLOG_DIR']
 await using app = await open(schema, { as: 'service', local, temporary: local === undefined })
 const view = await app.sql(['activity'])
 
+const userNames: Record<string, string> = { 'user-1': 'Zoë Martin', 'user-2': 'Omar Haddad', 'user-9': 'Mei Tanaka' }
+const eventOf = (id: string, action: string, target: string) => ({
+  action,
+  actor: { id, name: userNames[id]! },
+  target,
+})
+
 /** The service as one tenant sees it. A web server would call this with the tenant of each request. */
 function serviceFor(partition: string) {
   const events = app.log('activity', { partition })
   const consents = app.kv('consents', { partition })
   const attachments = app.files('attachments', { partition })
   const record = (actor: string, action: string, target: string) =>
-    events.append({ action, target }, { tags: { actor } })
+    events.append(eventOf(actor, action, target), { tags: { actor } })
   return {
     record,
     /** The consent and its event are both written, or neither. */
     consent: (user: string, purpose: string) =>
       app.transaction((tx) => {
         tx.put(consents, `${user}/${purpose}`, { user, purpose })
-        tx.append(events, { action: 'consent', target: purpose }, { tags: { actor: user } })
+        tx.append(events, eventOf(user, 'consent', purpose), { tags: { actor: user } })
       }),
     async attach(actor: string, name: string, content: Blob) {
       await attachments.put(name, content)
@@ -75,7 +88,7 @@ function serviceFor(partition: string) {
       return names
     },
     id: () => events.partitionId(),
-    export: () => events.exportWithProof(),
+    export: () => events.exportWithProof({ selfContained: true }),
     leave: async () => app.untilErased(await app.erasePartition(partition, { namespaces }), { timeoutMs: 120_000 }),
   }
 }
@@ -114,20 +127,21 @@ await writeFile(join(folder, 'trust-policy.cbor'), encodeTrustPolicy(app.trustPo
 await writeFile(join(folder, 'first.receipt'), receipt.bytes)
 await writeFile(join(folder, 'first.receipt.bundle'), receipt.bundle)
 
-// The customer also needs the address of a node, but no key.
+// The file and the trust policy prove each event. To find a missing one, the customer also needs the address of a node, but no key.
 const known = { trustPolicy: app.trustPolicy, partitionId: await acme.id() }
-async function check(file: string): Promise<string> {
-  try {
-    return `complete, with ${(await auditExport(file, app.replicas.preferred, known)).records} events`
-  } catch (error) {
-    if (!(error instanceof CipherlogError) || error.code !== 'ERR_EXPORT_INCOMPLETE') throw error
-    return `${Number(error.details['missing'])} event is missing`
-  }
+const file = await readFile(exported)
+console.log('offline:', (await matchExportedEvents(file, known)).records, 'events match the log')
+console.log(
+  'the export: complete, with',
+  (await auditExport(exported, app.replicas.preferred, known)).records,
+  'events',
+)
+try {
+  await matchExportedEvents(Buffer.from(file.toString().replace('order-17', 'order-18')), known)
+} catch (error) {
+  if (!(error instanceof CipherlogError)) throw error
+  console.log('with a changed event:', error.code)
 }
-console.log('the export:', await check(exported))
-const altered = join(scratch, 'altered.jsonl')
-await writeFile(altered, (await readFile(exported, 'utf8')).replace(/^.*"download".*\n/m, ''))
-console.log('without the download:', await check(altered))
 
 console.log('Acme has left, and every replica has signed:', (await acme.leave()).isDone)
 await show('Globex', globex)

@@ -5,14 +5,18 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { trailDirectory } from '@cipherlog/audit/node'
+import { toHex } from '@cipherlog/core'
 import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import type { Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { checkExport } from '../../packages/web/src/audit/export/check.ts'
 import { hasBrowser } from '../support/browser.ts'
-import { savedRows, startViewer, untilCount } from '../support/viewer.ts'
+import { savedRows, startViewer, untilCount, untilVerdict } from '../support/viewer.ts'
 
 const receipt = ['acme/first.receipt', 'acme/first.receipt.bundle']
+const actions = ['delete', 'download', 'login', 'upload', 'consent', 'sign up']
+const complete = 'This export is valid and complete against this trail'
+const checkTrail = (page: Page) => page.getByRole('button', { name: 'Check against the trail' }).press('Enter')
 const actionsOn = (page: Page): Promise<string[]> => page.locator('td[data-head=action]').allInnerTexts()
 
 describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
@@ -41,10 +45,15 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     await using page = await viewer.open({ timezoneId: new Date().getUTCHours() < 11 ? 'Etc/GMT+12' : 'Etc/GMT-14' })
     await viewer.drop(page, 'acme/acme.jsonl')
     await viewer.drop(page, ...receipt)
-    expect(await page.getByRole('heading', { level: 1 }).allInnerTexts()).toEqual(['This export is not verified yet'])
+    await untilVerdict(page)
     expect(await page.getByRole('note').count()).toBe(0)
-    await viewer.verify(page)
-    expect(await actionsOn(page)).toEqual(['delete', 'download', 'login', 'upload', 'consent', 'sign up'])
+    expect(await page.getByRole('main').textContent()).not.toMatch(/valid|Only the file names/i)
+    await viewer.estimate(page)
+    await checkTrail(page)
+    await untilVerdict(page, complete)
+    // The receipt has come after the export, so it is earlier evidence for the trail.
+    expect(await page.locator('.summary.good').innerText()).not.toContain('could have made another history')
+    expect(await actionsOn(page)).toEqual(actions)
     await page.getByRole('img', { name: /^Events per / }).waitFor()
     const times = (await savedRows(page)).map((row) => row['cipherlog.time']!)
     expect(await page.locator('.opener').last().innerText()).toContain(times[0]!.slice(0, 19).replace('T', ' '))
@@ -76,8 +85,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     }
 
     await viewer.drop(page, 'altered.jsonl')
-    expect(await actionsOn(page)).toEqual([])
-    await viewer.verify(page, 'This export is not valid')
+    await untilVerdict(page, 'This export is not valid')
     expect(await page.getByRole('main').textContent()).not.toMatch(/contract|order-1|Save as CSV/)
   })
 
@@ -85,12 +93,15 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     await using page = await viewer.open()
     await viewer.drop(page, ...receipt)
     await viewer.drop(page, 'acme/acme.jsonl')
+    await viewer.estimate(page)
+    await page.getByText('The check will download').first().waitFor()
     const held = Promise.withResolvers<void>()
     await page.route('**/tile/bundle/*', (route) => held.promise.then(() => route.continue()))
-    await viewer.verify(page, 'Checking the export')
+    await checkTrail(page)
+    await untilVerdict(page, 'Checking the export')
     await viewer.drop(page, 'altered.jsonl')
     held.resolve()
-    await viewer.verify(page, 'This export is not valid')
+    await untilVerdict(page, 'This export is not valid')
     expect(await actionsOn(page)).toEqual([])
   })
 
@@ -113,6 +124,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     await using page = await viewer.open({ viewport: { width: 360, height: 740 } })
     await viewer.drop(page, ...(await viewer.filesOf('odd', first)))
     expect(await page.getByLabel('Partition id').inputValue()).toBe('')
+    await page.getByText('A self-contained export opens without a trail').waitFor()
     await page.getByLabel('Partition id').selectOption(`Command ${first.command} in events`)
     await viewer.verify(page)
     await page.getByText('Left out: 1 erased event.').waitFor()
@@ -126,6 +138,54 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     }
     const rows = await savedRows(page)
     expect([rows[1]![markup]!.length, rows[2]!['action']]).toEqual([100_000, '\t=1+1'])
+  })
+
+  test('says how much the check will download, and takes the bare address of a node', async () => {
+    const { log } = viewer.own
+    // Several tiles, so that full ones count too.
+    for (let i = 0; i < 600; i++) await log.log('events', { partition: 'busy' }).append(i)
+    await using page = await viewer.open()
+    await viewer.drop(page, ...receipt)
+    await viewer.drop(page, 'acme/acme.jsonl')
+    const sizes: Promise<number>[] = []
+    page.on(
+      'response',
+      (response) => void (response.ok() && sizes.push(response.headerValue('content-length').then(Number))),
+    )
+    const downloaded = async () => (await Promise.all(sizes.splice(0))).reduce((sum, bytes) => sum + bytes, 0)
+    await viewer.estimate(page, log.replicas.preferred)
+    const text = await page.getByRole('main').getByText('The check will download').innerText()
+    const estimated = Number(/about ([\d.]+) kB/i.exec(text)![1]) * 1000
+    expect(await downloaded()).toBeLessThan(estimated / 10)
+    await checkTrail(page)
+    await untilVerdict(page, complete)
+    expect((await downloaded()) / estimated).toBeCloseTo(1, 1)
+    expect(await page.locator('.summary.good').innerText()).toContain('could have made another history')
+  })
+
+  test('removes the events if the trail refutes them, or if another key has written them', async () => {
+    await using page = await viewer.open()
+    await viewer.drop(page, 'acme/acme.jsonl', ...receipt)
+    await untilVerdict(page)
+    await viewer.estimate(page)
+    await page.route('**/tile/bundle/*', (route) => route.fulfill({ body: 'damaged' }))
+    await checkTrail(page)
+    await page.locator('.summary.critical').waitFor()
+    expect(await actionsOn(page)).toEqual([])
+    await page.getByLabel("Writers' keys").fill('ab'.repeat(32))
+    await page.keyboard.press('Enter')
+    await page.getByRole('main').getByText('ERR_POLICY_WRITER_KEY').waitFor()
+    expect(await actionsOn(page)).toEqual([])
+  })
+
+  test('names the cluster of the file to a user without a trust policy', async () => {
+    await using page = await viewer.open()
+    await page.reload()
+    await viewer.drop(page, 'acme/acme.jsonl')
+    await untilVerdict(page)
+    expect(await page.locator('.summary.warning').innerText()).toContain(
+      `${toHex(viewer.own.log.trustPolicy.cluster)}. Anyone can create a cluster`,
+    )
   })
 
   test('gives its verdict without any event above the limit', async () => {
@@ -144,8 +204,47 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
         audit,
         { eventsMax, bytesMax: 1e6 },
       )
-      expect(checked).toMatchObject({ headline: 'This export is valid', contents: { records: 6, fitsViewer } })
+      expect(checked).toMatchObject({ headline: complete, contents: { records: 6, fitsViewer } })
       expect(events !== undefined).toBe(fitsViewer)
+    }
+  })
+
+  // It stops the node, so it comes last.
+  test('shows the export with every node stopped, and no event if one is changed, added, repeated or reordered', async () => {
+    await viewer.own.cipherlog('down')
+    await using page = await viewer.open()
+    const requests: string[] = []
+    page.on('request', (request) => void (request.url().startsWith('http') && requests.push(request.url())))
+    await viewer.drop(page, 'acme/acme.jsonl')
+    await untilVerdict(page)
+    expect([await actionsOn(page), requests]).toEqual([actions, []])
+    expect(await page.locator('.summary.warning').innerText()).not.toMatch(/valid/i)
+    await page.getByText('Columns', { exact: true }).click()
+    await page.getByLabel('actor.id').uncheck()
+    await expect.poll(() => page.locator('thead bdi').allInnerTexts()).toEqual(['action', 'actor.name', 'target'])
+    expect((await savedRows(page))[0]).toMatchObject({ 'cipherlog.caveat': 'not checked for missing events' })
+
+    await viewer.estimate(page)
+    await page.getByRole('alert').getByText('accept the certificate').waitFor()
+    await untilVerdict(page)
+    expect(await actionsOn(page)).toEqual(actions)
+
+    const lines = (await readFile(viewer.at('acme/acme.jsonl'), 'utf8')).split(/(?<=\n)/)
+    const [a, b] = ['"download"', '"delete"'].map((action) => lines.findIndex((line) => line.includes(action))) as [
+      number,
+      number,
+    ]
+    const changed = lines[b]!.replace('order-17', 'order-18')
+    for (const [name, altered] of Object.entries({
+      changed: lines.with(b, changed),
+      added: lines.toSpliced(b + 1, 0, changed.replace(/(#\d+)\.0/, '$1.1')),
+      repeated: lines.toSpliced(b, 0, lines[b]!),
+      reordered: lines.with(a, lines[b]!).with(b, lines[a]!),
+    })) {
+      await writeFile(viewer.at(name), altered.join(''))
+      await viewer.drop(page, name)
+      await page.locator('.summary.critical', { hasText: name }).waitFor()
+      expect(await actionsOn(page)).toEqual([])
     }
   })
 })

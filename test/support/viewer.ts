@@ -42,23 +42,47 @@ export async function startViewer() {
   async function verify(page: Page, headline = 'This export is valid'): Promise<void> {
     await page.getByLabel('URL of the trail').fill(trailUrl)
     await page.getByRole('button', { name: 'Verify the export' }).press('Enter')
-    await page.getByRole('heading', { name: headline, exact: true }).waitFor()
+    await untilVerdict(page, headline)
+  }
+
+  /** The second step for a self-contained export, up to the estimate of its download. */
+  async function estimate(page: Page, url = trailUrl): Promise<void> {
+    await page.getByLabel('URL of the trail').fill(url)
+    await page.getByRole('button', { name: 'Estimate the download' }).press('Enter')
   }
 
   /** Writes a tenant's export and one of its receipts, and returns the names of the files. */
   async function filesOf(
     partition: string,
     write: { receipt(): Promise<{ bytes: Uint8Array; bundle: Uint8Array }> },
+    selfContained = false,
   ): Promise<string[]> {
     const { bytes, bundle } = await write.receipt()
-    const files = { jsonl: own.log.log('events', { partition }).exportWithProof(), receipt: bytes, bundle }
+    const files = {
+      jsonl: own.log.log('events', { partition }).exportWithProof({ selfContained }),
+      receipt: bytes,
+      bundle,
+    }
     for (const [kind, content] of Object.entries(files)) await writeFile(at(`${partition}.${kind}`), content)
     return Object.keys(files).map((kind) => `${partition}.${kind}`)
   }
 
   const ends = scope.move()
-  return { own, complaints, at, open, drop, verify, filesOf, [Symbol.asyncDispose]: () => ends.disposeAsync() }
+  return {
+    own,
+    complaints,
+    at,
+    open,
+    drop,
+    verify,
+    estimate,
+    filesOf,
+    [Symbol.asyncDispose]: () => ends.disposeAsync(),
+  }
 }
+
+export const untilVerdict = (page: Page, name = 'Not checked for missing events'): Promise<void> =>
+  page.getByRole('heading', { name, exact: true }).waitFor()
 
 export const untilCount = (page: Page, text: string): Promise<void> =>
   page.getByRole('status').getByText(text, { exact: true }).waitFor()
