@@ -202,6 +202,9 @@ describe('the calls', () => {
       '--partition-id',
       await handle.partitionId(),
     )
+    const whole = await agent.call('GET', '/v1/export?namespace=events&partition=exported&selfContained=true')
+    await writeFile(file, whole.bytes)
+    await cipherlog('audit', 'export', file, '--events-only')
     const all = await agent.call('GET', '/v1/export?namespace=events')
     expect(all).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'allPartitions'))
     const early = await agent.call('GET', '/v1/export?namespace=events&partition=exported&until=2999-01-01')

@@ -90,7 +90,11 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
   export: [
-    { refuse: ['--accept-loss'], without: ['--proof'], advice: 'To leave out lost records, give --skip-unreadable.' },
+    {
+      refuse: ['--accept-loss'],
+      without: ['--proof', '--self-contained'],
+      advice: 'To leave out lost records, give --skip-unreadable.',
+    },
   ],
   watch: [{ refuse: ['--accept-loss'], without: ['--proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
@@ -166,6 +170,22 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   ],
   'ceremony begin': [{ refuse: ['--trust-powers'], without: ['--powers-of-tau'] }],
   'audit verify': [{ warn: ['--machines-dir'], with: ['--files-only'] }],
+  'audit export': [
+    { refuse: ['TRAIL'], with: ['--events-only'], advice: 'Give one of the two. Only a trail shows missing events.' },
+    {
+      refuse: [
+        '--earlier',
+        '--verify-certificate',
+        '--older',
+        '--group',
+        '--archived',
+        '--machines-dir',
+        '--accept-unreadable',
+      ],
+      with: ['--events-only'],
+      advice: 'Leave it out, because it is for the check against a trail.',
+    },
+  ],
   'audit watch': [{ warn: ['--every'], with: ['--once'] }],
 }
 

@@ -202,6 +202,21 @@ test.each([
   ['keys rotate staff --without eve --without=bob', '--without is given 2 times'],
   ['down --node 1 --node 2', '--node is given 2 times'],
   ['circuits build ~rule --fields a:u8 --fields b:u8', '--fields is given 2 times'],
+  ['audit export ~file ~trail --events-only', 'TRAIL has no effect with --events-only'],
+  ...[
+    '--earlier ~a',
+    '--verify-certificate',
+    '--older ~a',
+    '--group ~a',
+    '--archived',
+    '--machines-dir ~a',
+    '--accept-unreadable',
+  ].map((option) => [
+    `audit export ~file --events-only ${option}`,
+    `${option.split(' ')[0]} has no effect with --events-only`,
+  ]),
+  ['audit export ~file', 'add --events-only'],
+  ['audit export ~file --events-only --writer-key ab', '64 lowercase hex digits'],
   ['audit export ~file ~trail --since 2h --since 1h', '--since is given 2 times'],
   [`operators submit ~signed ${request}`, 'does not work with --request'],
   [`cluster nodes demote 2 ${request}`, 'does not work with --request'],
@@ -259,6 +274,8 @@ test.each([
   'log --since 1h --until 3.0',
   'log --since 2031-03-04T10:00 --until 2031-03-04T10:00',
   'backup test --node 1',
+  'export events --self-contained --accept-loss 3.0',
+  `audit export ~file --events-only --writer-key ${key} --writer-key ${peer}${peer}`,
   `clients add eve ${joinLine('A')}`,
 ])('%s is accepted', async (line) => {
   expect(await attempt(line)).toMatchObject({ outcome: 'used' })

@@ -1,9 +1,12 @@
 /** Verifies a file with an export against a trail in a folder or at a URL, with working tables on disk. */
+import { stat } from 'node:fs/promises'
+import { isUint8Array } from 'node:util/types'
 import type { AuditOptions, AuditReport } from '@cipherlog/audit'
 import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
+import { matchExportedEvents, type MatchOptions } from '@cipherlog/client/verify/export-events'
 import { openStream } from '@cipherlog/common/files'
-import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
+import { CipherlogError, screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
 import { auditTrails, openTrails, type TrailPlaces } from '@cipherlog/recovery/replay/trails'
 
@@ -17,7 +20,10 @@ export interface ExportAuditOptions extends ExportDemands {
   readonly verifyCertificate?: boolean | undefined
   /** An application's own state machines, as for `auditTrail`. Without them, their verdicts are not recomputed. */
   readonly machines?: readonly StateMachine[] | undefined
-  /** The steps are `files` and `replay`, which count the leaves of each log, and then `records`. */
+  /**
+   * The steps are `files` and `replay`, which count the leaves of each log, and then `records`. A self-contained export begins with
+   * `file`, which counts its bytes.
+   */
   readonly onProgress?: (progress: { readonly step: string; readonly done: number; readonly total: number }) => void
 }
 
@@ -30,9 +36,11 @@ export interface VerifiedExport extends ProvenExport {
 /**
  * Verifies that a file from `exportWithProof` lacks no record, and has none that is added, repeated or changed. It needs no
  * key, reads no ciphertext from the trail, and keeps its working files below `TMPDIR`.
+ * @param file - a self-contained export is read twice, so it cannot come from a pipe.
  * @param trail - a folder with a trail or a backup, the URL of a mirror, or the address of a node.
  * @throws VerificationError `ERR_EXPORT_FORMAT`, `ERR_EXPORT_SCOPE`, `ERR_EXPORT_RANGE`, `ERR_EXPORT_RECORD`,
- *   `ERR_EXPORT_INCOMPLETE`, `ERR_VERIFY_WRITER`; PolicyError `ERR_POLICY_BINDING`, `ERR_EXPORT_UNREADABLE`.
+ *   `ERR_EXPORT_INCOMPLETE`, `ERR_VERIFY_WRITER`; PolicyError `ERR_POLICY_BINDING`, `ERR_EXPORT_UNREADABLE`,
+ *   `ERR_EXPORT_NEEDS_TRAIL`, `ERR_POLICY_WRITER_KEY`, `ERR_POLICY_CHAIN`.
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_AUDIT_MISSING`, `ERR_FILE`, `ERR_UNAVAILABLE`.
  */
 export async function auditExport(file: string, trail: string, options: ExportAuditOptions): Promise<VerifiedExport> {
@@ -51,8 +59,12 @@ export async function auditExport(file: string, trail: string, options: ExportAu
     machines: true,
     onProgress: true,
   } satisfies OptionsOf<typeof options>)
-  const { verifyCertificate = false } = options
+  const { verifyCertificate = false, writerKeys, policyChain } = options
   if (typeof verifyCertificate !== 'boolean') throw new TypeError('verifyCertificate must be true or false')
+  if (writerKeys !== undefined && !(Array.isArray(writerKeys) && writerKeys.every(isUint8Array)))
+    throw new TypeError('writerKeys must be an array of public keys, each a Uint8Array')
+  if (policyChain !== undefined && !isUint8Array(policyChain))
+    throw new TypeError("policyChain must be a Uint8Array with the content of a trail's file policy-chain")
   return auditExportAt(file, { trail, verifyCertificate }, options)
 }
 
@@ -64,12 +76,15 @@ export async function auditExportAt(
 ): Promise<VerifiedExport> {
   const { trustPolicy, machines = [], earlier = [], onProgress = () => {} } = options
   const { withScratchTables } = await import('@cipherlog/storage')
+  const size = await sizeOfFile(file)
   return withScratchTables(async (tables) =>
     verifyExport(
       () => openStream(file),
       options,
-      (scope, checkpoints) =>
-        auditAppends(scope, tables, async (store, { observer, headsOnly }) => {
+      (scope, checkpoints) => {
+        // Opening a named pipe again would wait for another writer.
+        if (scope.asOf !== undefined && size === undefined) throw readOnlyOnce(file)
+        return auditAppends(scope, tables, async (store, { observer, headsOnly }) => {
           const checks = {
             trustPolicy,
             machines,
@@ -79,8 +94,33 @@ export async function auditExportAt(
             headsOnly,
           }
           return auditTrails(store, await openTrails(places, trustPolicy), checks)
-        }),
-      onProgress,
+        })
+      },
+      (progress) => onProgress(progress.step === 'file' ? { ...progress, total: size ?? 0 } : progress),
     ),
   )
+}
+
+/** The offline step alone. It reads the file once, so that may be a pipe. */
+export async function matchExportAt(
+  file: string,
+  demands: Omit<MatchOptions, 'onProgress'>,
+  onProgress: NonNullable<ExportAuditOptions['onProgress']>,
+): ReturnType<typeof matchExportedEvents> {
+  const total = (await sizeOfFile(file)) ?? 0
+  return matchExportedEvents(await openStream(file), {
+    ...demands,
+    onProgress: (done) => onProgress({ step: 'file', done, total }),
+  })
+}
+
+/** Undefined for a pipe or a device, and for a path that will fail when it is opened. */
+async function sizeOfFile(path: string): Promise<number | undefined> {
+  const found = await stat(path).catch(() => undefined)
+  return found?.isFile() === true ? found.size : undefined
+}
+
+function readOnlyOnce(path: string): CipherlogError {
+  const message = `${path} is a pipe or a device, but a self-contained export is read twice for the check against a trail. Save it as a file, and name that.`
+  return new CipherlogError('ERR_FILE', message, { details: { path } })
 }

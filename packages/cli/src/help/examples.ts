@@ -71,6 +71,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog export customers --out customers.csv',
     'cipherlog export audit --after 488.0',
     'cipherlog export audit --partition acme --since 2026-11-01 --until 2026-12-01 --proof --out november.jsonl',
+    'cipherlog export audit --partition acme --self-contained --out acme.jsonl',
   ],
   'cipherlog erase': [
     'cipherlog erase customers ada',
@@ -222,6 +223,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog audit': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit verify': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit export': [
+    'cipherlog audit export acme.jsonl --events-only --partition-id 7f3a9c0e5b1d48f2a6c4e8b09d2f1a37',
     'cipherlog audit export november.jsonl https://10.0.0.1:7443 --partition-id 7f3a9c0e5b1d48f2a6c4e8b09d2f1a37',
   ],
   'cipherlog audit page': ['cipherlog audit page viewer.html'],

@@ -223,6 +223,9 @@ const exportWithProof = route({
     skipUnreadable: flag.describe(
       'With `true`, a record that nobody can open is listed instead of failing the export.',
     ),
+    selfContained: flag.describe(
+      'With `true`, the file also has the proof of each record, so that its events can be checked offline.',
+    ),
     since: moment('Start at'),
     until: moment('Stop before'),
     ...callQuery,

@@ -1,5 +1,6 @@
-/** `cipherlog audit export`: verifies that an export with proofs is complete. */
+/** `cipherlog audit export`: verifies that an export with proofs is complete, or checks only its events, offline. */
 import { join } from 'node:path'
+import type { MatchOptions } from '@cipherlog/client/verify/export-events'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readTrustPolicy } from '@cipherlog/common/files'
@@ -7,11 +8,16 @@ import { shortPosition } from '@cipherlog/common/positions'
 import { parseMoment } from '@cipherlog/common/units'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
 import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
-import { collect } from '../../arguments/arguments.ts'
+import { collect, hexBytes } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
+import type { Output } from '../../terminal/output.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
+import { readPolicyChain } from './policy-chain-file.ts'
 
 interface ExportOptions {
+  readonly eventsOnly?: true
+  readonly writerKey?: readonly Uint8Array[]
+  readonly policyChain?: string
   readonly policy?: string
   readonly partitionId?: string
   readonly namespace?: string
@@ -33,11 +39,19 @@ export function addAuditExport(audit: CliCommand): void {
     .command('export')
     .summary('verify that an export is complete')
     .description(
-      'verify that a file from `export --proof` lacks no record, and has none that is added, repeated or changed. The exit code is 1 if it is not valid',
+      'verify that a file from `export --proof` or `--self-contained` lacks no record, and has none that is added, repeated or changed. The exit code is 1 if it is not valid',
     )
     .argument('<export>', 'the file')
-    .argument('<trail>', "a folder with a trail or a backup, the URL of a mirror, or a node's address")
-    .option('--partition-id <id>', 'the id that you have noted; without it, the export must be of a whole log', idOf)
+    .argument('[trail]', "a folder with a trail or a backup, the URL of a mirror, or a node's address")
+    .option(
+      '--events-only',
+      'check the events of a self-contained export offline, without a trail; this finds no missing event',
+    )
+    .option(
+      '--partition-id <id>',
+      'the id that you have noted; without it, a trail verifies only the export of a whole log',
+      idOf,
+    )
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--namespace <name>', 'the namespace that the export must be of')
     .option('--since <time>', 'the export must begin at this time or earlier', moment)
@@ -47,6 +61,15 @@ export function addAuditExport(audit: CliCommand): void {
       '--accept-unreadable',
       'accept records that the export lists as unreadable, although that could hide any record',
     )
+    .option(
+      '--writer-key <hex>',
+      'refuse a self-contained export unless one of these public keys has signed each event; may be repeated',
+      (text, before: readonly Uint8Array[] = []) => [...before, hexBytes(text, 32, '--writer-key')],
+    )
+    .option(
+      '--policy-chain <file>',
+      "refuse a self-contained export that disagrees with this newer copy of the trail's policy-chain",
+    )
     .option('--earlier <file>', 'as for `audit verify`', collect, [])
     .option('--verify-certificate', 'as for `audit verify`')
     .option('--older <folder>', 'as for `audit verify`', collect, [])
@@ -54,54 +77,95 @@ export function addAuditExport(audit: CliCommand): void {
     .option('--archived', 'as for `audit verify`')
     .option('--machines-dir <folder>', "also recompute the verdicts of the application's own state machines")
     .onClosedPipe('finish')
-    .handle(async ({ output, directory }, file: string, trail: string, options: ExportOptions) => {
-      const { auditExportAt } = await import('../../export/audit-export.ts')
-      const { exportText } = await import('@cipherlog/client/verify/export-text')
-      const { older, group, archived, verifyCertificate, partitionId, namespace, trustWriter, acceptUnreadable } =
-        options
+    .handle(async ({ output, directory }, file: string, trail: string | undefined, options: ExportOptions) => {
+      if (trail === undefined && options.eventsOnly !== true) {
+        throw new UsageError(
+          "The argument 'trail' is missing. Name a trail to verify that the export is complete. To check only the events of a self-contained export, add --events-only.",
+        )
+      }
+      const { partitionId, namespace, since, until, trustWriter, writerKey: writerKeys } = options
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
-      const verified = await auditExportAt(
-        file,
-        {
-          trail,
-          older,
-          group,
-          archived,
-          verifyCertificate,
-          onWait: (text) => output.progress(text),
-          warn: (text) => output.warn(text),
-        },
-        {
-          partitionId,
-          namespace,
-          since: options.since,
-          until: options.until,
-          trustWriter,
-          acceptUnreadable,
-          trustPolicy,
-          earlier: await readEarlier(options.earlier, trustPolicy),
-          machines: await ownMachines(options.machinesDir),
-          onProgress: showSteps(output),
-        },
-      )
-      const { since, until } = verified
-      const { facts, verdict } = exportText(verified, shortPosition)
-      const withDate = (each: { readonly logTime: number }) => ({ ...each, logTime: new Date(each.logTime) })
-      const restores = verified.restores.map((at) => new Date(at))
-      output.result(
-        {
-          valid: true,
-          ...verified,
-          since: new Date(since),
-          until: new Date(until),
-          leftOut: verified.leftOut.map(withDate),
-          unreadableRecords: verified.unreadableRecords.map(withDate),
-          partitionErasures: verified.partitionErasures.map(withDate),
-          restores,
-        },
-        [...facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`), verdict].join('\n'),
-      )
+      const policyChain = options.policyChain === undefined ? undefined : await readPolicyChain(options.policyChain)
+      const demands = { trustPolicy, partitionId, namespace, since, until, trustWriter, writerKeys, policyChain }
+      await (trail === undefined
+        ? showEvents(output, file, demands)
+        : showVerdict(output, file, trail, demands, options))
     })
+}
+
+type Demands = Omit<MatchOptions, 'onEvent' | 'onProgress'>
+
+const withDate = <T extends { readonly logTime: number }>(each: T) => ({ ...each, logTime: new Date(each.logTime) })
+const factLines = (facts: readonly (readonly [string, string])[]): string[] =>
+  facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`)
+
+/** Neither the text nor the JSON says "valid", so that no script can mistake this step for the other. */
+async function showEvents(output: Output, file: string, demands: Demands): Promise<void> {
+  const { matchExportAt } = await import('../../export/audit-export.ts')
+  const { eventsText } = await import('@cipherlog/client/verify/export-text')
+  const matched = await matchExportAt(file, demands, showSteps(output))
+  const { facts, headline, says } = eventsText(matched)
+  output.result(
+    {
+      ...matched,
+      since: new Date(matched.since),
+      until: new Date(matched.until),
+      asOf: new Date(matched.asOf),
+      unreadableRecords: matched.unreadableRecords.map(withDate),
+      restores: matched.restores.map((each) => ({ ...each, startedAt: new Date(each.startedAt) })),
+    },
+    [...factLines(facts), `${headline}. ${says}`].join('\n'),
+  )
+}
+
+async function showVerdict(
+  output: Output,
+  file: string,
+  trail: string,
+  demands: Demands,
+  options: ExportOptions,
+): Promise<void> {
+  const { auditExportAt } = await import('../../export/audit-export.ts')
+  const { exportText, otherHistory } = await import('@cipherlog/client/verify/export-text')
+  const { older, group, archived, verifyCertificate, acceptUnreadable } = options
+  const earlier = await readEarlier(options.earlier, demands.trustPolicy)
+  const verified = await auditExportAt(
+    file,
+    {
+      trail,
+      older,
+      group,
+      archived,
+      verifyCertificate,
+      onWait: (text) => output.progress(text),
+      warn: (text) => output.warn(text),
+    },
+    {
+      ...demands,
+      acceptUnreadable,
+      earlier,
+      machines: await ownMachines(options.machinesDir),
+      onProgress: showSteps(output),
+    },
+  )
+  const { since, until, asOf } = verified
+  const { facts, verdict } = exportText(verified, shortPosition)
+  const isUnbound = asOf !== undefined && demands.trustPolicy.witnessesRequired === 0 && earlier.length === 0
+  output.result(
+    {
+      valid: true,
+      ...verified,
+      since: new Date(since),
+      until: new Date(until),
+      ...(asOf !== undefined && { asOf: new Date(asOf) }),
+      leftOut: verified.leftOut.map(withDate),
+      omissions: verified.omissions.map(withDate),
+      unreadableRecords: verified.unreadableRecords.map(withDate),
+      partitionErasures: verified.partitionErasures.map(withDate),
+      restores: verified.restores.map((at) => new Date(at)),
+    },
+    [...factLines(facts), verdict, ...(isUnbound ? [otherHistory] : [])].join('\n'),
+  )
 }
 
 function idOf(text: string): string {

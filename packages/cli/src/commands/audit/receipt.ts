@@ -15,6 +15,7 @@ import {
 import { hexBytes, integer } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
+import { readPolicyChain } from './policy-chain-file.ts'
 
 interface VerifyOptions {
   readonly policy?: string
@@ -150,19 +151,6 @@ export function addReceipt(program: CliCommand): void {
       ]
       output.result(value, text.join('\n'))
     })
-}
-
-/** A decoding error of the verifier would seem to be about the disclosure. */
-async function readPolicyChain(file: string): Promise<Uint8Array> {
-  const { policyChain, policyChainBytesMax } = await import('@cipherlog/format/policy-chain')
-  const bytes = await readBytes(file, policyChainBytesMax)
-  try {
-    decode(policyChain, bytes)
-  } catch (cause) {
-    if (!(cause instanceof DecodeError)) throw cause
-    throw new UsageError(`${file} is not a policy chain. Name the file policy-chain of a trail.`)
-  }
-  return bytes
 }
 
 async function showDisclosure(

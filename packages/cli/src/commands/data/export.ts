@@ -40,6 +40,7 @@ interface ExportOptions extends TagOptions {
   readonly since?: string
   readonly until?: string
   readonly proof?: true
+  readonly selfContained?: true
   readonly skipUnreadable?: boolean
   readonly acceptLoss?: readonly string[]
   readonly cell?: readonly string[]
@@ -86,6 +87,7 @@ export function addExport(program: CliCommand): void {
       'log: stop before this time, or after this position; kv: write the values as they were at this time',
     )
     .option('--proof', 'log: write JSON Lines that `audit export` can verify to be complete')
+    .option('--self-contained', 'log: as --proof, and add the proof of each record, so that the file opens offline')
     .option(
       '--skip-unreadable',
       'leave out records that this client cannot open, or values of --until that are no longer kept, instead of failing; with --proof, list those that nobody can open',
@@ -98,7 +100,7 @@ export function addExport(program: CliCommand): void {
     .handle(async (context, namespace: string, options: ExportOptions) => {
       const { out } = options
       if (out !== undefined) await requireWritable(out)
-      if (options.proof === true) return exportWithProof(context, namespace, options)
+      if ((options.proof ?? options.selfContained) === true) return exportWithProof(context, namespace, options)
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
@@ -156,11 +158,12 @@ function warnOfEmptyPartition({ output }: Context, { partition }: ExportOptions)
 
 async function exportWithProof(context: Context, namespace: string, options: ExportOptions): Promise<void> {
   const { out, partition, since, until, format = formatOfFile(out ?? '') ?? 'jsonl' } = options
-  const { tag, after, skipUnreadable, cell, cells, decimals } = options
-  if (format !== 'jsonl') throw new UsageError('An export with --proof is JSON Lines; name a file that ends in .jsonl.')
+  const { tag, after, skipUnreadable, selfContained, cell, cells, decimals } = options
+  const flag = selfContained === true ? '--self-contained' : '--proof'
+  if (format !== 'jsonl') throw new UsageError(`An export with ${flag} is JSON Lines; name a file that ends in .jsonl.`)
   if ((tag ?? after ?? cell ?? cells ?? decimals) !== undefined) {
     throw new UsageError(
-      'An export with --proof has every record of its range; select only by --partition, --since and --until.',
+      `An export with ${flag} has every record of its range; select only by --partition, --since and --until.`,
     )
   }
   const range = { ...parsePeriod(since, until, Date.now()), allPartitions: partition === undefined }
@@ -170,6 +173,7 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     for await (const line of appendLogOf(log, namespace, options).exportWithProof({
       ...range,
       skipUnreadable,
+      selfContained,
       acceptedLosses: await longLosses(log, options.acceptLoss),
       onWarning: ({ message }) => context.output.warn(message),
       signal,
@@ -178,11 +182,14 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
       yield (trailer = line)
     }
   }
+  const isRecord = (line: string): boolean => !/^\{"(tree|writer|leaf|end)":/.test(line)
   // The file is as secret as the records.
-  await withReadOnlyLog(context, (log) => writeTexts(context, out, linesOf(log), 0o600)).catch((error: unknown) => {
-    if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
-    throw asUsageError(error)
-  })
+  await withReadOnlyLog(context, (log) => writeTexts(context, out, linesOf(log), 0o600, isRecord)).catch(
+    (error: unknown) => {
+      if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
+      throw asUsageError(error)
+    },
+  )
   const scope = JSON.parse(header) as { partitionId?: string; since: string; until: string }
   const totals = JSON.parse(trailer) as { records: number; leftOut: number; unreadable?: number }
   const { records, leftOut: erased, unreadable = 0 } = totals
@@ -207,7 +214,11 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     )
   }
   const id = scope.partitionId === undefined ? '' : ` --partition-id ${scope.partitionId}`
-  output.note(`To verify it: cipherlog audit export ${out ?? 'FILE'} TRAIL --policy trust-policy.cbor${id}`)
+  const check = (step: string) => `cipherlog audit export ${out ?? 'FILE'} ${step} --policy trust-policy.cbor${id}`
+  if (selfContained === true) {
+    output.note(`To check its events offline: ${check('--events-only')}`)
+    output.note(`To verify that none is missing: ${check('TRAIL')}`)
+  } else output.note(`To verify it: ${check('TRAIL')}`)
 }
 
 async function rowsOf(
@@ -437,6 +448,7 @@ async function writeTexts(
   out: string | undefined,
   texts: AsyncIterable<string>,
   mode = 0o666,
+  isRecord: (text: string) => boolean = () => true,
 ) {
   output.progress(undefined)
   if (out === undefined) {
@@ -450,6 +462,8 @@ async function writeTexts(
   const withProgress = async function* (): AsyncGenerator<string> {
     for await (const text of texts) {
       yield text
+      // The proofs of a self-contained export are no records.
+      if (!isRecord(text)) continue
       if (++count % 100 === 0) output.progress(`${count} records`)
     }
   }
