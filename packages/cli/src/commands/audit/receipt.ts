@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, readTrustPolicy, writeNew } from '@cipherlog/common/files'
-import { CipherlogError, decode, DecodeError, PolicyError, toHex } from '@cipherlog/core'
+import { CipherlogError, DecodeError, PolicyError, toHex } from '@cipherlog/core'
 import {
   appendOperation,
   erasesPartition,
