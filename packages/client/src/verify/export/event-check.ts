@@ -38,7 +38,7 @@ export interface MatchedEvents extends ExportScope, ShownRecords {
   readonly restores: readonly DisclosedRestore[]
   /** The operators that the file names after those of the genesis. */
   readonly operatorChanges: readonly DisclosedOperators[]
-  /** The largest checkpoint of each log, in the form of the option `earlier` of an audit. */
+  /** The largest checkpoint of each log, and the one that proves `asOf`, in the form of the option `earlier` of an audit. */
   readonly checkpoints: readonly EarlierCheckpoint[]
   /** Whether outside witnesses have signed the checkpoints, as the trust policy demands. */
   readonly isWitnessed: boolean
@@ -64,6 +64,8 @@ export class EventCheck {
   /** The position of a leaf whose first record must follow. */
   #awaited: string | undefined
   #asOf: number | undefined
+  /** A trail must extend it even if it is not the largest. Otherwise former replicas could state any `asOf`. */
+  #ofAsOf: EarlierCheckpoint | undefined
   #result: MatchedEvents | undefined
   #lines = 1
 
@@ -127,7 +129,10 @@ export class EventCheck {
       throw new VerificationError('ERR_VERIFY_SPLIT_VIEW', 'Two checkpoints of one size differ.')
     if (treeSize > (largest?.treeSize ?? 0)) this.#largest.set(origin, { origin, treeSize, rootHash })
     if (kind === 'tree') this.#trees.set(origin, tree)
-    else this.#asOf = Math.max(this.#asOf ?? 0, leafRecord.logTime)
+    else if (leafRecord.logTime > (this.#asOf ?? -1)) {
+      this.#asOf = leafRecord.logTime
+      this.#ofAsOf = { origin, treeSize, rootHash }
+    }
   }
 
   /** An exporter reads one generation. Its chain can only gain a change of replicas or operators meanwhile. */
@@ -206,7 +211,8 @@ export class EventCheck {
     const { key, label } = this.#keyOf({ client: last.exporter, proof: last.proof })
     if (!verifyLabelled(key, labels.export, claimOf(trustPolicy.cluster, last), last.signature))
       throw malformed('The exporter has not signed these lines, so the file was changed')
-    const chain = this.#longest!
+    const [chain, ofAsOf] = [this.#longest!, this.#ofAsOf!]
+    const isLargest = this.#largest.get(ofAsOf.origin)!.treeSize === ofAsOf.treeSize
     return {
       checkedForMissing: false,
       namespace,
@@ -221,7 +227,7 @@ export class EventCheck {
       writers: this.#writers,
       restores: restoresOf(chain),
       operatorChanges: operatorChangesOf(chain, { operatorChanges: [...this.#operatorChanges.values()] }),
-      checkpoints: [...this.#largest.values()],
+      checkpoints: [...this.#largest.values(), ...(isLargest ? [] : [ofAsOf])],
       isWitnessed: trustPolicy.witnessesRequired > 0,
     }
   }
