@@ -90,7 +90,7 @@ export class EventCheck {
       throw malformed(`The export continues after its last line, in line ${number}`, number)
     const kind = kindOfLine(text)
     if (this.#awaited !== undefined && kind !== undefined)
-      throw malformed(`The leaf in line ${number - 1} has no record`, number - 1)
+      throw malformed(`Line ${number} is not the record that the leaf before it needs`, number)
     if (this.#asOf !== undefined && kind !== 'end' && kind !== 'records')
       throw malformed(`Line ${number} follows the end of the export`, number)
     if (kind !== 'records') this.#trailer.add(line.bytes)
@@ -174,6 +174,7 @@ export class EventCheck {
     if (path.length % 32 !== 0) throw wrong('Its path does not consist of hashes.')
     const proof = Array.from({ length: path.length / 32 }, (_, i) => path.subarray(32 * i, 32 * i + 32))
     const leaf = tree.leaf({ leafRecord: record, leafIndex: Number(index), proof, bundle })
+    if (leaf().lostInRestore === true) throw wrong('A restore has removed its leaf from the log.')
     const { client } = leaf().leafRecord
     if (client === undefined || !equalBytes(client, writer.client)) throw wrong('The leaf names another writer.')
     verifyBundleWith(this.#options.trustPolicy.cluster, writer, bundle)
@@ -187,12 +188,11 @@ export class EventCheck {
     this.#awaited = undefined
     if (leaf?.().leafIndex !== Number(index) || (awaited ?? `${origin}#${index}`) !== `${origin}#${index}`)
       return 'does not follow the proof of its leaf, so it is added or out of order'
-    const { leafRecord, leafIndex, lostInRestore } = leaf()
+    const { leafRecord, leafIndex } = leaf()
     if (leafRecord.verdicts?.[Number(command)] === undefined) return 'is not a command'
     const { verdict, head } = leaf(Number(command))
     const { namespace, partitionId, since, until } = this.#header
     const { logTime, client } = leafRecord
-    if (lostInRestore === true) return 'was lost in a restore'
     if (verdict !== verdicts.applied) return notApplied(verdict!)
     if (head?.op !== appendOperation) return 'is not an append'
     if (head.namespace !== namespace || (partitionId !== undefined && (head.key && toHex(head.key)) !== partitionId))
