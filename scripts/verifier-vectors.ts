@@ -1,8 +1,9 @@
 /**
- * Writes a file of test vectors (docs/reference/verification.md "Test vectors"). `proofs` and `trails` always have the same bytes. `exports`
- * comes from a real node, so its keys and times are new each time.
+ * Writes a file of test vectors (docs/reference/verification.md "Test vectors"). `exports` comes from a real node, so its keys and times
+ * are new each time. The others always have the same bytes.
  */
 import { writeFileSync } from 'node:fs'
+import { makeEvidenceVectors } from '../test/conformance/verifier/evidence-vectors.ts'
 import { makeExportVectors } from '../test/conformance/verifier/live-cluster.ts'
 import { makeProofVectors } from '../test/conformance/verifier/proof-vectors.ts'
 import { makeTrailVectors } from '../test/conformance/verifier/trail-vectors.ts'
@@ -13,11 +14,13 @@ const name = vectorFiles.find((each) => each === process.argv.slice(2).join(' ')
 if (name === undefined) throw new TypeError(`Usage: node scripts/verifier-vectors.ts ${vectorFiles.join('|')}`)
 const cluster = name === 'exports' ? await startProcesses({ nodes: 1 }) : undefined
 try {
-  const vectors = cluster
-    ? await makeExportVectors(cluster)
-    : name === 'proofs'
-      ? makeProofVectors()
-      : await makeTrailVectors()
+  const makers = {
+    proofs: makeProofVectors,
+    exports: () => makeExportVectors(cluster!),
+    trails: makeTrailVectors,
+    evidence: makeEvidenceVectors,
+  }
+  const vectors = await makers[name]()
   writeFileSync(pathOf(name), `${JSON.stringify(vectors, undefined, 2)}\n`)
 } finally {
   await cluster?.close()

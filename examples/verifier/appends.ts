@@ -58,9 +58,14 @@ export class Appends {
   #operators: Operators
   #head: Stage['head']
   #now = 0
+  readonly #asOf: number
 
-  /** @param directory - the encoded entries of all groups. It is empty for a cluster with one log. */
-  constructor(trails: Trails, scope: Scope, directory: readonly Buffer[]) {
+  /**
+   * @param directory - the encoded entries of all groups. It is empty for a cluster with one log.
+   * @param asOf - the last log time at which an erasure or retention counts.
+   */
+  constructor(trails: Trails, scope: Scope, directory: readonly Buffer[], asOf = Infinity) {
+    this.#asOf = asOf
     const { stages, starts } = (this.#chain = trails.chain)
     this.#scope = scope
     this.#operators = stages[0]!.operators
@@ -101,7 +106,8 @@ export class Appends {
     if (this.#isPartitionErased(append) || this.#isSubjectErased(append)) return 'erased'
     const { logTime } = append
     const syncMs = this.#directories.length > 0 ? 3_600_000 : 0
-    const endOf = (period: number) => Math.min(this.#now, (this.#periods[period + 1]?.from ?? Infinity) + syncMs)
+    const endOf = (period: number) =>
+      Math.min(this.#now, this.#asOf, (this.#periods[period + 1]?.from ?? Infinity) + syncMs)
     return this.#periods.some(({ keepMs = Infinity }, period) => logTime + keepMs <= endOf(period))
       ? 'expired'
       : undefined
@@ -154,7 +160,7 @@ export class Appends {
       }
       const { kind, verdicts = [], logTime } = leaf.record
       if (kind === format.kinds.commandBundle) this.#readBundle(leaf)
-      if (kind === format.kinds.settle) this.#readSettle(leaf, leaf.signed)
+      if (kind === format.kinds.settle) this.#readSettle(leaf, leaf.signed, logTime)
       if (!this.#isOfRoot(leaf)) continue
       if (leaf.index === 0 || kind === format.kinds.order) this.#directories = []
       if (kind === format.kinds.keyEvent && verdicts.every((verdict) => verdict === format.applied))
@@ -213,7 +219,7 @@ export class Appends {
     } else if (createNamespace?.name === this.#scope.namespace) {
       check(createNamespace.machine === 'log' && !createNamespace.application, 'The namespace is not a log.')
       this.#periods.push({ from: logTime, keepMs: createNamespace.retention?.keepMs })
-    } else if (setRetention?.namespace === this.#scope.namespace) {
+    } else if (setRetention?.namespace === this.#scope.namespace && logTime <= this.#asOf) {
       this.#periods.push({ from: logTime, keepMs: setRetention.retention.keepMs })
     } else if (listErasures) {
       add(this.#listed, hex(listErasures.group), listErasures.erasures)
@@ -228,8 +234,9 @@ export class Appends {
     start: Range & { startedAt: number; generation: number },
     lists: (format.ListedErasures | undefined)[],
   ): void {
-    this.restores.push({ ...start, subjects: lists.flatMap((list) => list?.subjects ?? []) })
-    for (const [namespace, id] of lists.flatMap((list) => list?.partitions ?? []))
+    const counted = start.startedAt <= this.#asOf ? lists : []
+    this.restores.push({ ...start, subjects: counted.flatMap((list) => list?.subjects ?? []) })
+    for (const [namespace, id] of counted.flatMap((list) => list?.partitions ?? []))
       if (contains(start, routingKey(namespace, id))) this.#erasePartition(namespace, id, [start.generation, 0, 0])
   }
 
@@ -254,16 +261,18 @@ export class Appends {
     for (const [command, head] of heads.entries()) {
       if (verdicts[command] !== format.applied) continue
       this.#readSubject(head, [logTime, generation, index])
-      if (erasesPartition(head)) this.#erasePartition(head.namespace, head.key!, [generation, index, command])
+      if (erasesPartition(head) && logTime <= this.#asOf)
+        this.#erasePartition(head.namespace, head.key!, [generation, index, command])
       if (head.op !== 'append' || head.namespace !== namespace || logTime < since || logTime >= until) continue
       if (partitionId !== undefined && partitionId !== head.key?.toString('hex')) continue
       this.owed.set(`${origin}#${index}.${command}`, { order: [generation, index, command], logTime, client, head })
     }
   }
 
-  #readSettle({ origin, generation, index }: Leaf, signed: Buffer): void {
+  #readSettle({ origin, generation, index }: Leaf, signed: Buffer, logTime: number): void {
     check(index >= (tailOf(this.#chain, origin)?.held ?? Infinity), 'No rescue has added this settle leaf.')
     const { subjects = [], partitions = [] } = decode(format.settleLeaf, decode(format.unsignedLeaf, signed)[0])
+    if (logTime > this.#asOf) return
     for (const [namespace, id] of partitions) this.#erasePartition(namespace, id, [generation, index, 0])
     for (const [keyset, subject] of subjects) this.#erasedInBatch.add(hex(keyset) + hex(subject))
   }
@@ -272,7 +281,7 @@ export class Appends {
     if (suite !== format.hpkeXwing || !args) return
     if (op === 'erase' && !key && !this.#ofApplications.has(namespace)) {
       const subject = subjectIn(format.commandArguments, args)
-      if (subject) this.#erasedInBatch.add(hex(keyset) + hex(subject))
+      if (subject && at[0] <= this.#asOf) this.#erasedInBatch.add(hex(keyset) + hex(subject))
     } else if (op === 'envelope') {
       const [id, subject] = [hex(sha256(labelled('envelope-id', args))), subjectIn(format.keyEnvelope, args)]
       if (subject && !isBefore(this.#envelopes.get(id)?.at ?? at, at)) this.#envelopes.set(id, { keyset, subject, at })

@@ -107,15 +107,13 @@ export function choice<F extends Fields>(fields: F, other?: Rule<unknown>): Rule
   }
 }
 
-/** Numbers are below 2³². */
 type Scalar = number | string | Buffer
 
 function encodeHead(major: number, value: number): Buffer {
   if (value < 24) return Buffer.of(32 * major + value)
-  const width = value < 256 ? 1 : value < 65_536 ? 2 : 4
-  const head = Buffer.alloc(1 + width, 32 * major + 24 + Math.log2(width))
-  head.writeUIntBE(value, 1, width)
-  return head
+  const width = value < 256 ? 1 : value < 65_536 ? 2 : value < 2 ** 32 ? 4 : 8
+  const digits = value.toString(16).padStart(2 * width, '0')
+  return Buffer.concat([Buffer.of(32 * major + 24 + Math.log2(width)), Buffer.from(digits, 'hex')])
 }
 
 function encodeScalar(item: Scalar): Buffer {

@@ -3,7 +3,7 @@ import { decode, encodeArray } from './cbor.ts'
 import * as format from './formats.ts'
 import { PolicyChain, type Stage, verifyEvent } from './policy-chain.ts'
 import { type Check, checksOf, hasSigned, hex, sha256 } from './primitives.ts'
-import { verifyReceipt, versionOf } from './receipt.ts'
+import { openReceipt, verifyReceipt, versionOf } from './receipt.ts'
 import { openValue } from './value.ts'
 
 const check: Check = checksOf('disclosures')
@@ -19,7 +19,7 @@ export interface DisclosureOptions {
 
 type Change = Pick<Stage, 'digest' | 'operators'>
 
-const beginsWith = (all: readonly Change[], first: readonly Change[]): boolean =>
+export const beginsWith = (all: readonly Change[], first: readonly Change[]): boolean =>
   first.every(({ digest }, at) => all[at]?.digest.equals(digest))
 
 export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: DisclosureOptions = {}) {
@@ -27,31 +27,18 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
   const disclosure = signed ?? decode(format.disclosure, file)
   check(signed || !options.requireSignature, "A file of version 1 does not prove the writer's signature.")
   const newer = options.policyChain && new PolicyChain(options.policyChain, trustPolicy)
-  const { position, leaf, rescued, chain } = verifyReceipt(disclosure.receipt, trustPolicy, (own) => {
-    check(!newer || beginsWith(newer.stages, own.stages), 'The newer policy chain lacks a link of the file.')
-    return newer ?? own
-  })
-  // The file must also hold alone, or it could rest on a restore that it does not show.
-  if (newer) verifyReceipt(disclosure.receipt, trustPolicy)
-  const [{ cluster }, { client, logTime }] = [chain.trust, leaf]
-  check(leaf.kind === format.kinds.commandBundle && client, 'The leaf has no commands.')
-  check(sha256(disclosure.bundle).equals(leaf.digest), 'The leaf names another bundle.')
-  const [bytes, signature] = decode(format.signedCommandBundle, disclosure.bundle)
-  const bundle = decode(format.commandBundle, bytes)
-  check(leaf.verdicts?.length === bundle.heads.length, 'The leaf does not have one verdict for each command.')
-  check(leaf.verdicts[disclosure.command] === format.applied, 'The command was not applied.')
-  const head = bundle.heads[disclosure.command]!
+  const { position, leaf, rescued, chain } = openUnder(newer, disclosure.receipt, trustPolicy).receipt
+  const [{ cluster }, { logTime }] = [chain.trust, leaf]
+  const { client, verdicts, heads } = openBundle(leaf, disclosure.bundle)
+  check(verdicts[disclosure.command] === format.applied, 'The command was not applied.')
+  const head = heads[disclosure.command]!
   const { namespace, op } = head
   check(
     ['put', 'delete', 'append'].includes(op) && head.suite === format.hpkeXwing && head.envelope && !head.circuit,
     'The command has no record.',
   )
-  const writer = signed && verifyWriterKey(chain, client, signed.writerKey)
-  if (writer) {
-    check(bundle.cluster.equals(cluster) && bundle.client.equals(client), 'The bundle names another cluster or client.')
-    check(hasSigned(writer.key, 'bundle', bytes, signature), 'The writer has not signed the bundle.')
-    check(!newer || beginsWith(newer.operatorChanges, writer.changes), 'The newer policy chain has other operators.')
-  }
+  const writer = signed && verifyWriterKey(chain, client, signed.writerKey, newer)
+  if (writer) verifyBundleSignature(disclosure.bundle, cluster, client, writer.key)
   check(!options.writerKey || writer?.key.equals(options.writerKey), 'The demanded key has not signed the record.')
   const changes = new Map(
     [...chain.operatorChanges, ...(writer?.changes ?? [])].map((each) => [hex(each.digest), each]),
@@ -80,10 +67,37 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
   }
 }
 
-function verifyWriterKey(
+/** Opens a receipt under a newer policy chain, if the user has one. */
+export function openUnder(newer: PolicyChain | undefined, receipt: Buffer, trustPolicy: Buffer) {
+  const opened = openReceipt(receipt, trustPolicy, (own) => {
+    check(!newer || beginsWith(newer.stages, own.stages), 'The newer policy chain lacks a link of the file.')
+    return newer ?? own
+  })
+  // The file must also hold alone, or it could rest on a restore that it does not show.
+  if (newer) verifyReceipt(receipt, trustPolicy)
+  return opened
+}
+
+export function openBundle({ kind, client, digest, verdicts }: format.LeafRecord, signed: Buffer) {
+  check(kind === format.kinds.commandBundle && client, 'The leaf has no commands.')
+  check(sha256(signed).equals(digest), 'The leaf names another bundle.')
+  const { heads } = decode(format.commandBundle, decode(format.signedCommandBundle, signed)[0])
+  check(verdicts?.length === heads.length, 'The leaf does not have one verdict for each command.')
+  return { client, verdicts, heads }
+}
+
+export function verifyBundleSignature(signed: Buffer, cluster: Buffer, client: Buffer, key: Buffer): void {
+  const [bytes, signature] = decode(format.signedCommandBundle, signed)
+  const bundle = decode(format.commandBundle, bytes)
+  check(bundle.cluster.equals(cluster) && bundle.client.equals(client), 'The bundle names another cluster or client.')
+  check(hasSigned(key, 'bundle', bytes, signature), 'The writer has not signed the bundle.')
+}
+
+export function verifyWriterKey(
   { trust: { cluster }, stages }: PolicyChain,
   client: Buffer,
   proof: format.ClientKeyProof,
+  newer: PolicyChain | undefined,
 ): { key: Buffer; changes: Change[] } {
   let { operators } = stages[0]!
   const changes: Change[] = []
@@ -103,5 +117,6 @@ function verifyWriterKey(
     )
     key = next
   }
+  check(!newer || beginsWith(newer.operatorChanges, changes), 'The newer policy chain has other operators.')
   return { key, changes }
 }

@@ -388,7 +388,7 @@ export const keyEnvelope = map(
   { subject: [5, bytes(1, 64)] },
 )
 
-const clientKeyProof = map({
+export const clientKeyProof = map({
   operatorChanges: [1, list(0, 256, bytes(1, 8192))],
   addClient: [2, bytes(1, 65_536)],
   keyChanges: [3, list(0, 16_384, tuple(bytes(32), bytes(64)))],

@@ -1,6 +1,7 @@
 /** The command of the example verifier. README.md describes it. */
 import { parseArgs } from 'node:util'
 import { verifyDisclosure } from './disclosure.ts'
+import { matchEvents } from './evidence.ts'
 import { verifyExport } from './export.ts'
 import { applied } from './formats.ts'
 import { fromBase64, Refusal } from './primitives.ts'
@@ -12,15 +13,31 @@ const usage = `Usage:
   node main.ts receipt FILE POLICY
   node main.ts disclosure FILE POLICY [--require-signature] [--trust-writer] [--writer-key HEX] [--policy-chain FILE]
   node main.ts export FILE POLICY --trails FOLDER --namespace NAME [--partition-id HEX] [--directory FILE]
-                                  [--trust-writer] [--accept-unreadable]`
+                                  [--trust-writer] [--accept-unreadable] [--writer-key HEX]... [--policy-chain FILE]
+  node main.ts events FILE POLICY --namespace NAME [--partition-id HEX]
+                                  [--trust-writer] [--writer-key HEX]... [--policy-chain FILE]`
 
 const [flag, text] = [{ type: 'boolean' }, { type: 'string' }] as const
 const secondContent = 'that the writer has prepared no second content for somebody else'
+
+const eventOptions = {
+  namespace: text,
+  'partition-id': text,
+  'trust-writer': flag,
+  'writer-key': { type: 'string', multiple: true },
+  'policy-chain': text,
+} as const
+const askedRange = 'that `since` and `until` are the range that you asked for'
 
 interface Report {
   readonly facts: Value
   readonly notChecked: readonly (string | false)[]
   readonly conclusion: string
+}
+
+function parseKey(key: string): Buffer {
+  if (!/^[0-9a-f]{64}$/.test(key)) throw new TypeError('--writer-key must have 64 hex digits.')
+  return Buffer.from(key, 'hex')
 }
 
 function reportReceipt(file: string, policy: Buffer, args: string[]): Report {
@@ -39,11 +56,10 @@ function reportDisclosure(file: string, policy: Buffer, args: string[]): Report 
     options: { 'require-signature': flag, 'trust-writer': flag, 'writer-key': text, 'policy-chain': text },
   })
   const { 'writer-key': key, 'policy-chain': chain } = values
-  if (key !== undefined && !/^[0-9a-f]{64}$/.test(key)) throw new TypeError('--writer-key must have 64 hex digits.')
   const options = {
     requireSignature: values['require-signature'],
     trustWriter: values['trust-writer'],
-    writerKey: key === undefined ? key : Buffer.from(key, 'hex'),
+    writerKey: key === undefined ? key : parseKey(key),
     policyChain: chain === undefined ? chain : readFile(chain, 2 ** 22),
   }
   const facts = verifyDisclosure(readFile(file, 2 ** 25), policy, options)
@@ -60,27 +76,54 @@ function reportDisclosure(file: string, policy: Buffer, args: string[]): Report 
   return { facts, notChecked, conclusion: 'valid' }
 }
 
-function reportExport(file: string, policy: Buffer, args: string[]): Report {
-  const options = {
-    trails: text,
-    namespace: text,
-    'partition-id': text,
-    directory: text,
-    'trust-writer': flag,
-    'accept-unreadable': flag,
+function demandsOf(values: ReturnType<typeof parseArgs<{ options: typeof eventOptions }>>['values']) {
+  const { namespace, 'policy-chain': chain } = values
+  if (namespace === undefined) throw new TypeError(usage)
+  return {
+    namespace,
+    partitionId: values['partition-id'],
+    trustWriter: values['trust-writer'],
+    writerKeys: values['writer-key']?.map(parseKey),
+    policyChain: chain === undefined ? chain : readFile(chain, 2 ** 22),
   }
+}
+
+const withDates = (facts: { since: number; until: number; asOf: number | undefined }) => ({
+  ...facts,
+  since: new Date(facts.since),
+  until: new Date(facts.until),
+  asOf: facts.asOf === undefined ? undefined : new Date(facts.asOf),
+})
+
+function reportEvents(file: string, policy: Buffer, args: string[]): Report {
+  const demands = demandsOf(parseArgs({ args, options: eventOptions }).values)
+  const { checkpoints: _, ...result } = matchEvents(readFile(file, 2 ** 30), policy, demands)
+  const notChecked = [
+    askedRange,
+    'that the keys of the writers and of the exporter were still valid',
+    !demands.writerKeys && "that the keys are the writers', because operators can register any key",
+    result.restores.length > 0 && !demands.policyChain && 'that the restores took place',
+    'that the log still has the records',
+    result.binding === 'writer' && secondContent,
+    result.unreadable > 0 && 'that the withheld records are unreadable',
+  ]
+  const found =
+    result.records > 0 ? 'The events match a cosigned log.' : 'A file without events proves nothing offline.'
+  return { facts: withDates(result), notChecked, conclusion: `Not checked for missing events. ${found}` }
+}
+
+function reportExport(file: string, policy: Buffer, args: string[]): Report {
+  const options = { ...eventOptions, trails: text, directory: text, 'accept-unreadable': flag }
   const { values } = parseArgs({ args, options })
-  if (values.trails === undefined || values.namespace === undefined) throw new TypeError(usage)
+  if (values.trails === undefined) throw new TypeError(usage)
   const groups = values.directory === undefined ? '{}' : readFile(values.directory, 2 ** 24).toString()
   const result = verifyExport(readFile(file, 2 ** 30), new Trails(values.trails, policy), {
-    namespace: values.namespace,
-    partitionId: values['partition-id'],
+    ...demandsOf(values),
     directory: (JSON.parse(groups) as { entries?: string[] }).entries?.map(fromBase64),
-    trustWriter: values['trust-writer'],
     acceptUnreadable: values['accept-unreadable'],
   })
   const notChecked = [
-    'that `since` and `until` are the range that you asked for',
+    askedRange,
     'the rules, which only a replay checks: sessions, grants, revocations, transactions, batch records and the directory',
     'the signatures of rejected bundles, and of key events that an export does not depend on',
     'the files that an export does not need: hash tiles, bodies and the checkpoints of ended logs',
@@ -90,14 +133,19 @@ function reportExport(file: string, policy: Buffer, args: string[]): Report {
     result.expiredAfterShown > 0 && 'that no expired record was cut out, although the file shows an older one',
     result.restores.length > 0 && 'which records a restore has lost',
   ]
-  const facts = { ...result, since: new Date(result.since), until: new Date(result.until) }
+  const facts = withDates(result)
   return { facts, notChecked, conclusion: 'The export matches the cosigned trail. The trail itself was not audited.' }
 }
 
 try {
   const [kind = '', file, policy, ...args] = process.argv.slice(2)
   const report = new Map(
-    Object.entries({ receipt: reportReceipt, disclosure: reportDisclosure, export: reportExport }),
+    Object.entries({
+      receipt: reportReceipt,
+      disclosure: reportDisclosure,
+      export: reportExport,
+      events: reportEvents,
+    }),
   ).get(kind)
   if (report === undefined || file === undefined || policy === undefined) throw new TypeError(usage)
   const { facts, notChecked, conclusion } = report(file, readFile(policy, 16_384), args)

@@ -19,11 +19,16 @@ export interface Receipt {
 /** Every version of a file is a map that begins with the key 0 and its number. */
 export const versionOf = (file: Buffer): number | undefined => file[2]
 
+/** @throws Refusal, also if a restore in the policy chain has removed the leaf from the root log. */
+export function verifyReceipt(file: Buffer, trustPolicy: Buffer): Receipt {
+  return openReceipt(file, trustPolicy).receipt
+}
+
 /**
+ * Also returns the checkpoint, and a function that proves other leaves under it.
  * @param choose - gets the receipt's own policy chain, and returns the one that counts.
- * @throws Refusal, also if a restore in that chain has removed the leaf from the root log.
  */
-export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: PolicyChain) => own): Receipt {
+export function openReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: PolicyChain) => own) {
   const ofGroup = versionOf(file) === 2 ? decode(format.groupReceipt, file) : undefined
   const receipt = ofGroup ?? decode(format.receipt, file)
   const own = new PolicyChain(receipt.policyChain, trustPolicy)
@@ -36,6 +41,7 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: 
   const isRescued = isEndOfRescue || (entry !== undefined && isLostEnd(chain, entry, note))
   const needsWitnesses = chain.trust.witnessesRequired > 0
   check(!isRescued || !needsWitnesses, 'No witness has seen the end of a rescue.')
+  let keptSize = Infinity
   if (entry) {
     check(note.origin === chain.originOf(entry), 'The checkpoint is of another group.')
     if (!isRescued) verifyCosigned(note, note.origin, chain.name, [entry.members])
@@ -44,13 +50,17 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: 
   } else {
     if (!isRescued) verifyRootCheckpoint(chain, note, isSameTree(note, end) ? 0 : chain.trust.generation)
     const isKept = !tail || [tail.end, ...tail.checkpoints].some((tree) => isSameTree(note, tree))
-    check(index < (isKept ? (end?.treeSize ?? Infinity) : tail.cosigned), 'A restore has removed the leaf.')
+    keptSize = isKept ? (end?.treeSize ?? Infinity) : tail.cosigned
   }
-  verifyInclusion(receipt.leafRecord, index, path, note)
-  const leaf = decode(format.leafRecord, receipt.leafRecord)
-  check(leaf.kind !== format.kinds.batchRecord, 'The leaf is a batch record.')
-  check(leaf.group.equals(entry?.group ?? format.rootGroup), 'The leaf names another group.')
-  return { position: `${note.origin}#${index}`, leaf, rescued: isRescued, chain: own }
+  const prove = (record: Buffer, leafIndex: number, hashes: readonly Buffer[]): Receipt => {
+    check(leafIndex < keptSize, 'A restore has removed the leaf.')
+    verifyInclusion(record, leafIndex, hashes, note)
+    const leaf = decode(format.leafRecord, record)
+    check(leaf.kind !== format.kinds.batchRecord, 'The leaf is a batch record.')
+    check(leaf.group.equals(entry?.group ?? format.rootGroup), 'The leaf names another group.')
+    return { position: `${note.origin}#${leafIndex}`, leaf, rescued: isRescued, chain: own }
+  }
+  return { receipt: prove(receipt.leafRecord, index, path), note, prove }
 }
 
 export function verifyRootCheckpoint(

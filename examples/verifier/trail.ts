@@ -24,10 +24,14 @@ export function readFile(path: string, bytesMax: number): Buffer {
 
 export class Trails {
   readonly chain: PolicyChain
+  readonly trustPolicy: Buffer
+  /** By origin: the number of leaves that were read and proven. */
+  readonly #sizes = new Map<string, number>()
   /** By the origin that each checkpoint claims. */
   readonly #logs = new Map<string, { folder: string; note: Note }>()
 
   constructor(folder: string, trustPolicy: Buffer) {
+    this.trustPolicy = trustPolicy
     this.chain = new PolicyChain(readFile(join(folder, 'trail/policy-chain'), 2 ** 22), trustPolicy)
     for (const path of globSync('{trail,trail-*,groups/*/trail}/checkpoint', { cwd: folder })) {
       const note = parseNote(readFile(join(folder, path), 65_536).toString())
@@ -60,6 +64,13 @@ export class Trails {
     return this.#read(entry, note, [entry.recorded])
   }
 
+  /** Call it after the logs were read. Leaves that a restore has lost extend nothing. */
+  verifyExtends({ origin, treeSize, rootHash }: Note): void {
+    const [log, size = 0] = [this.#logs.get(origin), this.#sizes.get(origin)]
+    const records = log ? readRecords(log.folder, log.note.treeSize).slice(0, Math.min(size, treeSize)) : []
+    check(merkleRoot(records).equals(rootHash), `The trail of ${origin} does not extend a checkpoint of the export.`)
+  }
+
   #readNewest(generation: number, known: (Tree | undefined)[]): Generator<Leaf> {
     const { folder, note } = this.#logOf({ generation })
     const path = join(folder, 'checkpoint.witnessed')
@@ -88,6 +99,7 @@ export class Trails {
         `The leaves of ${note.origin} lead to another root.`,
       )
     }
+    this.#sizes.set(note.origin, end.treeSize)
     let pack: Buffer = Buffer.alloc(0)
     for (const [index, bytes] of records.slice(0, end.treeSize).entries()) {
       if (index % 256 === 0) pack = readFile(join(folder, 'tile/bundle', tileName(index / 256)), 2 ** 29)

@@ -6,6 +6,7 @@ import * as product from '@cipherlog/client/verify'
 import { CipherlogError } from '@cipherlog/core'
 import { expect, onTestFinished } from 'vitest'
 import { verifyDisclosure } from '../../../examples/verifier/disclosure.ts'
+import { matchEvents } from '../../../examples/verifier/evidence.ts'
 import { verifyExport } from '../../../examples/verifier/export.ts'
 import { Refusal } from '../../../examples/verifier/primitives.ts'
 import { verifyReceipt } from '../../../examples/verifier/receipt.ts'
@@ -91,9 +92,28 @@ export function folderWith(file: ExportVectors, vector: ExportVector): string {
   return folder
 }
 
+export async function expectOfflineOutcome(file: ExportVectors, vector: ExportVector): Promise<void> {
+  const [{ text, policy, options }, { refused, line, result }] = [exportInputOf(file, vector), vector.offline!]
+  const { acceptUnreadable: _, ...demands } = options
+  const outcomeOf = async (verify: () => unknown) => {
+    try {
+      return await verify()
+    } catch (error) {
+      return { refusal: refusalOf(error), line: /\bline (\d+)/i.exec((error as Error).message)?.[1] }
+    }
+  }
+  const outcomes = [
+    await outcomeOf(() => matchEvents(text, policy, demands)),
+    await outcomeOf(() =>
+      product.matchExportedEvents(text, { ...demands, trustPolicy: product.decodeTrustPolicy(policy) }),
+    ),
+  ]
+  expect(outcomes).toMatchObject(refused?.map((refusal) => ({ refusal, line: line?.toString() })) ?? [result, result])
+}
+
 export async function expectExportOutcome(file: ExportVectors, vector: ExportVector): Promise<void> {
-  const { name, options, refused, result } = vector
-  const [folder, { text, policy, directory }] = [folderWith(file, vector), exportInputOf(file, vector)]
+  const { name, refused, result } = vector
+  const [folder, { text, policy, directory, options }] = [folderWith(file, vector), exportInputOf(file, vector)]
   const trustPolicy = product.decodeTrustPolicy(policy)
   const outcomes = [
     attempt(() => verifyExport(text, new Trails(folder, policy), { ...options, directory })),

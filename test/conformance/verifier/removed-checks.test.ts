@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type * as disclosures from '../../../examples/verifier/disclosure.ts'
+import type * as evidence from '../../../examples/verifier/evidence.ts'
 import type * as exported from '../../../examples/verifier/export.ts'
 import type * as receipts from '../../../examples/verifier/receipt.ts'
 import type * as trails from '../../../examples/verifier/trail.ts'
@@ -38,6 +39,7 @@ test('each check of the example verifier is the reason for the outcome of a publ
   const { verifyReceipt } = load('./receipt.ts') as typeof receipts
   const { verifyDisclosure } = load('./disclosure.ts') as typeof disclosures
   const { verifyExport } = load('./export.ts') as typeof exported
+  const { matchEvents } = load('./evidence.ts') as typeof evidence
   const { Trails } = load('./trail.ts') as typeof trails
 
   const proofs = readVectors('proofs') as ProofVectors
@@ -47,9 +49,14 @@ test('each check of the example verifier is the reason for the outcome of a publ
       vector.kind === 'receipt' ? verifyReceipt(file, policy) : verifyDisclosure(file, policy, optionsOf(vector))
     return { ...vector, verify }
   })
-  const ofExports = publishedExports().map(({ file, vector }) => {
-    const [path, { text, policy, directory }] = [folderWith(file, vector), exportInputOf(file, vector)]
-    return { ...vector, verify: () => verifyExport(text, new Trails(path, policy), { ...vector.options, directory }) }
+  const ofExports = publishedExports().flatMap(({ file, vector }) => {
+    const [{ name, offline }, { text, policy, directory, options }] = [vector, exportInputOf(file, vector)]
+    const alone = offline ? [{ name, refused: offline.refused, verify: () => matchEvents(text, policy, options) }] : []
+    // A trail would refuse most of these files a second time, and so hide a missing check.
+    if (offline?.line !== undefined) return alone
+    const path = folderWith(file, vector)
+    const verify = () => verifyExport(text, new Trails(path, policy), { ...options, directory })
+    return [...alone, { name, refused: vector.refused, verify }]
   })
   /** The step of a refusal, as the vectors state it. A verifier that crashes passes no vector either. */
   const outcomeOf = (verify: () => unknown): string | undefined => {

@@ -194,7 +194,7 @@ async function ofGroups({ cluster, root }: Log): Promise<Record<string, Case>> {
 }
 
 /** The files of a log, and of the generation that a restore of all its leaves begins. */
-async function withRestore({ cluster, root }: Pick<Log, 'cluster' | 'root'>, erasures: format.ListedErasures) {
+export async function withRestore({ cluster, root }: Pick<Log, 'cluster' | 'root'>, erasures: format.ListedErasures) {
   const older = Object.entries(await filesOf(root))
   const next = await root.restored(cluster.groupStart(root.ledger, endOf(root), ['n1', 'n2', 'n3'], { erasures }))
   return {

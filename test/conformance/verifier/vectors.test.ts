@@ -15,13 +15,23 @@ import { describe, expect, test } from 'vitest'
 import { isValidKey } from '../../../examples/verifier/primitives.ts'
 import { decodeContent } from '../../../examples/verifier/value.ts'
 import * as product from '../../../packages/client/src/model/content.ts'
-import { attempt, byExample, byProduct, folderWith, withBuffers } from './both-verifiers.ts'
+import { attempt, byExample, byProduct, expectOfflineOutcome, folderWith, withBuffers } from './both-verifiers.ts'
+import { makeEvidenceVectors } from './evidence-vectors.ts'
 import { makeProofVectors } from './proof-vectors.ts'
 import { makeTrailVectors } from './trail-vectors.ts'
-import { bytesOf, publishedExports, type ExportVectors, joinParts, type ProofVectors, readVectors } from './vectors.ts'
+import {
+  bytesOf,
+  exportInputOf,
+  publishedExports,
+  type ExportVectors,
+  joinParts,
+  type ProofVectors,
+  readVectors,
+} from './vectors.ts'
 
 const root = join(import.meta.dirname, '../../..')
 const [proofs, exports] = [readVectors('proofs') as ProofVectors, readVectors('exports') as ExportVectors]
+const evidence = readVectors('evidence') as ExportVectors
 const inputs = proofs.vectors.map((vector) => ({ ...vector, file: joinParts(proofs, vector) }))
 
 describe('the vectors', () => {
@@ -31,6 +41,10 @@ describe('the vectors', () => {
 
   test('for forged trails are those that scripts/verifier-vectors.ts writes', async () => {
     expect(readVectors('trails')).toEqual(await makeTrailVectors())
+  })
+
+  test('for self-contained exports are those that scripts/verifier-vectors.ts writes', async () => {
+    expect(evidence).toEqual(await makeEvidenceVectors())
   })
 
   test('name sections of the reference as their steps', () => {
@@ -61,6 +75,10 @@ describe('both verifiers', () => {
     expect(outcomes).toMatchObject(input.refused ?? [input.result, input.result])
     if (input.result) expect(outcomes[0]).toEqual(outcomes[1])
   })
+
+  test.each(evidence.vectors)('give the stated outcome offline for the export $name', (vector) =>
+    expectOfflineOutcome(evidence, vector),
+  )
 
   test('accept the same contents after a change of one byte', () => {
     const value = {
@@ -140,6 +158,12 @@ describe('the example verifier', () => {
       /^0 .*"records":3[^]*only a replay[^]*was not audited\.\n$/,
     )
     expect(run(line)).toMatch(/^1 Refused \(exports\): The directory/)
+    const { text, policy, options } = exportInputOf(evidence, evidence.vectors[0]!)
+    writeFileSync(join(cwd, 'export'), text)
+    writeFileSync(join(cwd, 'policy'), policy)
+    expect(run(`events export policy --namespace events --partition-id ${options.partitionId}`)).toMatch(
+      /^0 .*"records":3[^]*\nNot checked for missing events\. The events match a cosigned log\.\n$/,
+    )
     for (const { name, file, trustPolicy } of inputs.filter((each) => ['one-log', 'version-1'].includes(each.name))) {
       writeFileSync(join(cwd, name), file)
       writeFileSync(join(cwd, 'policy'), bytesOf(trustPolicy))

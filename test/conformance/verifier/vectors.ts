@@ -30,8 +30,16 @@ export interface ProofVectors {
 
 export interface ExportVector {
   readonly name: string
+  /** One that begins with `$` is in `parts`. */
   readonly lines: readonly string[]
   readonly options: { namespace: string; partitionId?: string; acceptUnreadable?: boolean }
+  readonly demands?: { writerKeys?: string[]; policyChain?: string }
+  /** The outcome without a trail. `line` is the one that a refusal names. */
+  readonly offline?: {
+    refused?: Refused
+    line?: number
+    result?: { records: number; statedLeftOut: number; unreadable: number }
+  }
   /** Changes of the trails: the files below a path are removed, or the lowest bit of one byte is flipped. */
   readonly remove?: string
   readonly flip?: readonly [path: string, offset: number]
@@ -51,7 +59,7 @@ export interface ExportVectors {
   readonly vectors: ExportVector[]
 }
 
-export const vectorFiles = ['proofs', 'exports', 'trails'] as const
+export const vectorFiles = ['proofs', 'exports', 'trails', 'evidence'] as const
 type VectorFile = (typeof vectorFiles)[number]
 
 export const pathOf = (name: VectorFile): string => join(import.meta.dirname, `../vectors/${name}.json`)
@@ -72,17 +80,24 @@ export function splitParts(file: Buffer, parts: Record<string, Uint8Array>): str
 }
 
 export const publishedExports = () =>
-  (['exports', 'trails'] as const).flatMap((name) => {
+  (['exports', 'trails', 'evidence'] as const).flatMap((name) => {
     const file = readVectors(name) as ExportVectors
     return file.vectors.map((vector) => ({ name: vector.name, file, vector }))
   })
 
-export function exportInputOf(file: ExportVectors, { lines, files = {}, directory = file.directory }: ExportVector) {
+export function exportInputOf(file: ExportVectors, vector: ExportVector) {
+  const { lines, files = {}, directory = file.directory, demands: { writerKeys, policyChain } = {} } = vector
+  const bytesOfLine = (line: string) => (line.startsWith('$') ? joinParts(file, { file: [line] }) : Buffer.from(line))
   const given = (name: string) => files[name] && joinParts(file, { file: files[name] })
   return {
-    text: given('export') ?? Buffer.from(lines.join('')),
+    text: given('export') ?? Buffer.concat(lines.map(bytesOfLine)),
     policy: given('policy') ?? bytesOf(file.trustPolicy),
     directory: directory.map(bytesOf),
+    options: {
+      ...vector.options,
+      writerKeys: writerKeys?.map(bytesOf),
+      policyChain: policyChain === undefined ? undefined : bytesOf(policyChain),
+    },
   }
 }
 
