@@ -44,6 +44,7 @@ import { toJson, toMarkdown, type Report } from './report.ts'
 import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
+import { selfContainedExports } from './size/exports.ts'
 import { files } from './size/files.ts'
 import { follow } from './size/follow.ts'
 import { growth } from './size/growth.ts'
@@ -89,6 +90,7 @@ const benches: readonly Bench[] = [
   indexes,
   deployments,
   tenants,
+  selfContainedExports,
   newValues,
   steady,
   idle,

@@ -94,6 +94,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['indexes', 4, '--release', 'a354453f'],
     ['deployments', 2],
     ['tenants', 3, '--release', 'a354453f'],
+    ['exports', 1],
     ['growth', 8, '--release', '46edb00b'],
     ['history', 2, '--only', 'nodes', '--release', 'a354453f'],
     ['history', 2, '--only', 'first-copy,follow,fast,backfill,restore,single,restore-single'],

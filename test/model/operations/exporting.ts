@@ -4,7 +4,9 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog, MissingValue, PastValue } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
+import { matchExportedEvents } from '@cipherlog/client/verify'
 import { partitionedAppendsSince } from '@cipherlog/registry'
+import { resigned, withoutRecord } from '../../support/forged-export.ts'
 import type { Command, Write } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { backUp } from './backups.ts'
@@ -81,7 +83,7 @@ async function exportAtTimes({ model }: Scene, log: Cipherlog, namespace: string
 }
 
 /**
- * Compares an export with the model.
+ * Compares an export with the model. Two in three are self-contained, and their events are also checked offline.
  * @returns a function that audits the export, whole and without a record. `isErased`: the partition was erased since.
  */
 export async function provenExport(
@@ -96,9 +98,12 @@ export async function provenExport(
   const handle = log.log(namespace, { partition: hasPartitions && scope.partition })
   const allPartitions = handle.partition === undefined
   const acceptedLosses = scene.model.acceptedLosses()
+  const selfContained = log.identity !== undefined && scene.taken.length % 3 > 0
   const lines: string[] = []
-  for await (const line of handle.exportWithProof({ allPartitions, acceptedLosses })) lines.push(line)
-  const listed = lines.slice(1, -1).map((line) => JSON.parse(line) as Write & { position: string })
+  for await (const line of handle.exportWithProof({ allPartitions, acceptedLosses, selfContained })) lines.push(line)
+  const listed = lines
+    .filter((line) => line.startsWith('{"position":'))
+    .map((line) => JSON.parse(line) as Write & { position: string })
   const rows = listed.filter(({ position }) => !acceptedLosses.includes(position))
   const appends = scene.model.stored.commands.filter(
     (each) => each.namespace === namespace && (allPartitions || each.partition === handle.partition),
@@ -111,8 +116,27 @@ export async function provenExport(
   const expected = appends.filter((each) => isOwed(each) || (!each.isErased && isShown(each.position)))
   assert.deepEqual(factsOf(rows), factsOf(expected), 'an export with proofs')
 
+  const matchOffline = async (file: readonly string[]) => {
+    const events: (Write & { position: string })[] = []
+    const onEvent = (event: unknown) => events.push(event as (typeof events)[number])
+    const { statedLeftOut } = await matchExportedEvents(file, {
+      trustPolicy: log.trustPolicy,
+      trustWriter: true,
+      onEvent,
+    })
+    assert.equal(statedLeftOut, appends.length - listed.length, 'the records that an exporter states to have left out')
+    return factsOf(events)
+  }
+  if (selfContained) assert.deepEqual(await matchOffline(lines), factsOf(expected), 'the events of an export, offline')
+
   const id = allPartitions ? [] : ['--partition-id', await handle.partitionId()]
   const owed = appends.find(isOwed)?.position
+  const rest = withoutRecord(lines, (line) => line.startsWith(`{"position":"${owed}"`))
+  const cut = selfContained ? resigned(rest, log.identity, log.cluster) : rest
+  if (selfContained && owed !== undefined) {
+    const others = expected.filter(({ position }) => position !== owed)
+    assert.deepEqual(await matchOffline(cut), factsOf(others), 'an export that is cut and signed again, offline')
+  }
   return async (trail, isErased = false) => {
     const file = join(scene.folder, 'proven-export')
     // A cluster may have begun under rules whose values have no commitment.
@@ -131,9 +155,10 @@ export async function provenExport(
     assert.deepEqual([verdicts, report.erased], ['recomputed', 0], 'the replay of heads behind an export')
     if (scene.taken.includes('restore')) assert.ok(restores.length > 0, 'the restores that an audited export names')
     assert.deepEqual([records, erased + expired], [rows.length, appends.length - listed.length], 'an audited export')
-    // An erasure explains the absence of all records, but not that of one among others.
-    if (owed !== undefined && (!isErased || rows.length > 1)) {
-      writeFileSync(file, lines.filter((line) => !line.includes(`"${owed}"`)).join(''))
+    // An erasure explains the absence of all records, but not that of one among others. A self-contained export
+    // ends before that erasure.
+    if (owed !== undefined && (selfContained || !isErased || rows.length > 1)) {
+      writeFileSync(file, cut.join(''))
       const namesIt = ({ message }: Error): boolean => message.includes('lacks 1 record') && message.includes(owed)
       await assert.rejects(scene.cluster.command(...words), namesIt, 'an export without one of its records')
     }

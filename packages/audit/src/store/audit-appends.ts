@@ -1,4 +1,5 @@
 /** The part of an export's verification that reads the trail: step 2 of docs/reference/protocol.md "Exports with proofs". */
+import { CipherlogError } from '@cipherlog/core'
 import { notValid, type AuditReport } from '../report.ts'
 import { OwedAppends, type AppendRange } from './appends.ts'
 import { ReplayStore } from './replay-store.ts'
@@ -24,7 +25,17 @@ export async function auditAppends(
 ): Promise<AuditedAppends> {
   const owed = new OwedAppends(range, tables)
   const trail = await audit(new ReplayStore(tables), { observer: owed, headsOnly: true })
-  if (!trail.valid) throw notValid(trail)
+  if (!trail.valid) throw range.asOf !== undefined && isOnlyShorter(trail) ? lacksExported(trail) : notValid(trail)
   const verdicts = owed.areRecomputed(trail) ? 'recomputed' : 'signed'
   return { owed, trail, verdicts, createMap: () => new TableMap(tables.create()), settle: () => tables.settle() }
+}
+
+const isOnlyShorter = ({ problems }: AuditReport): boolean =>
+  problems.length > 0 && problems.every(({ code }) => code === 'ERR_AUDIT_ROLLED_BACK')
+
+/** The checkpoints of a self-contained export count as earlier ones, although its reader has never verified a checkpoint. */
+function lacksExported(trail: AuditReport): CipherlogError {
+  const cause = notValid(trail)
+  const message = `The trail lacks a part of the log that the export, or your earlier evidence, proves (ERR_AUDIT_ROLLED_BACK). Either the trail is older than the export, or a restore from a backup has given up that part, with any events in it. Keep the file, because its events can still be checked offline. Ask for the newest trail, or after a restore for a new export.`
+  return new CipherlogError('ERR_AUDIT_INVALID', message, { cause, details: cause.details })
 }

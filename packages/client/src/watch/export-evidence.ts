@@ -10,7 +10,6 @@ import { clientKeyProof, keyChangesMax, type ClientKeyProof } from '@cipherlog/f
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { proveKeyOfBundle, proveKeyOfClient } from '@cipherlog/registry/client-key-proof'
 import { checkMayWrite, type Identity } from '../keys/identity.ts'
-import { noResult } from '../model/errors.ts'
 import { EventCheck } from '../verify/export/event-check.ts'
 import { claimOf, evidenceLine, type EvidenceLine, type Totals } from '../verify/export/evidence-lines.ts'
 import type { ExportHeader } from '../verify/export-lines.ts'
@@ -52,8 +51,8 @@ export class ExportEvidence {
     const origin = entry.position.slice(0, entry.position.lastIndexOf('#'))
     // A trail must extend the checkpoint, and it never holds an interim one.
     const receipt = this.#leaves.get(origin) === entry.leaf ? undefined : entry.receipt({ published: true, signal })
-    // Its error is thrown at its turn.
-    receipt?.catch(noResult)
+    // Any error is thrown at its turn, unless the export has ended before.
+    receipt?.catch(() => undefined)
     this.#leaves.set(origin, entry.leaf)
     this.#waiting.push({ line, receipt })
     this.#receipts += Number(receipt !== undefined)

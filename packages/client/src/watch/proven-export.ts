@@ -8,7 +8,6 @@ import { BoundedCache, CipherlogError, emptyBytes, errorCode, sleep, toHex, utf8
 import { appendOperation, erasesPartition, verdicts } from '@cipherlog/format'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
 import { EnvelopeFetcher } from '../keys/envelope-fetcher.ts'
-import { requireIdentity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import type { NameScope } from '../keys/names.ts'
 import { isErasure } from '../model/value-problems.ts'
@@ -57,7 +56,7 @@ export async function* provenExport(
   const since = Math.max(0, Math.ceil(millisecondsOf('since', range.since ?? 0)))
   const demanded = range.until === undefined ? undefined : Math.ceil(millisecondsOf('until', range.until))
   const losses = AcceptedLosses.from(view, range)
-  const signer = range.selfContained === true ? requireIdentity(whole.session?.identity) : undefined
+  const signer = range.selfContained === true ? signerOf(whole) : undefined
   await findNamespace(view, namespace, 'log')
   const definition = view.current.registry.namespace(namespace)!
   if (hasRule(definition) || definition.application !== undefined) {
@@ -125,6 +124,13 @@ export async function* provenExport(
   const receipts = stamps.map(({ receipt }) => receipt)
   if (evidence !== undefined) yield* evidence.end(receipts, { records, leftOut, unreadable }, signer!)
   else yield trailer.line(records, leftOut, version === 1 ? undefined : unreadable)
+}
+
+function signerOf({ session }: ExportContext): SessionOptions['identity'] {
+  if (session !== undefined) return session.identity
+  const message =
+    'A self-contained export is signed by its exporter, which needs a client; connect with an identity, or export without that option.'
+  throw new CipherlogError('ERR_IDENTITY_MISSING', message)
 }
 
 /** Notices an erasure that has taken a record and also an earlier one in the file. An audit would refuse that file. */
