@@ -15,7 +15,7 @@ import {
   RejectedError,
 } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
-import { verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
+import { matchExportedEvents, verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
 import { errorCode, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { createInlineVerifier } from '@cipherlog/proof'
@@ -31,14 +31,17 @@ import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'
 import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
+import { failedExport, matchExport } from '../../../packages/web/src/audit/export/check.ts'
 import { reportPage, savedReport } from '../../../packages/web/src/audit/saved-report.ts'
 import { collect, withTrailer } from '../../conformance/verifier/live-cluster.ts'
+import { resigned, withoutRecord } from '../../support/forged-export.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
 /** The texts name files, apart from `namespace`. */
 interface Row {
   /** A backup, or a folder with the same layout. */
   readonly trail?: string
+  /** Without a trail, it is checked offline. */
   readonly exported?: string
   readonly receipt?: string
   readonly disclosure?: string
@@ -53,6 +56,8 @@ interface Row {
 }
 
 const withGap = 'valid, but 1 expired record may have been cut out, because the file shows an older one'
+const complete = 'valid and complete against this trail'
+const offline = 'Not checked for missing events'
 
 /** The backup `old` has the record `kept`, and `full` also has `lost`. The cluster was restored from `old`, and is now `new`. */
 const table: readonly (readonly [verdict: string, row: Row])[] = [
@@ -80,6 +85,26 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
   ]),
   ['valid', { exported: 'retention.jsonl', trail: 'erased' }],
   [withGap, { exported: 'retention.cut.jsonl', trail: 'erased' }],
+  ...['partition', 'subject', 'retention'].flatMap((kind) => [
+    [complete, { exported: `${kind}.signed.jsonl`, trail: 'erased' }] as const,
+    [offline, { exported: `${kind}.signed.cut.jsonl` }] as const,
+    ['ERR_EXPORT_INCOMPLETE', { exported: `${kind}.signed.cut.jsonl`, trail: 'erased' }] as const,
+  ]),
+  ...['changed', 'added', 'repeated', 'reordered'].flatMap((kind) => [
+    ['ERR_EXPORT_RECORD', { exported: `${kind}.signed.jsonl` }] as const,
+    ['ERR_EXPORT_RECORD', { exported: `${kind}.signed.jsonl`, trail: 'erased' }] as const,
+  ]),
+  ['ERR_EXPORT_FORMAT', { exported: 'shortened.signed.jsonl' }],
+  ['ERR_EXPORT_NEEDS_TRAIL', { exported: 'kept.jsonl' }],
+  [complete, { exported: 'kept.signed.jsonl', trail: 'new' }],
+  [offline, { exported: 'lost.signed.jsonl' }],
+  ['ERR_AUDIT_INVALID', { exported: 'lost.signed.jsonl', trail: 'new' }],
+  [offline, { exported: 'new.signed.jsonl', writerKey: 'writer.key', policyChain: 'new/trail/policy-chain' }],
+  ['ERR_POLICY_CHAIN', { exported: 'new.signed.jsonl', policyChain: 'full/trail/policy-chain' }],
+  ['ERR_POLICY_WRITER_KEY', { exported: 'new.signed.jsonl', writerKey: 'other.key' }],
+  ['ERR_POLICY_WRITER_KEY', { exported: 'new.signed.jsonl', trail: 'new', writerKey: 'other.key' }],
+  ['ERR_POLICY_GENESIS', { exported: 'new.signed.jsonl', policy: 'other.policy' }],
+  ['ERR_EXPORT_SCOPE', { exported: 'new.signed.jsonl', namespace: 'orders' }],
   ['valid', { receipt: 'kept.receipt', bundle: 'kept.bundle' }],
   ['valid', { receipt: 'kept.receipt', requireApplied: true }],
   ['valid', { receipt: 'rejected.receipt' }],
@@ -98,6 +123,7 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
 
 const folder = mkdtempSync(join(tmpdir(), 'cipherlog-verdicts-'))
 const passphrase = 'only for this test'
+const selfContained = { allPartitions: true, selfContained: true } as const
 const at = (name: string): string => join(folder, name)
 const read = (name: string) => new Uint8Array(readFileSync(at(name)))
 const optional = (name: string | undefined) => (name === undefined ? undefined : read(name))
@@ -107,7 +133,17 @@ const groupsIn = (name: string): string[] =>
     ? readdirSync(at(`${name}/groups`)).map((group) => `${name}/groups/${group}/trail`)
     : []
 const verdictOf = ({ valid, problems }: AuditReport): string => (valid ? 'valid' : problems[0]!.code)
-const verdictOfExport = ({ expiredAfterShown }: { expiredAfterShown: number }) => ['valid', withGap][expiredAfterShown]
+
+interface ExportResult {
+  readonly expiredAfterShown?: number
+  readonly checkedForMissing?: false
+  readonly asOf?: unknown
+}
+
+function verdictOfExport(result: ExportResult): string | undefined {
+  if (result.checkedForMissing === false && !('valid' in result)) return offline
+  return [result.asOf === undefined ? 'valid' : complete, withGap][result.expiredAfterShown!]
+}
 
 async function attempt(...words: string[]) {
   const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
@@ -122,9 +158,11 @@ async function cipherlog(...words: string[]): Promise<void> {
 async function byCommand({ trail, exported, policy = 'own.policy', ...row }: Row): Promise<string | undefined> {
   const files = { policy, earlier: row.earlier, bundle: row.bundle, 'policy-chain': row.policyChain }
   const { code, out, err } = await attempt(
-    ...(trail === undefined
-      ? ['receipt', 'verify', at((row.receipt ?? row.disclosure)!)]
-      : ['audit', ...(exported === undefined ? ['verify'] : ['export', at(exported)]), at(trail)]),
+    ...(exported !== undefined
+      ? ['audit', 'export', at(exported), trail === undefined ? '--events-only' : at(trail)]
+      : trail === undefined
+        ? ['receipt', 'verify', at((row.receipt ?? row.disclosure)!)]
+        : ['audit', 'verify', at(trail)]),
     ...Object.entries(files).flatMap(([option, name]) => (name === undefined ? [] : [`--${option}`, at(name)])),
     ...(row.namespace === undefined ? [] : ['--namespace', row.namespace]),
     ...(row.writerKey === undefined ? [] : ['--writer-key', toHex(read(row.writerKey))]),
@@ -132,7 +170,7 @@ async function byCommand({ trail, exported, policy = 'own.policy', ...row }: Row
     ...(row.requireApplied ? ['--require-applied'] : []),
   )
   if (code !== 0) return /ERR_\w+/.exec(out + err)?.[0]
-  return exported === undefined ? 'valid' : verdictOfExport(JSON.parse(out) as { expiredAfterShown: number })
+  return exported === undefined ? 'valid' : verdictOfExport(JSON.parse(out) as ExportResult)
 }
 
 const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
@@ -141,16 +179,27 @@ const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
   requireSignature,
 })
 
+const demandsOfExport = ({ namespace, writerKey, policyChain }: Row) => ({
+  namespace,
+  writerKeys: writerKey === undefined ? undefined : [read(writerKey)],
+  policyChain: optional(policyChain),
+})
+
 async function byLibrary(row: Row): Promise<string | undefined> {
-  const { trail, exported, receipt, disclosure, namespace, requireApplied } = row
+  const { trail, exported, receipt, disclosure, requireApplied } = row
   const trustPolicy = decodeTrustPolicy(read(row.policy ?? 'own.policy'))
   const earlier = row.earlier === undefined ? [] : checkpointsIn(read(row.earlier), trustPolicy)
   if (receipt !== undefined)
     verifyReceipt({ receipt: read(receipt), trustPolicy, bundle: optional(row.bundle), requireApplied })
   else if (disclosure !== undefined) verifyDisclosure({ disclosure: read(disclosure), trustPolicy, ...demandsOf(row) })
-  else if (exported !== undefined)
-    return verdictOfExport(await auditExport(at(exported), at(trail!), { trustPolicy, earlier, namespace }))
-  else {
+  else if (exported !== undefined) {
+    const demands = { trustPolicy, ...demandsOfExport(row) }
+    return verdictOfExport(
+      await (trail === undefined
+        ? matchExportedEvents(read(exported), demands)
+        : auditExport(at(exported), at(trail), { ...demands, earlier })),
+    )
+  } else {
     const open = (names: string[]) =>
       names
         .map(at)
@@ -189,11 +238,15 @@ async function byPage(row: Row): Promise<string | undefined> {
   const { auditor, found, request } = await dropOnPage(row)
   const codeIn = ({ says }: { readonly says: string }) => /\((ERR_\w+)\)$/.exec(says)?.[1]
   if (row.exported !== undefined) {
-    const checked = (await auditor.export({
-      ...request,
-      file: found.exports[0]!.file,
-      demands: { namespace: row.namespace },
-    }))!
+    const ofExport = { file: found.exports[0]!.file, demands: demandsOfExport(row) }
+    const checked =
+      row.trail === undefined
+        ? await matchExport(ofExport, { trustPolicy: decodeTrustPolicy(request.policy), onProgress: () => {} }).then(
+            (result) => result.checked,
+            failedExport,
+          )
+        : (await auditor.export({ ...request, ...ofExport }))!
+    if (row.trail === undefined) expect(checked.tone).not.toBe('good')
     return checked.tone === 'critical' ? codeIn(checked) : checked.headline.replace('This export is ', '')
   }
   if (row.trail !== undefined) {
@@ -221,6 +274,7 @@ async function record(name: string, backup: string): Promise<void> {
   await writeFile(at(`${name}.disclosure`), await log.disclose(done.position))
   await writeFile(at(`${name}.unsigned`), await log.disclose(done.position, { version: 1 }))
   await writeFile(at(`${name}.jsonl`), log.log('visits').exportWithProof({ allPartitions: true }))
+  await writeFile(at(`${name}.signed.jsonl`), log.log('visits').exportWithProof(selfContained))
   await writeFile(at('writer.key'), publicKeyOf(log.identity!.secretKey))
   await cipherlog('audit', 'watch', log.replicas.preferred, '--once', '--state', at(`${name}.watch`))
   await cipherlog('backup', at(backup))
@@ -246,7 +300,15 @@ async function exportAndErase(): Promise<void> {
     const lines = await collect(log.log(name).exportWithProof({ allPartitions: true }))
     await writeFile(at(`${name}.jsonl`), lines)
     await writeFile(at(`${name}.cut.jsonl`), withTrailer(lines.slice(0, -1).toSpliced(2, 1), 1))
+    const signed = await collect(log.log(name).exportWithProof(selfContained))
+    const cut = withoutRecord(signed, (_, index) => index === 1)
+    await writeFile(at(`${name}.signed.jsonl`), signed)
+    await writeFile(
+      at(`${name}.signed.cut.jsonl`),
+      resigned(cut, log.identity!, log.trustPolicy.cluster, { leftOut: 1 }),
+    )
   }
+  forgeEvents(log)
   await log.eraseSubject('ada')
   const [erasure] = await log.erasePartition('acme', { namespaces: ['partition'] })
   const { bytes, bundle } = await erasure!.receipt({ published: true })
@@ -257,6 +319,24 @@ async function exportAndErase(): Promise<void> {
   await setTimeout(1000)
   await (await log.log('retention').append('later')).receipt({ published: true })
   await cipherlog('backup', at('erased'))
+}
+
+/** Changes the events of a self-contained export, and signs it again. */
+function forgeEvents({ identity, trustPolicy }: Cipherlog): void {
+  const lines = readFileSync(at('subject.signed.jsonl'), 'utf8').split(/(?<=\n)/)
+  const [first, second] = lines.filter((line) => line.startsWith('{"position"')) as [string, string]
+  const forged = {
+    changed: [first.replace('"value":1', '"value":7'), second],
+    added: [first, second + second.replace(/\.\d+"/, '.9"')],
+    repeated: [first, second + second],
+    reordered: [second, first],
+  }
+  for (const [name, [one, other]] of Object.entries(forged)) {
+    const changed = lines.with(lines.indexOf(first), one!).with(lines.indexOf(second), other!)
+    const text = resigned(changed.join('').split(/(?<=\n)/), identity!, trustPolicy.cluster).join('')
+    writeFileSync(at(`${name}.signed.jsonl`), text)
+  }
+  writeFileSync(at('shortened.signed.jsonl'), withoutRecord(lines, (line) => line === second).join(''))
 }
 
 async function keepRejection(): Promise<void> {
