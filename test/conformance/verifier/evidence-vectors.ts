@@ -313,7 +313,7 @@ export async function makeEvidenceVectors(): Promise<ExportVectors> {
     return names.get(text)!
   }
   const inParts = (files: Files) =>
-    Object.entries(files).map(([path, bytes]) => [path, [partOf('file', bytes)]] as const)
+    Object.entries(files).map(([path, bytes]): [string, string[]] => [path, [partOf('file', bytes)]])
   const vectors = Object.entries(cases).map(([name, { trails, lines, ...rest }]): ExportVector => ({
     name,
     options: { namespace: 'events', partitionId: acme },
