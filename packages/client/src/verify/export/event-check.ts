@@ -38,7 +38,7 @@ export interface MatchedEvents extends ExportScope, ShownRecords {
   readonly restores: readonly DisclosedRestore[]
   /** The operators that the file names after those of the genesis. */
   readonly operatorChanges: readonly DisclosedOperators[]
-  /** The largest checkpoint of each log, in the form of the option `earlier` of an audit. */
+  /** The largest checkpoint of each log, and the one that proves `asOf`, in the form of the option `earlier` of an audit. */
   readonly checkpoints: readonly EarlierCheckpoint[]
   /** Whether outside witnesses have signed the checkpoints, as the trust policy demands. */
   readonly isWitnessed: boolean
@@ -64,6 +64,8 @@ export class EventCheck {
   /** The position of a leaf whose first record must follow. */
   #awaited: string | undefined
   #asOf: number | undefined
+  /** A trail must extend it even if it is not the largest. Otherwise former replicas could state any `asOf`. */
+  #ofAsOf: EarlierCheckpoint | undefined
   #result: MatchedEvents | undefined
   #lines = 1
 
@@ -88,7 +90,7 @@ export class EventCheck {
       throw malformed(`The export continues after its last line, in line ${number}`, number)
     const kind = kindOfLine(text)
     if (this.#awaited !== undefined && kind !== undefined)
-      throw malformed(`The leaf in line ${number - 1} has no record`, number - 1)
+      throw malformed(`Line ${number} is not the record that the leaf before it needs`, number)
     if (this.#asOf !== undefined && kind !== 'end' && kind !== 'records')
       throw malformed(`Line ${number} follows the end of the export`, number)
     if (kind !== 'records') this.#trailer.add(line.bytes)
@@ -127,7 +129,10 @@ export class EventCheck {
       throw new VerificationError('ERR_VERIFY_SPLIT_VIEW', 'Two checkpoints of one size differ.')
     if (treeSize > (largest?.treeSize ?? 0)) this.#largest.set(origin, { origin, treeSize, rootHash })
     if (kind === 'tree') this.#trees.set(origin, tree)
-    else this.#asOf = Math.max(this.#asOf ?? 0, leafRecord.logTime)
+    else if (leafRecord.logTime > (this.#asOf ?? -1)) {
+      this.#asOf = leafRecord.logTime
+      this.#ofAsOf = { origin, treeSize, rootHash }
+    }
   }
 
   /** An exporter reads one generation. Its chain can only gain a change of replicas or operators meanwhile. */
@@ -169,6 +174,7 @@ export class EventCheck {
     if (path.length % 32 !== 0) throw wrong('Its path does not consist of hashes.')
     const proof = Array.from({ length: path.length / 32 }, (_, i) => path.subarray(32 * i, 32 * i + 32))
     const leaf = tree.leaf({ leafRecord: record, leafIndex: Number(index), proof, bundle })
+    if (leaf().lostInRestore === true) throw wrong('A restore has removed its leaf from the log.')
     const { client } = leaf().leafRecord
     if (client === undefined || !equalBytes(client, writer.client)) throw wrong('The leaf names another writer.')
     verifyBundleWith(this.#options.trustPolicy.cluster, writer, bundle)
@@ -182,12 +188,11 @@ export class EventCheck {
     this.#awaited = undefined
     if (leaf?.().leafIndex !== Number(index) || (awaited ?? `${origin}#${index}`) !== `${origin}#${index}`)
       return 'does not follow the proof of its leaf, so it is added or out of order'
-    const { leafRecord, leafIndex, lostInRestore } = leaf()
+    const { leafRecord, leafIndex } = leaf()
     if (leafRecord.verdicts?.[Number(command)] === undefined) return 'is not a command'
     const { verdict, head } = leaf(Number(command))
     const { namespace, partitionId, since, until } = this.#header
     const { logTime, client } = leafRecord
-    if (lostInRestore === true) return 'was lost in a restore'
     if (verdict !== verdicts.applied) return notApplied(verdict!)
     if (head?.op !== appendOperation) return 'is not an append'
     if (head.namespace !== namespace || (partitionId !== undefined && (head.key && toHex(head.key)) !== partitionId))
@@ -206,7 +211,8 @@ export class EventCheck {
     const { key, label } = this.#keyOf({ client: last.exporter, proof: last.proof })
     if (!verifyLabelled(key, labels.export, claimOf(trustPolicy.cluster, last), last.signature))
       throw malformed('The exporter has not signed these lines, so the file was changed')
-    const chain = this.#longest!
+    const [chain, ofAsOf] = [this.#longest!, this.#ofAsOf!]
+    const isLargest = this.#largest.get(ofAsOf.origin)!.treeSize === ofAsOf.treeSize
     return {
       checkedForMissing: false,
       namespace,
@@ -221,7 +227,7 @@ export class EventCheck {
       writers: this.#writers,
       restores: restoresOf(chain),
       operatorChanges: operatorChangesOf(chain, { operatorChanges: [...this.#operatorChanges.values()] }),
-      checkpoints: [...this.#largest.values()],
+      checkpoints: [...this.#largest.values(), ...(isLargest ? [] : [ofAsOf])],
       isWitnessed: trustPolicy.witnessesRequired > 0,
     }
   }
