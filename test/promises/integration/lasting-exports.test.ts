@@ -150,29 +150,35 @@ test(
   },
 )
 
-test('exports from one log verify under a trust policy that requires a witness', { timeout: 120_000 }, async () => {
-  const address = `127.0.0.1:${(await freePorts(1))[0]}`
-  await writeFile(
-    at('w1.txt'),
-    await cipherlog('witness', 'init', at('w1'), '--name', 'w.example/1', '--url', `http://${address}`),
-  )
-  await appendFile(at('w1/logs'), await cipherlog('audit', 'policy'))
-  const command = join(import.meta.dirname, '../../../packages/cli/bin/cipherlog.js')
-  const witness = spawn(process.execPath, [command, 'witness', 'run', at('w1'), '--listen', address])
-  onTestFinished(() => void witness.kill())
-  await once(witness.stdout, 'data')
-  const before = await readFile(at('cluster/trust-policy.cbor'))
-  await cipherlog('witness', 'ask', at('w1.txt'))
-  expect(await readFile(at('cluster/trust-policy.cbor'))).not.toEqual(before)
+test(
+  'exports from one log and from groups verify under a trust policy that requires a witness',
+  { timeout: 120_000 },
+  async () => {
+    const address = `127.0.0.1:${(await freePorts(1))[0]}`
+    await writeFile(
+      at('w1.txt'),
+      await cipherlog('witness', 'init', at('w1'), '--name', 'w.example/1', '--url', `http://${address}`),
+    )
+    await appendFile(at('w1/logs'), await cipherlog('audit', 'policy'))
+    const command = join(import.meta.dirname, '../../../packages/cli/bin/cipherlog.js')
+    const witness = spawn(process.execPath, [command, 'witness', 'run', at('w1'), '--listen', address])
+    onTestFinished(() => void witness.kill())
+    await once(witness.stdout, 'data')
+    const before = await readFile(at('cluster/trust-policy.cbor'))
+    await cipherlog('witness', 'ask', at('w1.txt'))
+    expect(await readFile(at('cluster/trust-policy.cbor'))).not.toEqual(before)
 
-  const made = await exportBoth('one-log')
-  const endpoint = await open().then(async (log) => {
-    await log.close()
-    return log.replicas.preferred
-  })
-  await expectAll(made, endpoint)
-  expect(await cipherlog('audit', 'export', ...made[0]!.words, endpoint)).not.toContain(otherHistory)
-  await cipherlog('down')
-  await expectAll(made, '--events-only')
-  expect(await cipherlog('audit', 'export', ...made[0]!.words, '--events-only')).not.toContain(otherHistory)
-})
+    const made = await exportBoth('one-log')
+    await splitTenants()
+    made.push(...(await exportBoth('groups')))
+    const endpoint = await open().then(async (log) => {
+      await log.close()
+      return log.replicas.preferred
+    })
+    await expectAll(made, endpoint)
+    expect(await cipherlog('audit', 'export', ...made[0]!.words, endpoint)).not.toContain(otherHistory)
+    await cipherlog('down')
+    await expectAll(made, '--events-only')
+    expect(await cipherlog('audit', 'export', ...made[0]!.words, '--events-only')).not.toContain(otherHistory)
+  },
+)

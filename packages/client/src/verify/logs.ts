@@ -462,7 +462,7 @@ export class Logs {
       directory: () => this.#directory!,
       renew: () => this.#renewPart(),
       renewUntil: (holds) => this.#renewUntil(holds),
-      openRoot: (note) => ofRoot.read((connection) => root.open(connection, note)),
+      openRoot: (note) => ofRoot.read((connection) => root.openInherited(connection, note)),
       newest: () => replicas.read((connection) => acceptNewest(view, connection)),
       entry,
       trusted,

@@ -70,7 +70,10 @@ export async function readHeader(lines: AsyncGenerator<Line, undefined>): Promis
 const outOfScope = (message: string): VerificationError => new VerificationError('ERR_EXPORT_SCOPE', message)
 
 /** The claims of an export prove nothing, so they must match the demands of the auditor. */
-export function requireScope(scope: ExportScope, { partitionId, namespace, since, until }: EventDemands): void {
+export function requireScope(
+  scope: ExportScope,
+  { partitionId, namespace, since, until }: Omit<EventDemands, 'trustPolicy'>,
+): void {
   if (partitionId !== undefined && !/^[0-9a-f]{32}$/i.test(partitionId)) {
     throw new RangeError('a partition id has 32 hex digits; `cipherlog receipt verify` shows it')
   }

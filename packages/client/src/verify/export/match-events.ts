@@ -48,8 +48,9 @@ export async function matchExportedEvents(
   try {
     const header = await readHeader(lines)
     // The result says whether the caller has named the partition.
-    requireScope(header, { ...options, partitionId: options.partitionId ?? header.partitionId })
-    return (await matchLines(header, lines, options)).matched
+    const { namespace, since, until, partitionId = header.partitionId } = options
+    requireScope(header, { partitionId, namespace, since, until })
+    return (await matchLines(header, lines, options, options)).matched
   } finally {
     await lines.return(undefined)
   }
@@ -59,13 +60,14 @@ export async function matchExportedEvents(
 export async function matchLines(
   header: ExportHeader,
   lines: AsyncIterable<Line>,
-  options: MatchOptions,
+  demands: EventDemands,
+  { onEvent, onProgress }: Pick<MatchOptions, 'onEvent' | 'onProgress'>,
 ): Promise<{ readonly matched: MatchedEvents; readonly digest: Uint8Array }> {
-  const { writerKeys, onEvent, onProgress } = options
+  const { writerKeys } = demands
   if (header.version !== 3) throw notSelfContained('so only a trail can verify it')
   if (writerKeys?.length === 0 || writerKeys?.some((key) => !ArrayBuffer.isView(key) || key.length !== 32))
     throw new RangeError('writerKeys must have at least one key, and each must have 32 bytes')
-  const check = new EventCheck(header, options)
+  const check = new EventCheck(header, demands)
   let bytes = 0
   for await (const line of lines) {
     const event = check.see(line)
