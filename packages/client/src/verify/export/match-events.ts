@@ -48,7 +48,8 @@ export async function matchExportedEvents(
   try {
     const header = await readHeader(lines)
     // The result says whether the caller has named the partition.
-    requireScope(header, { ...options, partitionId: options.partitionId ?? header.partitionId })
+    const { trustPolicy, partitionId = header.partitionId, namespace, since, until } = options
+    requireScope(header, { trustPolicy, partitionId, namespace, since, until })
     return (await matchLines(header, lines, options)).matched
   } finally {
     await lines.return(undefined)

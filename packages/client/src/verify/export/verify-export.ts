@@ -116,7 +116,9 @@ export async function verifyExport<Report>(
     if (version !== 3 && (options.writerKeys ?? options.policyChain) !== undefined)
       throw notSelfContained('so it has no keys of writers and no policy chain to compare')
     const onBytes = (done: number) => onProgress({ step: 'file', done, total: 0 })
-    const offline = version === 3 ? await matchLines(header, lines, { ...options, onProgress: onBytes }) : undefined
+    const { trustPolicy, partitionId, trustWriter, writerKeys, policyChain } = options
+    const ofEvents = { trustPolicy, partitionId, trustWriter, writerKeys, policyChain, onProgress: onBytes }
+    const offline = version === 3 ? await matchLines(header, lines, ofEvents) : undefined
     const { asOf, exporter, checkpoints = [] } = offline?.matched ?? {}
     const { owed, trail, verdicts, createMap, settle } = await audit({ ...scope, asOf }, checkpoints)
     owed.requireCoverage(options.namespace !== undefined)
