@@ -32,7 +32,7 @@ export interface MatchedEvents extends ExportScope, ShownRecords {
   readonly asOf: number
   /** The client that has signed the file. Any client that operators have ever registered could do so, even a revoked one. */
   readonly exporter: { readonly client: Uint8Array; readonly key: Uint8Array; readonly label: string | undefined }
-  /** The keys that the file names for the writers of its events. */
+  /** The keys that have signed the events, each once. */
   readonly writers: readonly { readonly client: Uint8Array; readonly key: Uint8Array }[]
   /** The restores and rescues before the export. Operators alone sign each, so they could have invented it with its events. */
   readonly restores: readonly DisclosedRestore[]
@@ -60,6 +60,8 @@ export class EventCheck {
   readonly #leaves = new Map<string, Leaf>()
   readonly #largest = new Map<string, EarlierCheckpoint>()
   readonly #writers: MatchedEvents['writers'][number][] = []
+  /** Only the keys that have signed a leaf, because unused or repeated lines could hide one in a long list. */
+  readonly #signers = new Map<string, MatchedEvents['writers'][number]>()
   readonly #operatorChanges = new Map<string, BundleSigner['operatorChanges'][number]>()
   /** The position of a leaf whose first record must follow. */
   #awaited: string | undefined
@@ -178,6 +180,7 @@ export class EventCheck {
     const { client } = leaf().leafRecord
     if (client === undefined || !equalBytes(client, writer.client)) throw wrong('The leaf names another writer.')
     verifyBundleWith(this.#options.trustPolicy.cluster, writer, bundle)
+    this.#signers.set(toHex(writer.client) + toHex(writer.key), writer)
     this.#leaves.set(origin, leaf)
     this.#awaited = position
   }
@@ -224,7 +227,7 @@ export class EventCheck {
       statedLeftOut: last.leftOut,
       asOf,
       exporter: { client: last.exporter, key: key.slice(), label },
-      writers: this.#writers,
+      writers: [...this.#signers.values()],
       restores: restoresOf(chain),
       operatorChanges: operatorChangesOf(chain, { operatorChanges: [...this.#operatorChanges.values()] }),
       checkpoints: [...this.#largest.values(), ...(isLargest ? [] : [ofAsOf])],

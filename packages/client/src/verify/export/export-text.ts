@@ -37,6 +37,11 @@ export function eventsText(matched: MatchedEvents): EventsText {
     ...(matched.isPartitionChecked
       ? []
       : ['Only the file names the partition, so compare its id with the one that you have noted.']),
+    ...(matched.restores.length === 0
+      ? []
+      : [
+          "The file names a restore, which operators alone sign. Only the writers' keys, your own policy chain or a trail can show that they have not invented it with its events.",
+        ]),
     ...(matched.isWitnessed ? [] : [otherHistory]),
   ]
   return {
