@@ -5,6 +5,7 @@
  */
 import { isFields } from '@cipherlog/client/fields'
 import type { Value } from '@cipherlog/client/verify'
+import { valueText } from '@cipherlog/client/verify/disclosure-text'
 import { shownText, typedText } from './event-text.ts'
 import { columnsMax } from './limits.ts'
 
@@ -19,7 +20,7 @@ export interface FieldChoice {
 interface Field {
   readonly path: string
   count: number
-  /** Its value as text, until an event has another. */
+  /** Its whole value as text, until an event has another. */
   only: string | undefined
 }
 
@@ -58,13 +59,13 @@ export class EventFields {
     for (const [path, value] of fieldsOf(event)) {
       const known = this.#fields.get(path)
       if (known === undefined) {
-        const only = typedText(value)
+        const only = valueText(value)
         this.#fields.set(path, { path, count: 1, only })
         bytes += fieldBytes + path.length + only.length
         continue
       }
       known.count++
-      if (known.only !== undefined && known.only !== typedText(value)) known.only = undefined
+      if (known.only !== undefined && known.only !== valueText(value)) known.only = undefined
     }
     this.#events++
     this.#ranked = undefined

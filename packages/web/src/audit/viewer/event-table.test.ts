@@ -76,6 +76,15 @@ test('nested fields become columns, constant ones are skipped, and the user can 
   expect(table.page(all, 0, true, [choices.at(-1)!.id]).rows[0]!.cells).toEqual(['eu'])
 })
 
+test('long binary values of one size are constant only if they are equal', () => {
+  const bytesOf = (byte: number) => new Uint8Array(100).fill(byte)
+  const table = tableOf([0, 1].map((i) => ({ value: { own: bytesOf(i), same: bytesOf(7) } })))
+  expect(table.page(all, 0, true).choices).toMatchObject([
+    { name: 'own', isConstant: false },
+    { name: 'same', isConstant: true },
+  ])
+})
+
 test('a name with a dot cannot hide a nested field, and deep or long paths stay whole', () => {
   const deep = JSON.parse(`${'{"d":'.repeat(60)}1${'}'.repeat(60)}`) as Value
   const value = { a: { b: 1 }, 'a.b': 2, d: deep, ['x'.repeat(121)]: { y: 1, z: 2 } }
