@@ -51,8 +51,8 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     await viewer.estimate(page)
     await checkTrail(page)
     await untilVerdict(page, complete)
-    // The receipt has come after the export, so it is earlier evidence for the trail.
-    expect(await page.locator('.summary.good').innerText()).not.toContain('could have made another history')
+    // The trail must extend the receipt, but another history can branch off after the first event.
+    expect(await page.locator('.summary.good').innerText()).toContain('could have made another history')
     expect(await actionsOn(page)).toEqual(actions)
     await page.getByRole('img', { name: /^Events per / }).waitFor()
     const times = (await savedRows(page)).map((row) => row['cipherlog.time']!)

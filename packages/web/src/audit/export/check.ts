@@ -105,7 +105,8 @@ export async function checkExport(
   const { namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
   const gaps = { erased, expired, unreadable, restores, erasedPartitions }
   const contents = { namespace, since, until, records, gaps, fitsViewer: events !== undefined }
-  const isBound = trustPolicy.witnessesRequired > 0 || (audit.earlier ?? []).length > 0
+  // Earlier evidence does not count here: it may have come with the export, or from the server of the trail.
+  const isBound = trustPolicy.witnessesRequired > 0
   return {
     checked: {
       tone: isPlain ? 'good' : 'warning',
