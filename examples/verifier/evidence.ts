@@ -51,6 +51,8 @@ class Evidence {
   readonly #writerKeys: EvidenceOptions['writerKeys']
   readonly #newer: PolicyChain | undefined
   readonly #writers: { client: Buffer; key: Buffer }[] = []
+  /** Those that have signed a leaf. Other lines could be decoys. */
+  readonly #signers = new Set<{ client: Buffer; key: Buffer }>()
   /** These three are by origin. */
   readonly #trees = new Map<string, ReturnType<typeof openUnder>>()
   readonly #leaves = new Map<string, Leaf>()
@@ -122,6 +124,7 @@ class Evidence {
     const commands = openBundle(leaf, bundle)
     check(commands.client.equals(writer.client), 'The leaf names another writer.')
     verifyBundleSignature(bundle, this.#cluster, writer.client, writer.key)
+    this.#signers.add(writer)
     this.#awaited = {
       ...commands,
       position,
@@ -170,7 +173,7 @@ class Evidence {
       statedLeftOut: leftOut,
       asOf: end.asOf,
       exporter,
-      writers: this.#writers,
+      writers: [...this.#signers],
       restores: this.#longest!.starts.map(({ generation, startedAt }) => ({ generation, startedAt })),
       checkpoints: [...this.#largest.values(), end.note],
     }

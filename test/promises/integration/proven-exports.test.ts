@@ -196,9 +196,17 @@ describe('the audit of an export', () => {
   test("downloads no other tenant's ciphertext from one log", () => expectNoDownload(3))
 
   test('names the cause if an editor has saved the file', async () => {
-    for (const saved of [['\ufeff', ...lines], lines.map((line) => line.replace('\n', '\r\n'))]) {
+    const utf16 = ['\ufeff', ''].map((mark) => Buffer.from(mark + lines.join(''), 'utf16le'))
+    const encodings = [['\ufeff', ...lines], ...utf16, ...utf16.map((bytes) => Buffer.from(bytes).swap16())]
+    for (const saved of [...encodings, lines.map((line) => line.replace('\n', '\r\n'))]) {
       await expect(audit(saved)).rejects.toMatchObject(failure('ERR_EXPORT_FORMAT', 'An editor'))
     }
+  })
+
+  test('names the line in which a download has stopped', async () => {
+    await expect(audit([...lines.slice(0, 2), lines[2]!.slice(0, 40)])).rejects.toMatchObject(
+      failure('ERR_EXPORT_FORMAT', 'cut off in the middle of line 3'),
+    )
   })
 
   test('passes on the folder of a node that is taking writes', async () => {

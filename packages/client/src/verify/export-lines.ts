@@ -84,7 +84,7 @@ export function parseHeader(line: string): ExportHeader {
   const scope = { namespace: namespace!, partitionId, since: Date.parse(since), until: Date.parse(until) }
   const header = { version: Number(version) as ExportHeader['version'], ...scope }
   if (scope.since < scope.until && headerLine(header) === line) return header
-  throw malformed('Line 1 is not the header that `cipherlog export --proof` writes', 1)
+  throw malformed('Line 1 is not the header that `cipherlog export` writes with --proof or --self-contained', 1)
 }
 
 /** The unverified parts of a line from which the verifier makes it again. Undefined if the line has none. */

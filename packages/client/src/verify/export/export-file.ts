@@ -56,14 +56,16 @@ export async function* linesOf(file: ExportChunks): AsyncGenerator<Line, undefin
       if (end > 0) yield take()
     }
   }
+  if (size > 0 && number > 1) throw malformed(`The export is cut off in the middle of line ${number}`, number)
   if (size > 0) yield take()
 }
 
 /** @throws VerificationError `ERR_EXPORT_FORMAT` */
 export async function readHeader(lines: AsyncGenerator<Line, undefined>): Promise<ExportHeader> {
   const { text = '' } = (await lines.next()).value ?? {}
-  if (/^\ufeff|\r\n$/.test(text))
-    throw malformed('An editor has saved the file with a byte order mark or with other line ends', 1)
+  // In UTF-16, a zero byte comes before or after the first brace.
+  if (/^\ufeff|^\ufffd*(?:\{\0|\0\{)|\r\n$/.test(text))
+    throw malformed('An editor has saved the file in UTF-16, with a byte order mark or with other line ends', 1)
   return parseHeader(text)
 }
 
