@@ -21,7 +21,7 @@ import { cold } from './cold.ts'
 import { firstPut } from './local/first-put.ts'
 import { costs } from './costs.ts'
 import { etcd } from './etcd/etcd.ts'
-import { idle } from './etcd/idle.ts'
+import { light } from './etcd/light.ts'
 import { steady } from './etcd/steady.ts'
 import { versions } from './etcd/versions.ts'
 import { failover } from './failover.ts'
@@ -93,7 +93,7 @@ const benches: readonly Bench[] = [
   selfContainedExports,
   newValues,
   steady,
-  idle,
+  light,
   transactions,
   views,
   queries,

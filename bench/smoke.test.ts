@@ -174,12 +174,12 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     expect(rest).toEqual([])
   })
 
-  test('of idle compares with etcd, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr, rest } = await run(['idle', '--quick', '--json', '--release', 'e01aaf8d'])
+  test('of light loads compares with etcd, or says what is missing', async ({ skip }) => {
+    const { stdout, stderr, rest } = await run(['light', '--quick', '--json', '--release', '88f56cd7'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { tables } = JSON.parse(stdout) as JsonReport
-    expect(tables.map(({ title, rows }) => [title, rows.length])).toEqual([['An idle server', 1]])
+    expect(tables.map(({ rows }) => rows.length)).toEqual([4])
     expect(rest).toEqual([])
   })
 })

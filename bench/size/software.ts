@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import type * as app from '@cipherlog/app'
 import * as cluster from '@cipherlog/cli/cluster'
 import * as client from '@cipherlog/client'
 import * as operator from '@cipherlog/client/operator'
@@ -18,12 +19,15 @@ export interface Software {
   readonly client: typeof client
   readonly operator: typeof operator
   readonly cluster: typeof cluster
+  /** Fails for a release before 0.5.0. */
+  readonly loadApp: () => Promise<typeof app>
   /** The script of the command `cipherlog`. */
   readonly command: string
 }
 
 const command = join(import.meta.dirname, '../../packages/cli/bin/cipherlog.js')
-export const checkout: Software = { name: 'checkout', client, operator, cluster, command }
+const loadApp = () => import('@cipherlog/app')
+export const checkout: Software = { name: 'checkout', client, operator, cluster, loadApp, command }
 
 /** The checkout, and then the release that `--release` names. */
 export async function loadSoftware({ choices, folder, quick }: BenchContext): Promise<Software[]> {

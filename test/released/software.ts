@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import type * as app from '@cipherlog/app'
 import type * as cluster from '@cipherlog/cli/cluster'
 import type * as client from '@cipherlog/client'
 import type * as operator from '@cipherlog/client/operator'
@@ -24,6 +25,8 @@ export interface ReleasedSoftware {
   readonly client: typeof client
   readonly operator: typeof operator
   readonly cluster: typeof cluster
+  /** Fails for a release before 0.5.0. */
+  readonly loadApp: () => Promise<typeof app>
   /** The script of its command `cipherlog`. */
   readonly command: string
 }
@@ -59,7 +62,8 @@ export async function unpackPackage(tarball: string, to: string): Promise<Releas
   const { bin, exports } = await readManifest(root)
   // The first release offered its parts under other names.
   const load = async <T>(...names: readonly string[]): Promise<T> => {
-    const entry = exports[names.find((name) => name in exports)!]!
+    const entry = exports[names.find((name) => name in exports) ?? '']
+    if (entry === undefined) throw new RangeError(`this release has no entry ${names[0]}`)
     return (await import(/* @vite-ignore */ pathToFileURL(join(root, entry.default)).href)) as T
   }
   return {
@@ -75,6 +79,7 @@ export async function unpackPackage(tarball: string, to: string): Promise<Releas
     client: await load('.'),
     operator: await load('./operator'),
     cluster: await load('./cluster', './cli/cluster'),
+    loadApp: () => load('./app'),
   }
 }
 

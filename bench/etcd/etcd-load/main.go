@@ -35,6 +35,9 @@ var (
 	reads       = flag.String("reads", "", "get: one value of a call; list: a page of --page values; default: puts")
 	stored      = flag.Int("stored", 0, "values that are read; without --reads: puts so many and ends")
 	pairs       = flag.Int("pairs", 0, "transfers within so many pairs of accounts; default: puts")
+	paced       = flag.Int("calls", 0, "makes so many puts, one every --gap-ms, and ends")
+	gapMs       = flag.Int("gap-ms", 0, "between the starts of those puts")
+	readBack    = flag.Bool("read-back", false, "a get follows each of those puts")
 	page        = flag.Int("page", 256, "values of a list")
 )
 
@@ -82,6 +85,11 @@ func main() {
 
 	if *stored > 0 && *reads == "" {
 		store(clients)
+		return
+	}
+
+	if *paced > 0 {
+		pace(clients[0])
 		return
 	}
 
@@ -247,6 +255,26 @@ func (c *caller) appliedAt(revision int64) error {
 	}
 	c.revision = revision
 	return nil
+}
+
+func pace(client *clientv3.Client) {
+	caller, start := caller{client: client}, time.Now()
+	for number := 1; number <= *paced; number++ {
+		name, value := fmt.Sprintf("paced-%d", number%*names), values[number%len(values)]
+		if err := caller.put(name, value); err != nil {
+			log.Fatal(err)
+		}
+		if *readBack {
+			answer, err := client.Get(context.Background(), name)
+			if err != nil {
+				log.Fatal(err)
+			}
+			if len(answer.Kvs) != 1 || string(answer.Kvs[0].Value) != value {
+				log.Fatalf("a read did not return the stored value of %s", name)
+			}
+		}
+		time.Sleep(time.Until(start.Add(time.Duration(number**gapMs) * time.Millisecond)))
+	}
 }
 
 func store(clients []*clientv3.Client) {
