@@ -88,8 +88,9 @@ export class Packs {
   /**
    * Appends leaves. Writes the data before the table that names it, so that a reader of the directory never finds a
    * slot without its data.
+   * @param isSynced - as for {@link TrailFiles.change}.
    */
-  async write(files: TrailFiles, leaves: readonly TrailLeaf[]): Promise<void> {
+  async write(files: TrailFiles, leaves: readonly TrailLeaf[], isSynced = false): Promise<void> {
     const { pathOf, partOf } = this.#kind
     for (let at = 0; at < leaves.length;) {
       const first = leaves[at]!.index
@@ -101,12 +102,15 @@ export class Packs {
       }
       const next = new PackTable(this.#table.bytes.slice(), this.#table.end)
       for (const leaf of run) next.append(leaf.index % packSlots, partOf(leaf).length)
-      let position = this.#table.end
-      for (const bytes of joinShort(run.map(partOf))) {
-        if (bytes.length > 0) await writeEnd(files, pathOf(index), bytes, position)
-        position += bytes.length
+      const append = async (file: DiskFile): Promise<void> => {
+        let position = this.#table.end
+        for (const bytes of joinShort(run.map(partOf))) {
+          if (bytes.length > 0) await writeEnd(file, bytes, position)
+          position += bytes.length
+        }
+        await file.write(next.bytes, 0)
       }
-      await files.write(pathOf(index), next.bytes)
+      await files.change(pathOf(index), append, isSynced)
       this.#table = next
       at += run.length
     }
@@ -159,14 +163,13 @@ function* joinShort(parts: readonly Uint8Array[]): Generator<Uint8Array> {
 }
 
 /** Writes the end of a pack, from `position` on. Erased and dropped bodies become holes, which take no space. */
-async function writeEnd(files: TrailFiles, path: string, bytes: Uint8Array, position: number): Promise<void> {
+async function writeEnd(file: DiskFile, bytes: Uint8Array, position: number): Promise<void> {
   const parts = [...filledParts(bytes, position)]
-  if (parts[0]?.bytes.length === bytes.length) return files.write(path, bytes, position)
-  // The write creates the file. An interrupted one may have left other bytes where the holes will be.
-  await files.write(path, bytes.subarray(0, 1), position)
-  await files.truncate(path, position)
-  for (const part of parts) await files.write(path, part.bytes, part.position)
-  await files.truncate(path, position + bytes.length)
+  if (parts[0]?.bytes.length === bytes.length) return file.write(bytes, position)
+  // An interrupted write may have left other bytes where the holes will be.
+  await file.truncate(position)
+  for (const part of parts) await file.write(part.bytes, part.position)
+  await file.truncate(position + bytes.length)
 }
 
 async function readExactly(path: string, file: DiskFile, position: number, length: number): Promise<Uint8Array> {

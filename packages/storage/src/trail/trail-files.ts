@@ -1,11 +1,12 @@
 /** Writes the files of a trail. Creates directories as needed, and remembers the unsynced files. */
-import { type Disk, parentOf, replaceFile } from '../disk/disk.ts'
+import { type Disk, type DiskFile, parentOf, replaceFile, withFile } from '../disk/disk.ts'
 
 export class TrailFiles {
   readonly #disk: Disk
   readonly #directories = new Set([''])
-  /** Files and directories with unsynced changes. */
-  #files = new Set<string>()
+  /** The files that were changed since the last sync, and whether their bytes are durable already. */
+  #files = new Map<string, boolean>()
+  /** Directories with unsynced changes. */
   #names = new Set<string>()
   /** By directory, a file whose name is durable there: leaves are appended to the same pack again and again. */
   readonly #durable = new Map<string, string>()
@@ -15,15 +16,21 @@ export class TrailFiles {
   }
 
   /** Writes at `position` of a file. Creates the file if it is missing. */
-  async write(path: string, bytes: Uint8Array, position = 0): Promise<void> {
+  write(path: string, bytes: Uint8Array, position = 0): Promise<void> {
+    return this.change(path, (file) => file.write(bytes, position))
+  }
+
+  /**
+   * Opens a file once for several changes. Creates it if it is missing.
+   * @param isSynced - a {@link sync} follows at once, and need not open the file again.
+   */
+  async change(path: string, use: (file: DiskFile) => Promise<void>, isSynced = false): Promise<void> {
     await this.#makeDirectory(parentOf(path))
-    const file = await this.#disk.open(path)
-    try {
-      await file.write(bytes, position)
-    } finally {
-      await file.close()
-    }
-    this.#files.add(path)
+    await withFile(this.#disk, path, async (file) => {
+      await use(file)
+      if (isSynced) await file.datasync()
+    })
+    this.#files.set(path, isSynced)
     if (this.#durable.get(parentOf(path)) !== path) this.#names.add(parentOf(path))
   }
 
@@ -41,13 +48,8 @@ export class TrailFiles {
   }
 
   async truncate(path: string, size: number): Promise<void> {
-    const file = await this.#disk.open(path)
-    try {
-      await file.truncate(size)
-    } finally {
-      await file.close()
-    }
-    this.#files.add(path)
+    await withFile(this.#disk, path, (file) => file.truncate(size))
+    this.#files.set(path, false)
   }
 
   async remove(path: string): Promise<void> {
@@ -68,18 +70,11 @@ export class TrailFiles {
   /** Makes all earlier writes durable. One file at a time, because the log's syncs need a free thread. */
   async sync(): Promise<void> {
     const [files, names] = [this.#files, this.#names]
-    this.#files = new Set()
+    this.#files = new Map()
     this.#names = new Set()
-    for (const path of files) {
-      const file = await this.#disk.open(path)
-      try {
-        await file.datasync()
-      } finally {
-        await file.close()
-      }
-    }
+    for (const [path, isSynced] of files) if (!isSynced) await withFile(this.#disk, path, (file) => file.datasync())
     for (const path of names) await this.#disk.syncDirectory(path)
-    for (const path of files) if (names.has(parentOf(path))) this.#durable.set(parentOf(path), path)
+    for (const path of files.keys()) if (names.has(parentOf(path))) this.#durable.set(parentOf(path), path)
   }
 
   async #makeDirectory(path: string): Promise<void> {

@@ -23,7 +23,9 @@ import { createSegment, type Segment } from './segment.ts'
 import type { WalIdentity } from './wal.ts'
 
 /** The longest time for which the headers of short flushes wait, so that they share one synced write. */
-const refsDelayMs = 50
+const refsDelayMs = 1_000
+/** They wait only for this many bytes of records, a quarter of the doublewrite file, because a full one slows the next flush. */
+const refsDelayBytes = 256 * 1024
 
 /** The space that a short flush allocates for later ones. */
 const allocatedAheadBytes = 256 * 1024
@@ -73,6 +75,8 @@ export class Appender {
   readonly #unresolved = new Set<QueuedBatch>()
   /** The number of flushes since the last one of at least {@link allocatedAheadBytes}. */
   #sinceBulk = Infinity
+  /** Bytes of the records whose headers wait. */
+  #delayedBytes = 0
   #writer: Promise<void> | undefined
   #confirmer: Promise<void> | undefined
   #cancelDelay: (() => void) | undefined
@@ -168,7 +172,8 @@ export class Appender {
         const { firstSequence, headers } = flush
         this.#written.push({ segment, firstSequence, headers, waiting: isTwice ? [] : batches })
         const { clock } = this.#options
-        if (!isTwice || clock === undefined) this.#startConfirming()
+        this.#delayedBytes += flush.records.length
+        if (!isTwice || clock === undefined || this.#delayedBytes >= refsDelayBytes) this.#startConfirming()
         else this.#cancelDelay ??= clock.after(refsDelayMs, () => this.#startConfirming())
       }
     } catch (error) {
@@ -244,6 +249,7 @@ export class Appender {
   #startConfirming(): void {
     this.#cancelDelay?.()
     this.#cancelDelay = undefined
+    this.#delayedBytes = 0
     if (this.#written.length > 0) this.#confirmer ??= this.#confirm()
   }
 
