@@ -120,6 +120,7 @@ const examples: readonly (readonly [PeerHeader, Uint8Array?])[] = [
   [{ type: 'checkpointAnswer', checkpoint: { group, checkpoint: 'a\n300\n', consistency: [digest] } }],
   [{ type: 'snapshotWish', group }],
   [{ type: 'markRequest', group }],
+  [{ type: 'commitDemand', group, isAwaited: true }],
   [{ type: 'signAt', group, index: 7, forAll: true }],
   [{ type: 'signRequest', group, size: 9 }],
   [{ type: 'interimSignature', group, size: 9, rootHash: new Uint8Array(32), cosignerLine: '— a AAAA\n' }],

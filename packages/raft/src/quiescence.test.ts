@@ -31,6 +31,22 @@ describe('an idle leader', () => {
     expect(node.sent('heartbeat')).toHaveLength(2 * 2)
   })
 
+  it('leaves out every second heartbeat while all members answer, and none while one is silent', () => {
+    const node = new TestNode({ config: { idleHeartbeatTicks: 2, electionTicks: 10 } })
+    node.lead()
+    node.replicate(b, c)
+    const heartbeatsWith = (...answering: string[]): number => {
+      node.take()
+      for (let tick = 0; tick < 8; tick++) {
+        node.replicate(...answering)
+        node.tick(1)
+      }
+      return node.sent('heartbeat').length
+    }
+    expect(heartbeatsWith(b, c)).toBe(2 * 2)
+    expect(heartbeatsWith(b)).toBe(2 * 4)
+  })
+
   it('announces quiescence once and then sends nothing', () => {
     const node = sleeper()
     expect(node.sent('quiesce')).toMatchObject([

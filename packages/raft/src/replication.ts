@@ -106,8 +106,17 @@ export class Replication {
     }
     if (config.snapshotRetryTicks > 0) this.#retrySnapshots()
     const isIdle = this.allCaughtUp && reads.idle
-    if (this.#heartbeatElapsed >= (isIdle ? config.idleHeartbeatTicks : config.heartbeatTicks))
-      this.broadcastHeartbeat()
+    if (isIdle ? this.#isIdleHeartbeatDue() : this.#heartbeatElapsed >= config.heartbeatTicks) this.broadcastHeartbeat()
+  }
+
+  /** Answered appends replace every second heartbeat. The others are needed for their samples of the peers' clocks. */
+  #isIdleHeartbeatDue(): boolean {
+    const { config, clock } = this.#core
+    const { idleHeartbeatTicks: ticks, heartbeatTicks, electionTicks } = config
+    if (this.#heartbeatElapsed < ticks) return false
+    if (ticks <= heartbeatTicks || this.#heartbeatElapsed >= Math.min(2 * ticks, electionTicks / 2)) return true
+    for (const { heardAt } of this.#peers.values()) if (heardAt + ticks <= clock.ticks) return true
+    return false
   }
 
   handleAppendResponse(message: AppendRespMessage): void {

@@ -60,7 +60,10 @@ export interface RaftConfig {
   readonly electionTicks: number
   /** A leader sends heartbeats at this interval of ticks; less than `electionTicks`. */
   readonly heartbeatTicks: number
-  /** The interval while all members hold all entries and no read waits; less than `electionTicks`. Default: `heartbeatTicks`. */
+  /**
+   * The interval while all members hold all entries and no read waits; less than `electionTicks`. If it is longer than its default,
+   * `heartbeatTicks`, appends that all members answer replace every second heartbeat.
+   */
   readonly idleHeartbeatTicks?: number
   /** Ask for votes before raising the term (Raft §9.6). */
   readonly preVote: boolean

@@ -78,6 +78,27 @@ describe('Outbox', () => {
     expect(sent).toHaveLength(2)
   })
 
+  it.each([
+    ['has a reader', true, 0, 10],
+    ['has no reader', false, 0, 250],
+    ['had no reader ten seconds ago', false, 10_000, 50],
+  ])('holds a commit for a follower that %s', (_, isAwaited, agoMs, heldMs) => {
+    outbox.demanded('b', isAwaited)
+    vi.advanceTimersByTime(agoMs)
+    news('b', 4)
+    vi.advanceTimersByTime(heldMs - 1)
+    expect(sent).toEqual([])
+    vi.advanceTimersByTime(1)
+    expect(sent).toEqual([['b', 'append', 4]])
+  })
+
+  it('sends a held commit as soon as its follower reports a reader', () => {
+    outbox.demanded('b', false)
+    news('b', 4)
+    outbox.demanded('b', true)
+    expect(sent).toEqual([['b', 'append', 4]])
+  })
+
   it('drops a commit notification that the next append includes', () => {
     news('b', 4)
     outbox.send({ type: 'send', to: 'b', message: append(4, [entry]) })
