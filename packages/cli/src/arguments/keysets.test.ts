@@ -5,13 +5,15 @@ import { keysetNamed } from './keysets.ts'
 
 const idOf = (first: number, second: number) => new Uint8Array(16).fill(7).with(0, first).with(1, second)
 const [orders, sums, spare] = [idOf(0xab, 0xcd), idOf(0xab, 0xce), idOf(0x12, 0x34)]
+const namespaces = [
+  { name: 'orders', keyset: orders },
+  { name: 'customers', keyset: orders },
+  { name: 'abcd', keyset: sums },
+]
 const registry = {
   keysets: () => [{ id: orders, label: 'people' }, { id: sums, label: 'people' }, { id: spare }],
-  namespaces: () => [
-    { name: 'orders', keyset: orders },
-    { name: 'customers', keyset: orders },
-    { name: 'abcd', keyset: sums },
-  ],
+  namespaces: () => namespaces,
+  namespace: (wanted: string) => namespaces.find(({ name }) => name === wanted),
 } as unknown as Registry
 
 test.each([

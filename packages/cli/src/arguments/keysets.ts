@@ -5,7 +5,8 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
-import { resolveName, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import type { KeysetEntry, Registry } from '@cipherlog/registry'
+import { resolveName } from '@cipherlog/registry/statistics-names'
 
 /** A shorter beginning of an id could be a mistake. */
 const digitsMin = 4

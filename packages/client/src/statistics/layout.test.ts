@@ -38,7 +38,7 @@ async function expectFits(declaration: StatisticsDeclaration): Promise<void> {
   const layout = layoutOf(declaration)
   const { length, maxAbs, maxCount } = layout.vector
   checkVector(suites.bfv4096, layout.vector)
-  expect(() => checkVector(suites.bfv4096, { length, maxAbs, maxCount: maxCount + 1 })).toThrow('is above t')
+  expect(() => checkVector(suites.bfv4096, { length, maxAbs, maxCount: maxCount + 1 })).toThrow('may be at most')
   for (const totals of await extremeTotals(declaration)) {
     const digits = toDigits(layout, totals)
     expect(digits).toHaveLength(length)

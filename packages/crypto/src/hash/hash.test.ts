@@ -64,7 +64,7 @@ describe('labels', () => {
   test('every label is distinct and ASCII without a zero byte', () => {
     const all = Object.values(labels)
     expect(new Set(all).size).toBe(all.length)
-    expect(all).toHaveLength(50)
+    expect(all).toHaveLength(52)
     for (const label of all) expect(label).toMatch(/^cipherlog\/v1\/[a-z-]+$/)
   })
 

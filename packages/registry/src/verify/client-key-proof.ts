@@ -67,8 +67,9 @@ export function verifyBundleSigner(parts: {
   readonly signedBundle: Uint8Array
 }): BundleSigner {
   const { openedGenesis, proof, client } = parts
+  const verifySignature = openBundleOf(openedGenesis.cluster, client, parts.signedBundle)
   const signer = verifyClientKey(openedGenesis, proof, client)
-  verifyBundleWith(openedGenesis.cluster, { client, key: signer.key }, parts.signedBundle)
+  verifySignature(signer.key)
   return signer
 }
 
@@ -91,12 +92,19 @@ export function verifyBundleWith(
   { client, key }: { readonly client: Uint8Array; readonly key: Uint8Array },
   signedBundle: Uint8Array,
 ): void {
+  openBundleOf(cluster, client, signedBundle)(key)
+}
+
+/** Checks whom a bundle names, and returns the check of its signature. */
+function openBundleOf(cluster: Uint8Array, client: Uint8Array, signedBundle: Uint8Array): (key: Uint8Array) => void {
   const [bytes, signature] = decode(signedCommandBundle, signedBundle)
   const bundle = decode(commandBundle, bytes)
   if (!equalBytes(bundle.cluster, cluster)) throw notOfWriter(client, 'the bundle is for another cluster')
   if (!equalBytes(bundle.client, client)) throw notOfWriter(client, 'the bundle names another client')
-  if (!verifyLabelled(key, labels.bundle, bytes, signature))
-    throw notOfWriter(client, 'its key has not signed the bundle')
+  return (key) => {
+    if (!verifyLabelled(key, labels.bundle, bytes, signature))
+      throw notOfWriter(client, 'its key has not signed the bundle')
+  }
 }
 
 function registrationOf({ cluster, genesis }: OpenedGenesis, proof: ClientKeyProof, client: Uint8Array): BundleSigner {
