@@ -3,7 +3,7 @@
  * program, and its `sh` blocks run before it. A comment `// → text` gives a line that the program must print.
  */
 import { execFile } from 'node:child_process'
-import { symlink, writeFile } from 'node:fs/promises'
+import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { pathToFileURL } from 'node:url'
@@ -14,36 +14,44 @@ import { root } from '../../scripts/pack/entries.ts'
 import { codeBlocksOf, linkPackage, outputPattern, withConnection } from '../support/manual.ts'
 import { passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const pages = [
-  'connect',
+/** These pages build one application, in this order. Each is a whole program, and they share a local node. */
+const mainPages = [
+  'schema',
   'values',
-  'transactions',
-  'files',
   'lists',
   'indexes',
+  'transactions',
   'sql',
+  'files',
+  'watch',
+  'sums',
+  'erasure',
+  'receipts',
+  'failures',
+  'testing',
+  'migrations',
+]
+
+const pages = [
+  'connect',
+  'entries',
   'sql-tools',
   'confirmed-reads',
-  'sums',
   'statistics',
+  'vectors',
   'amounts',
-  'watch',
   'tenants',
   'replicate',
   'deployments',
   'merging',
-  'failures',
-  'erasure',
   'readers',
-  'receipts',
   'disclosures',
-  'testing',
-  'schema',
 ]
 
 const workingDirectory = process.cwd()
 let cluster: ProcessCluster
 let folder: string
+let shop: string
 
 beforeAll(async () => {
   cluster = await startProcesses({ nodes: 1 })
@@ -53,13 +61,18 @@ beforeAll(async () => {
   for (const name of ['kysely', 'drizzle-orm', 'zod'])
     await symlink(join(root, 'node_modules', name), join(folder, 'node_modules', name))
   for (const page of pages) await writeFile(join(folder, `${page}.ts`), await programOf(page))
-  // Commands and programs run in this process, because loading the SDK takes longer than most of them.
+  shop = join(folder, 'shop')
+  await mkdir(shop)
+  for (const page of mainPages) await writeFile(join(shop, `${page}.ts`), await codeOf(page, 'ts'))
+  // The other commands and programs run in this process, because loading the SDK takes longer than most of them.
   process.chdir(folder)
   vi.stubEnv('CIPHERLOG_PASSPHRASE', passphrase)
+  vi.stubEnv('CIPHERLOG_KIT_PASSPHRASE', 'in the safe')
 })
 afterAll(async () => {
   process.chdir(workingDirectory)
   vi.unstubAllEnvs()
+  await runCommand(`npx cipherlog down --dir ${join(shop, '.cipherlog')}`)
   await cluster.close()
 })
 
@@ -86,26 +99,40 @@ async function runCommand(line: string): Promise<void> {
   const stopSignal = () => new AbortController().signal
   const exitCode = await run(line.split(' ').slice(2), { ...streams, env: process.env, stopSignal })
   expect(exitCode, printed).toBe(0)
+  expect.soft(printed).not.toMatch(/warning/i)
 }
 
-test.for(pages)('the examples of %s.md work as described', async (page) => {
+function shownOutput(program: string): RegExp {
+  const lines = [...program.matchAll(/\/\/ → (.*)/g)].map(([, line]) => line!)
+  expect(lines).not.toEqual([])
+  return outputPattern(lines)
+}
+
+test.for(mainPages)('%s.md is a program that prints what it shows, and no warning', async (page) => {
+  const env = { ...process.env, CIPHERLOG_PASSPHRASE: undefined }
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, [`${page}.ts`], { cwd: shop, env })
+  expect(stdout).toMatch(shownOutput(await codeOf(page, 'ts')))
+  expect(stderr.replace(/^Cipherlog: Created a local cluster in .*\n/, '')).toBe('')
+})
+
+test.for(pages)('the examples of %s.md work as described, without a warning', async (page) => {
   for (const line of (await codeOf(page, 'sh')).match(/.+/g) ?? []) await runCommand(line)
 
   const printed: string[] = []
-  const spy = vi.spyOn(console, 'log').mockImplementation((...values: unknown[]) => printed.push(format(...values)))
-  onTestFinished(() => spy.mockRestore())
+  vi.spyOn(console, 'log').mockImplementation((...values: unknown[]) => printed.push(format(...values)))
+  const warn = vi.spyOn(process, 'emitWarning')
+  onTestFinished(() => void vi.restoreAllMocks())
   await import(pathToFileURL(join(folder, `${page}.ts`)).href)
 
-  const expected = [...(await programOf(page)).matchAll(/\/\/ → (.*)/g)].map(([, line]) => line!)
-  expect(expected).not.toEqual([])
-  expect(printed.join('\n')).toMatch(outputPattern(expected))
+  expect(printed.join('\n')).toMatch(shownOutput(await programOf(page)))
+  expect(warn.mock.calls).toEqual([])
 })
 
 test('the examples compile under strict TypeScript', async () => {
   const config = {
     extends: join(root, 'tsconfig.json'),
     compilerOptions: { typeRoots: [join(root, 'node_modules/@types')] },
-    include: ['*.ts'],
+    include: ['*.ts', 'shop/*.ts'],
   }
   await writeFile(join(folder, 'tsconfig.json'), JSON.stringify(config))
   const tsc = join(root, 'node_modules/typescript-7/bin/tsc')
