@@ -99,7 +99,7 @@ async function runCommand(line: string): Promise<void> {
   const stopSignal = () => new AbortController().signal
   const exitCode = await run(line.split(' ').slice(2), { ...streams, env: process.env, stopSignal })
   expect(exitCode, printed).toBe(0)
-  expect.soft(printed).not.toMatch(/warning/i)
+  expect(printed).not.toMatch(/warning/i)
 }
 
 function shownOutput(program: string): RegExp {
