@@ -1,0 +1,120 @@
+/** The procedures of docs/operating/disasters.md run word for word, each after its disaster. */
+import { execFile } from 'node:child_process'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { root } from '../../scripts/pack/entries.ts'
+import { quickenKeyring } from '../support/quick-keyring.ts'
+
+const page = await readFile(join(root, 'docs/operating/disasters.md'), 'utf8')
+const passphrase = 'only for this test'
+const PATH = [dirname(process.execPath), join(root, 'node_modules/.bin'), process.env['PATH']].join(':')
+const env = { PATH, CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_KIT_PASSPHRASE: 'in the safe' }
+let folder: string
+
+async function shell(script: string): Promise<string> {
+  return (await promisify(execFile)('sh', ['-ec', script], { cwd: folder, env })).stdout
+}
+
+/** The commands that follow a colon in the steps of one procedure. */
+function commandsOf(title: string): string[] {
+  const section = page.split(/^## /m).find((text) => text.startsWith(`${title}\n`))!
+  const commands = section.match(/(?<=: `)cipherlog [^`]+/g)!
+  expect(commands).not.toEqual([])
+  return commands
+}
+
+const follow = (title: string) => shell(commandsOf(title).join('\n'))
+const valueOf = async (name: string) => JSON.parse(await shell(`cipherlog get orders ${name}`)) as unknown
+const put = (name: string, customer: string) =>
+  shell(`cipherlog put orders ${name} '{"customer":"${customer}"}' --receipt ${name}-${customer}.receipt`)
+
+beforeEach(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'cipherlog-disasters-'))
+  await shell('cipherlog init --mode production --name example.test/disasters --base-port 0')
+  await quickenKeyring(join(folder, '.cipherlog'), passphrase)
+  await shell(`cipherlog up --detach
+    cipherlog kit create olga.kit
+    cipherlog namespaces create orders --machine kv
+    cipherlog indexes create orders customer --field customer`)
+  await put('first', 'ada')
+}, 120_000)
+afterEach(async () => {
+  await shell('cipherlog down')
+  await rm(folder, { recursive: true })
+}, 120_000)
+
+test('a node with damaged files, and a lost disk', async () => {
+  const [stop, check, ...rest] = commandsOf('A node has damaged files')
+  await shell(`${stop!}
+    dd if=/dev/urandom of="$(ls .cipherlog/nodes/2/data/wal/*.wal | head -1)" bs=1 seek=6000 count=64 conv=notrunc`)
+  await expect(shell(check!)).rejects.toMatchObject({ stdout: expect.stringContaining('start it') as string })
+  await shell(rest.join('\n'))
+
+  await shell('kill -9 $(cat .cipherlog/nodes/3/node.pid); rm -r .cipherlog/nodes/3/data')
+  await follow('One disk is lost')
+  // The two repaired nodes are now the majority.
+  await shell('cipherlog down --node 1')
+  await put('second', 'bob')
+  expect(await valueOf('first')).toEqual({ customer: 'ada' })
+}, 600_000)
+
+test('a lost majority', async () => {
+  await shell('cipherlog backup backups')
+  await put('second', 'bob')
+  await shell(`cipherlog cluster status --wait
+    for node in 1 3; do kill -9 $(cat .cipherlog/nodes/$node/node.pid); rm -r .cipherlog/nodes/$node/data; done`)
+  await follow('The cluster has lost its majority')
+  expect([await valueOf('first'), await valueOf('second')]).toEqual([{ customer: 'ada' }, { customer: 'bob' }])
+}, 600_000)
+
+test('a group without a majority', async () => {
+  await shell('cipherlog cluster groups on --members-min 2 --yes')
+  const { group } = (JSON.parse(await shell('cipherlog cluster groups list --json')) as { group: string }[]).at(-1)!
+  await shell(`cipherlog cluster groups move ${group} --from 3`)
+  await put('second', 'bob')
+  await shell(`cipherlog backup backups
+    kill -9 $(cat .cipherlog/nodes/2/node.pid); rm -r .cipherlog/nodes/2/data`)
+  const steps = commandsOf('One group has lost its majority').join('\n')
+  await shell(steps.replace('GROUP', `${group} --yes`))
+  expect(await shell('cipherlog find orders customer bob')).toContain('second')
+}, 600_000)
+
+test('the loss of every machine', async () => {
+  await put('erased', 'eve')
+  await shell(`cipherlog backup backups
+    cipherlog erase orders erased
+    cipherlog erase --export erasures.txt
+    cipherlog down
+    rm -r .cipherlog`)
+  const [recover, ...rest] = commandsOf('Every machine is lost')
+  const { client } = JSON.parse(await shell(`${recover!} --json`)) as { client: string }
+  await shell(rest.join('\n').replace('CLIENT', client))
+  await put('second', 'bob')
+  expect(await valueOf('first')).toEqual({ customer: 'ada' })
+  expect(await shell('cipherlog list orders')).not.toContain('erased')
+}, 600_000)
+
+test('a stolen keyring', async () => {
+  const address = /https:\/\/[\d.:]+/.exec(await shell('cipherlog status'))![0]
+  await shell(`request=$(cipherlog --dir thief join ${address})
+    cipherlog --dir thief join "$(cipherlog clients add shop --read --grant '*' "$request")"`)
+  const seenByThief = () => shell('cipherlog --dir thief log --namespace orders || true')
+  expect(await seenByThief()).toContain('ada')
+  await follow('A secret or a keyring is stolen')
+  await put('second', 'bob')
+  expect(await seenByThief()).not.toContain('bob')
+  expect(await shell('cipherlog find orders customer bob')).toContain('second')
+}, 600_000)
+
+test('ruined data', async () => {
+  await sleep(2000)
+  const time = new Date().toISOString()
+  await sleep(2000)
+  await put('first', 'nobody')
+  await shell(commandsOf('Data is ruined').join('\n').replace('TIME', time))
+  expect(await valueOf('first')).toEqual({ customer: 'ada' })
+}, 600_000)
