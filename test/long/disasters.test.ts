@@ -63,7 +63,7 @@ test('a node with damaged files, and a lost disk', async () => {
 }, 600_000)
 
 test('a lost majority', async () => {
-  await shell('cipherlog backup backups')
+  await shell('cipherlog backup backups --keep 14')
   await put('second', 'bob')
   await shell(`cipherlog cluster status --wait
     for node in 1 3; do kill -9 $(cat .cipherlog/nodes/$node/node.pid); rm -r .cipherlog/nodes/$node/data; done`)
@@ -73,10 +73,10 @@ test('a lost majority', async () => {
 
 test('a group without a majority', async () => {
   await shell('cipherlog cluster groups on --members-min 2 --yes')
-  const { group } = (JSON.parse(await shell('cipherlog cluster groups list --json')) as { group: string }[]).at(-1)!
+  const { group } = (JSON.parse(await shell('cipherlog cluster groups --json')) as { group: string }[]).at(-1)!
   await shell(`cipherlog cluster groups move ${group} --from 3`)
   await put('second', 'bob')
-  await shell(`cipherlog backup backups
+  await shell(`cipherlog backup backups --keep 14
     kill -9 $(cat .cipherlog/nodes/2/node.pid); rm -r .cipherlog/nodes/2/data`)
   const steps = commandsOf('One group has lost its majority').join('\n')
   await shell(steps.replace('GROUP', `${group} --yes`))
@@ -85,8 +85,8 @@ test('a group without a majority', async () => {
 
 test('the loss of every machine', async () => {
   await put('erased', 'eve')
-  await shell(`cipherlog backup backups
-    cipherlog erase orders erased
+  await shell(`cipherlog backup backups --keep 14
+    cipherlog erase orders erased --yes
     cipherlog erase --export erasures.txt
     cipherlog down
     rm -r .cipherlog`)
@@ -111,10 +111,12 @@ test('a stolen keyring', async () => {
 }, 600_000)
 
 test('ruined data', async () => {
+  await shell('cipherlog backup backups --keep 14')
+  await put('first', 'bob')
   await sleep(2000)
   const time = new Date().toISOString()
   await sleep(2000)
   await put('first', 'nobody')
   await shell(commandsOf('Data is ruined').join('\n').replace('TIME', time))
-  expect(await valueOf('first')).toEqual({ customer: 'ada' })
+  expect(await valueOf('first')).toEqual({ customer: 'bob' })
 }, 600_000)
