@@ -166,6 +166,17 @@ test('the texts of --null become null, except for a quoted one in a field withou
   await expect(imported('id,n\nNULL,1\n', { ...plan, nameField: 'id' })).rejects.toThrow('no text or number')
 })
 
+test('a number in --null marks a missing value in any spelling, also in JSON', async () => {
+  const plan = { null: ['-999', '000'], numberField: ['n'] }
+  const expected = [null, null, null, 999, 0].map((n) => ({ n }))
+  expect((await imported('n\n-999\n-999.0\n000\n999\n0\n', plan)).values).toEqual(expected)
+  const json = ['-999', '-9.99e2', '"-999.00"', '999', '0'].map((n) => `{"n":${n}}`).join('\n')
+  expect((await imported(json, { ...plan, format: 'jsonl' })).values).toEqual(expected)
+  expect((await imported('{"at":0}', { null: ['0'], dateField: ['at'], format: 'jsonl' })).values).toEqual([
+    { at: null },
+  ])
+})
+
 test('an expiry is read as other times are', async () => {
   const expiring = (time: string) => imported(`id,cipherlog.expiresAt\na,${time}\n`, { nameField: 'id' })
   expect((await expiring('2040-02-03 10:00:00+02')).values).toHaveLength(1)

@@ -61,6 +61,9 @@ export class FieldTypes {
   readonly #identifiers: readonly string[]
   readonly #onNote: (note: string) => void
   readonly #unseen: Set<string>
+  readonly #nullTexts: ReadonlySet<string>
+  /** A marker such as -999 has several spellings. One with leading zeros or a currency counts only as text. */
+  readonly #nullNumbers: ReadonlySet<number | bigint>
   readonly #currencies = new Map<string, string>()
   /** How many of the first texts of each field are numbers. */
   readonly #samples = new Map<string, { texts: number; numbers: number }>()
@@ -72,6 +75,13 @@ export class FieldTypes {
     this.#identifiers = identifiers
     this.#onNote = onNote
     this.#unseen = new Set(typedFields(plan))
+    this.#nullTexts = new Set(['', ...(plan.null ?? [])])
+    const markers = (plan.null ?? []).map((text) => readNumber(text, plan.decimalMark))
+    this.#nullNumbers = new Set(
+      markers.flatMap((read) =>
+        typeof read === 'string' || read.hasLeadingZeros || read.currency !== '' ? [] : [read.value],
+      ),
+    )
   }
 
   /** @param where - begins the error, such as `bills.csv, line 7`. @throws UsageError if a field does not have its type. */
@@ -81,9 +91,9 @@ export class FieldTypes {
     for (const field of typedFields(this.#plan)) {
       typed = withChangedField(typed, field, (value) => {
         this.#unseen.delete(field)
-        if (value === null || (typeof value === 'string' && ['', ...(this.#plan.null ?? [])].includes(value.trim())))
-          return null
+        if (value === null || (typeof value !== 'object' && this.#nullTexts.has(String(value).trim()))) return null
         const read = this.#plan.numberField?.includes(field) ? this.#number(value, field) : this.#date(value, field)
+        if ((typeof read === 'number' || typeof read === 'bigint') && this.#nullNumbers.has(read)) return null
         if (typeof read !== 'string') return read
         const shown = typeof value === 'object' ? 'the value' : JSON.stringify(String(value).slice(0, 60))
         throw new UsageError(`${where}, field ${JSON.stringify(field)}: ${shown} ${read}.`)
