@@ -67,7 +67,7 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
   'backfill-fails': (cause) => `the backfill ${cause}. Correct the function.`,
   'write-refused': (code) => `the result of the backfill was refused (${code}). Correct the records, and run it again.`,
   'gone-during-rewrite': () =>
-    'the value vanished while it was rewritten. If its name or its partition was erased, erase that again, because the rejected write stays on the log.',
+    'the value vanished while it was rewritten. Repeat the erasures of names and partitions that were made during the backfill, because the rejected write stays on the log.',
   'subject-missing': () =>
     'the declared subject is missing, so eraseSubject() misses them. An update or a backfill gives each the subject. Its present version then stays in the history, out of reach of eraseSubject(), until a retention drops it.',
   'subject-differs': () =>
@@ -130,8 +130,9 @@ export class Findings {
     const all = Array.from(this.#all.values(), (found): DataFinding => {
       const { kind, about, count, positions } = found
       const records = count === 0 ? '' : `, ${counted(count, 'record')}`
-      const where =
-        positions.length === 0 ? '' : ` See ${positions.join(', ')}, or list the names with --check --names.`
+      // A later check cannot find a record that is gone.
+      const listing = kind === 'gone-during-rewrite' ? '' : ', or list the names with --check --names'
+      const where = positions.length === 0 ? '' : ` See ${positions.join(', ')}${listing}.`
       return { namespace, ...found, message: `${namespace}${records}: ${texts[kind](about)}${where}` }
     })
     const warns = ({ kind, about }: DataFinding) => warningKinds.has(kind) || (onlyWarns && !lacksAccess(about))

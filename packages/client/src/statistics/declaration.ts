@@ -120,7 +120,8 @@ function checkedMeasure(name: string, declared: MeasureDeclaration): Measure {
     if (!(Math.abs(value) <= Number.MAX_SAFE_INTEGER))
       throw new RangeError(`${what} must be between -(2^53 - 1) and 2^53 - 1; choose a larger unit`)
     const units = readDecimal(String(value), decimals)
-    if (typeof units !== 'bigint') throw new RangeError(`${what} has more than ${decimals} decimals; declare decimals`)
+    if (typeof units !== 'bigint')
+      throw new RangeError(`${what} must have at most ${decimals} decimals; round ${value}, or declare more decimals`)
     return units
   }
   const [min, max] = [scaled('min', declared.min), scaled('max', declared.max)]
