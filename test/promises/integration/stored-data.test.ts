@@ -207,6 +207,26 @@ test('a misfit in a log only warns, and a replicated machine is judged by its co
   expect([problems, summaryOf(found), counts[0]!.records]).toEqual([[], ['1 misfit value'], 2])
 })
 
+test('a phase warns of the appends and files that a new subject does not reach', async () => {
+  const logs = { late: { machine: 'log', keep: '1d' }, early: { machine: 'log' } } as const
+  await apply({ namespaces: { ...logs, scans: { machine: 'files' } } })
+  await owner.log('late').append('before the subject')
+  for (const name of ['late', 'early']) await owner.log(name).append('with it', { subject: 'zoe' })
+  const subject = () => 'zoe'
+  const namespaces = {
+    late: { ...logs.late, subject },
+    early: { ...logs.early, subject },
+    scans: { machine: 'files', subject },
+  } as const
+  const { problems, warnings: found } = (await planSchema(owner, { namespaces }, { phase: 'before' })).data!
+  expect(problems).toEqual([])
+  expect(found.map(({ namespace, kind, count }) => [namespace, kind, count])).toEqual([
+    ['scans', 'not-checked', 0],
+    ['late', 'subject-missing', 1],
+  ])
+  expect(found[1]!.message).toContain('cannot be corrected')
+})
+
 test.each<[string, (value: { cents: number }) => unknown]>([
   ['changes its own result', ({ cents }) => ({ cents: cents * 100 })],
   ['returns no value', (value) => void (value.cents = 0)],

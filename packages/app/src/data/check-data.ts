@@ -1,5 +1,5 @@
 /** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
-import type { CallOptions, Cipherlog, Value } from '@cipherlog/client'
+import type { CallOptions, Cipherlog, Value, WatchEntry } from '@cipherlog/client'
 import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
@@ -47,6 +47,7 @@ export const dataOptionKinds: OptionKinds<DataOptions> = {
 }
 
 export const recordsPerProgress = 256
+const sampledAppendsMax = 256
 
 /** A program without the schema can store files in any `kv` namespace. A rewrite of their records would destroy them. */
 export const isOfFile = ({ partition = '' }: { readonly partition?: string }): boolean => isPartitionOfFiles(partition)
@@ -85,6 +86,34 @@ const joined = (reports: readonly DataReport[]): DataReport => ({
   problems: reports.flatMap(({ problems }) => problems),
   warnings: reports.flatMap(({ warnings }) => warnings),
 })
+
+/** Nobody can correct an appended record or a file, so neither stops a deployment. Only a missing subject there is worth a warning. */
+export async function checkForPhase(
+  log: Cipherlog,
+  all: readonly CheckedNamespace[],
+  options: Omit<DataOptions, 'timeoutMs'>,
+): Promise<DataReport> {
+  const whole = all.filter(({ machine, subject }) => machine === 'kv' || (machine === 'files' && subject !== undefined))
+  const reports = [await checkNamespaces(log, whole, options)]
+  for (const declared of all) {
+    if (declared.machine === 'log' && declared.subject !== undefined)
+      reports.push({ namespaces: [], problems: [], warnings: await sampleSubjects(log, declared, options.signal) })
+  }
+  return joined(reports)
+}
+
+/** If a subject was declared later than its log, the oldest records lack it. */
+async function sampleSubjects(log: Cipherlog, declared: CheckedNamespace, signal: AbortSignal | undefined) {
+  const namespace = declared.wanted.name
+  const present = log.view.current.registry.namespace(namespace)
+  if (present?.machine !== declared.wanted.machine) return []
+  const keepMs = present.retention?.keepMs
+  const since = keepMs === undefined ? undefined : Math.max(0, log.clock.now() - keepMs)
+  const check = new NamespaceCheck(log, declared)
+  const { entries } = await log.read({ namespace, since, limit: sampledAppendsMax, signal })
+  for (const entry of entries) judgeAppend(check, entry)
+  return check.findings.split(true).warnings.filter(({ kind }) => kind === 'subject-missing')
+}
 
 export async function checkNamespaces(
   log: Cipherlog,
@@ -159,22 +188,21 @@ const readValues: Scan = async (log, namespace, check, onRead, signal) => {
 const readAppends: Scan = async (log, namespace, check, onRead, signal) => {
   for await (const entry of log.watch({ namespace, proven: true, caughtUp: true, signal })) {
     if (entry.caughtUp === true) return
-    const { op, verdictName, problem, value, partition, position, subjectId } = entry
-    if (op !== 'append' || verdictName !== 'applied' || problem === 'ERR_ERASED') continue
-    if (problem !== undefined) check.findings.note('unreadable', problem, { position })
-    // The validator of a replicated machine judges its commands, and not the records that wrap them.
-    if (problem !== undefined || isRequest(value) || isReport(value)) continue
-    const command = (unpackProposal(value)?.[2] ?? value) as Value
-    check.judge({
-      name: '',
-      value: command,
-      position,
-      ...(partition && { partition }),
-      ...(subjectId && { subjectId }),
-    })
-    onRead()
+    if (judgeAppend(check, entry)) onRead()
   }
   // A watch ends quietly when its signal aborts or its log closes, and a part of a log must not pass for the whole.
   signal?.throwIfAborted()
   log.replicas.connection()
+}
+
+/** @returns whether the entry has a record. */
+function judgeAppend(check: NamespaceCheck, entry: WatchEntry): boolean {
+  const { op, verdictName, problem, value, partition, position, subjectId } = entry
+  if (op !== 'append' || verdictName !== 'applied' || problem === 'ERR_ERASED') return false
+  if (problem !== undefined) check.findings.note('unreadable', problem, { position })
+  // The validator of a replicated machine judges its commands, and not the records that wrap them.
+  if (problem !== undefined || isRequest(value) || isReport(value)) return false
+  const command = (unpackProposal(value)?.[2] ?? value) as Value
+  check.judge({ name: '', value: command, position, ...(partition && { partition }), ...(subjectId && { subjectId }) })
+  return true
 }

@@ -50,6 +50,9 @@ export interface DataFindings {
 
 export type Kind = DataFinding['kind']
 
+/** What a finding is about if an appended record has another remedy than a value. */
+export const inLog = 'in a log'
+
 const positionsMax = 3
 /** The paths of misfits can be as many as the records, so the further ones are counted together. */
 const findingsMax = 100
@@ -68,8 +71,10 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
   'write-refused': (code) => `the result of the backfill was refused (${code}). Correct the records, and run it again.`,
   'gone-during-rewrite': () =>
     'the value vanished while it was rewritten. Repeat the erasures of names and partitions that were made during the backfill, because the rejected write stays on the log.',
-  'subject-missing': () =>
-    'the declared subject is missing, so eraseSubject() misses them. An update or a backfill gives each the subject. Its present version then stays in the history, out of reach of eraseSubject(), until a retention drops it.',
+  'subject-missing': (where) =>
+    where === inLog
+      ? 'the declared subject is missing, so eraseSubject() misses them. An appended record cannot be corrected, so only a retention or the erasure of its partition removes it.'
+      : 'the declared subject is missing, so eraseSubject() misses them. An update or a backfill gives each the subject. Its present version then stays in the history, out of reach of eraseSubject(), until a retention drops it.',
   'subject-differs': () =>
     'the subject is not the declared one, so eraseSubject() with that one misses them. If that is not intended, write them again with the option subject.',
   'subject-fails': () => 'the function subject fails, and so would a write that needs it. Correct the function.',

@@ -5,7 +5,7 @@ import { declaredSubjectOf, indexedRowsOf, isIdOfSubject } from '@cipherlog/clie
 import { plainKv } from '../handle.ts'
 import { checkRecord, InvalidValueError, pathText } from '../schema/check-record.ts'
 import type { CheckedNamespace } from '../schema/define-schema.ts'
-import { Findings, type FoundRecord } from './findings.ts'
+import { Findings, inLog, type FoundRecord } from './findings.ts'
 import { BackfillFault, newFormOf } from './new-form.ts'
 
 export type StoredRecord = Pick<Listed, 'name' | 'value' | 'partition' | 'position' | 'subjectId' | 'expiresAt'>
@@ -133,7 +133,7 @@ export class NamespaceCheck {
       // The function is the application's, and its error may quote the value.
       kind = 'subject-fails'
     }
-    this.findings.note(kind, '', record)
+    this.findings.note(kind, kind === 'subject-missing' && this.#declared.machine === 'log' ? inLog : '', record)
   }
 
   #judgeEntries(index: IndexCheck, record: StoredRecord, forms: readonly Value[]): Clash[] {

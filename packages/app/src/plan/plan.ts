@@ -60,10 +60,8 @@ export async function planPhase(log: Cipherlog, schema: CheckedSchema, options: 
   await findNewerRegistry(log)
   let data = given || undefined
   if (phase !== undefined && given === undefined) {
-    const { checkNamespaces } = await import('../data/check-data.ts')
-    // Nobody can correct an appended record, so no log can stop a deployment.
-    const values = [...schema.namespaces.values()].filter(({ machine }) => machine === 'kv')
-    data = await checkNamespaces(log, values, { onProgress, signal })
+    const { checkForPhase } = await import('../data/check-data.ts')
+    data = await checkForPhase(log, [...schema.namespaces.values()], { onProgress, signal })
   }
   const { steps: tasks, undeclared } = await planTasks(log, schema, options)
   const { steps, later } = arrange(tasks, { log, schema, phase, data, onProgress })

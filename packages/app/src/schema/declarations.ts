@@ -18,7 +18,7 @@ function declarationOf(name: string, declared: CheckedNamespace, warn: (warning:
     warn({
       code: 'value-not-parsed',
       severity: 'warning',
-      message: `The validator of ${name} strips, adds or changes a field, but the value is stored as it was given. Write the validator's result, as in put(name, User.parse(input)). If that is intended, declare store: 'given'.`,
+      message: `The validator of ${name} strips, adds or changes a field, but the value is stored as it was given. Parse new input, as in put(name, User.parse(input)). Change a stored record with update instead, because parsing it would drop the fields of a newer release. To store values as given, declare store: 'given'.`,
     })
   }
   return { machine, partitioned, subject, expiresIn, check }
