@@ -19,7 +19,7 @@ import type { SealContext } from '../write/seal-context.ts'
 import type { Category, StatisticsDeclaration } from './declaration.ts'
 import { addDigits, emptyTotals, layoutOf, toDigits, type Layout } from './layout.ts'
 import { checkedCell, listParts, OpenParts, partName, type Part, type Series } from './parts.ts'
-import { summaryOf, type Summary } from './summary.ts'
+import type { Summary } from './summary.ts'
 import { totalsOf } from './totals.ts'
 
 type Fields<Declared, Value> = string extends keyof Declared ? unknown : { readonly [Name in keyof Declared]: Value }
@@ -150,6 +150,7 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
         }
       }
       await Promise.all(parts.map((part) => turns.take(() => take(part))))
+      const { summaryOf } = await import('./summary.ts')
       return { ...(summaryOf(layout, totals) as Summary<D>), contributions, emptyCells: [...empty] }
     })
   }

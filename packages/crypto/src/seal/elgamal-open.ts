@@ -3,7 +3,6 @@ import { babyjubjub } from '@noble/curves/misc.js'
 import { CipherlogError } from '@cipherlog/core'
 import { decodeElgamalCiphertext } from '../evaluate/elgamal/index.ts'
 import { elgamalSecretScalar, secretMultiple } from './elgamal.ts'
-import { findSum } from './find-sum.ts'
 
 const { Point } = babyjubjub
 
@@ -41,6 +40,8 @@ export async function openElgamal(input: {
   const { c1, c2 } = decodeElgamalCiphertext(input.ciphertext, { allowIdentity: true })
   const message = Point.fromAffine(c2).subtract(secretMultiple(Point.fromAffine(c1), sk))
 
+  // A web page that opens no sum should not load the search.
+  const { findSum } = await import('./find-sum.ts')
   const amount = await findSum(message, { from, max, near }, input.onProgress)
   if (amount !== undefined) return amount
   throw new CipherlogError(
