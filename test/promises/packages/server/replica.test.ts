@@ -30,6 +30,7 @@ import { cellDigest, type Proposal } from '@cipherlog/machine'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
+import { StorageClosedError } from '@cipherlog/storage'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import {
   appliedOf,
@@ -53,6 +54,7 @@ import {
   type ReplicaBench,
   type ReplicaDisk,
 } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+import { admit } from '../../../../packages/server/src/pipeline/propose/admission.ts'
 import type { ReplicaOptions } from '../../../../packages/server/src/pipeline/replica.ts'
 
 let cluster: TestCluster
@@ -223,6 +225,21 @@ describe('Replica, writing', () => {
     const writer = await setUp()
     const answer = await propose(writer.bundle(writer.add('a', 1n), writer.add('b', 2n, true), writer.put('c')))
     expect(appliedOf(answer).verdicts).toEqual([verdicts.applied, verdicts.proof, verdicts.applied])
+    expect(bench.faults).toEqual([])
+  })
+
+  it('keeps running if a snapshot closes its state while a proposal waits for admission', async () => {
+    let isDeposed = false
+    await start({
+      admit: (...args) => {
+        if (!isDeposed) return admit(...args)
+        bench.replicator.depose()
+        throw new StorageClosedError('state store')
+      },
+    })
+    const writer = await setUp()
+    isDeposed = true
+    expect(await codeOf(propose(writer.bundle(writer.put('a'))))).toBe('ERR_NOT_LEADER')
     expect(bench.faults).toEqual([])
   })
 
