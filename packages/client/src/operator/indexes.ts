@@ -115,7 +115,13 @@ export class IndexAdmin {
       const rest = all.filter((each) => each.name !== name || each === newest)
       return rest.length < all.length ? rest : undefined
     })
-    return isReplaced ? { ...report, stale: await this.#sweep(true) } : report
+    if (!isReplaced) return report
+    const stale = await this.#sweep(true).catch((cause: unknown) => {
+      if (errorCode(cause) !== 'ERR_UNAVAILABLE') throw cause
+      const message = `The index ${name} is rebuilt, and answers lookups, but some of its old entries are left. ${(cause as Error).message}`
+      throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+    })
+    return { ...report, stale }
   }
 
   async drop(name: string): Promise<IndexReport> {
