@@ -7,6 +7,7 @@ import { SimulationPool } from '../../simulation/pool.ts'
 /** Together they meet every kind of fault. `npm run test:long` has thousands more. */
 const seeds = [
   1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 15, 17, 19, 32, 38, 64, 109, 878, 885, 890, 899, 903, 932, 949, 1065, 1072, 1095,
+  93_009,
 ]
 
 describe('the whole system on virtual time', () => {
@@ -68,7 +69,7 @@ describe('clusters whose disks lose bodies', () => {
 
 describe('clusters that switch to many logs under faults', () => {
   // Few and short, and together they meet every kind.
-  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14, 101, 103]
+  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14, 101, 103, 93_221]
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 
