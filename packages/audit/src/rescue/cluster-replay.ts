@@ -239,7 +239,11 @@ export class ClusterReplay {
         signedEnd ?? ((next ?? replacement) && entry?.recorded),
       )
       if (next === undefined) {
-        if (log.base !== undefined) this.#checkEventsOfBase(log)
+        if (log.base !== undefined) {
+          this.#checkEventsOfBase(log)
+          // An attestation from before the base may prove leaves of the root log that no source has.
+          root.proven = Math.max(root.proven, log.ledger.role.attestedRootSize)
+        }
         if (entry?.recorded !== undefined) log.checkCosigned(entry.recorded, 'the root log')
       }
       waiting.push(...(replacement === undefined ? log.ledger.successors : [replacement]).map(startOf))
