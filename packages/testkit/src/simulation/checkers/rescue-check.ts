@@ -8,6 +8,7 @@ import { heldEntries, rescueLogs, type RescuePlan, type RescueSource, type Trail
 import { decode, equalBytes, errorCode, invariant, toHex } from '@cipherlog/core'
 import {
   commandBundle,
+  entryKinds,
   group0,
   leafKinds,
   leafRecord,
@@ -252,8 +253,16 @@ async function checkLeaves(
     invariant(groups.every(isNamed), 'A rescue has torn a transaction without a word.', { id, groups })
   for (const origin of final.origins) {
     const { group } = splitOrigin(origin)
+    const wals = sources.map(({ entries }) => entries?.get(group)?.refs ?? [])
+    // Raft, figure 8: a later leader had overwritten such an entry, so it was committed only after these images were taken.
+    const wasOverwritten = (index: number, lastTerm: number): boolean =>
+      wals.some((refs) => refs.some((other) => other.index <= index && other.term > lastTerm))
     const held = new Set(
-      sources.flatMap(({ entries }) => entries?.get(group)?.refs.map(({ index, time }) => `${index} ${time}`) ?? []),
+      wals.flatMap((refs) =>
+        refs
+          .filter(({ index, kind }) => kind !== entryKinds.noOp && !wasOverwritten(index, refs.at(-1)!.term))
+          .map(({ index, time }) => `${index} ${time}`),
+      ),
     )
     for (const [leaf, record] of final.recordsOf(origin).entries()) {
       if (record[2] === leafKinds.batchRecord) continue
