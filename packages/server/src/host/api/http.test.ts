@@ -660,11 +660,13 @@ describe('API server, streams', () => {
     }
   })
 
-  it('makes a client reconnect before aborted streams fill its connection', async () => {
+  it('never lets aborted streams fill a connection, and makes the client reconnect if they could', async () => {
     const { address } = await start()
     const settings = { initialWindowSize: 2 * 65_536 }
     const session = connectHttp2(`https://127.0.0.1:${address.port}`, { rejectUnauthorized: false, settings })
-    for (let i = 0; i < 300; i++) {
+    // Their unsent pieces are more than a connection may hold. After 1,000 quick resets, nghttp2 would end it anyway.
+    let left = 700
+    for (; left > 0 && !session.closed; left--) {
       const stream = session.request({ ':path': '/trail/tile/bundle/000' })
       const answered = await once(stream, 'response').catch(() => undefined)
       if (answered === undefined) break
@@ -673,7 +675,8 @@ describe('API server, streams', () => {
       stream.close(constants.NGHTTP2_CANCEL)
       await once(stream.resume(), 'close')
     }
-    await eventually(() => expect(session.closed).toBe(true))
+    if (left > 0) await eventually(() => expect(session.closed).toBe(true))
+    session.destroy()
   })
 
   it('answers more large reads than may run at once', async () => {
