@@ -50,7 +50,7 @@ export interface DataFindings {
 
 export type Kind = DataFinding['kind']
 
-/** What a finding is about if an appended record has another remedy than a value. */
+/** Marks a finding about appended records, whose remedy differs from that for values. */
 export const inLog = 'in a log'
 
 const positionsMax = 3
