@@ -25,7 +25,7 @@ function flip(pattern: string): void {
   writeFileSync(file, bytes, { flag: 'r+' })
 }
 
-/** Waits until these groups of a node have applied a new key event. */
+/** Waits until these groups of a node have applied a new key event, and published it. Only then is a rebuilt trail on disk. */
 async function expectServing(node: RunningNode, groups: readonly string[]): Promise<void> {
   await cluster.addClient(true)
   const number = Math.max(...[...cluster.running.values()].map(({ member }) => member.ledger.registry.head.number))
@@ -33,6 +33,10 @@ async function expectServing(node: RunningNode, groups: readonly string[]): Prom
     () => groups.every((group) => memberOf(node, group)?.ledger.registry.head.number === number),
     'they serve',
   )
+  for (const group of groups) {
+    const { treeSize } = memberOf(node, group)!.ledger
+    await until(() => memberOf(node, group)!.replica.status().publishedSize >= treeSize, 'they publish')
+  }
 }
 
 const memberOf = ({ groups }: RunningNode, group: string) =>
