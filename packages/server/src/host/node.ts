@@ -300,7 +300,7 @@ async function openPipeline(
   opened.defer(() => root.stop())
   // Resources close in reverse order, so the groups stop before their files are closed.
   opened.add(groupFiles)
-  observeLog(metrics.registry, root)
+  observeLog(metrics, root, () => data.stores.wal.holes(group0).length)
   root.replicator.onLeadershipChange(leadershipObserver(metrics, logger))
   root.replicator.onLeadershipChange((now) =>
     notify(context.listeners?.onLeadership, () => ({ ...now, group: toHex(group0) })),
@@ -407,7 +407,7 @@ function startTicks(
   peers: ConnectedPeers,
   tasks: readonly { tick(): void }[],
 ): () => Promise<void> {
-  const { config, metrics, findings, diskSpace, history } = context
+  const { config, findings, diskSpace, history } = context
   const { root: member } = groups
   const scrubbing = readOnly ? undefined : scrubbingOf(wal, context)
   const bytesPerSecond = config.storage.scrubBytesPerSecond
@@ -421,9 +421,6 @@ function startTicks(
     for (const task of tasks) task.tick()
     states.tick()
     scrubbing?.tick().catch((error: unknown) => member.fail(error))
-    metrics.damagedEntries.set(wal.holes(group0).length)
-    metrics.commitIndex.set(member.replicator.status().commitIndex)
-    metrics.appliedIndex.set(member.ledger.appliedIndex)
   }, config.tuning.tickMs)
   return () => {
     clearInterval(ticks)

@@ -110,7 +110,7 @@ export class ArchivedDisk implements Disk {
   }
 
   #isOld(path: string): boolean {
-    const tile = tileOf(path)
+    const tile = this.#to === 0 ? undefined : tileOf(path)
     if (tile === undefined || tile.index >= this.#to || (tile.kind === 'hashes' && tile.level > 0)) return false
     return !('width' in tile) || tile.width === tileWidthMax
   }

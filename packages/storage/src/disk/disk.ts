@@ -77,8 +77,13 @@ export async function replaceFileWith(
 }
 
 /** Opens a file while `use` runs. Creates it if it is missing. */
-export async function withFile<T>(disk: Disk, path: string, use: (file: DiskFile) => Promise<T>): Promise<T> {
-  const file = await disk.open(path)
+export async function withFile<T>(
+  disk: Disk,
+  path: string,
+  use: (file: DiskFile) => Promise<T>,
+  options?: Parameters<Disk['open']>[1],
+): Promise<T> {
+  const file = await disk.open(path, options)
   try {
     return await use(file)
   } finally {

@@ -20,6 +20,13 @@ export class TrailFiles {
     return this.change(path, (file) => file.write(bytes, position))
   }
 
+  /** Writes a whole file whose bytes are durable at once. Its name is durable after the next {@link sync}. */
+  async writeSynced(path: string, bytes: Uint8Array): Promise<void> {
+    await this.#makeDirectory(parentOf(path))
+    await withFile(this.#disk, path, (file) => file.write(bytes, 0), { durable: true })
+    this.#changed(path, true)
+  }
+
   /**
    * Opens a file once for several changes. Creates it if it is missing.
    * @param isSynced - a {@link sync} follows at once, and need not open the file again.
@@ -30,6 +37,10 @@ export class TrailFiles {
       await use(file)
       if (isSynced) await file.datasync()
     })
+    this.#changed(path, isSynced)
+  }
+
+  #changed(path: string, isSynced: boolean): void {
     this.#files.set(path, isSynced)
     if (this.#durable.get(parentOf(path)) !== path) this.#names.add(parentOf(path))
   }

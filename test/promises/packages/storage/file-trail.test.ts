@@ -250,6 +250,21 @@ describe('the trail', () => {
 })
 
 describe('trail files for readers', () => {
+  it('writes a new policy chain at once, and replaces a damaged one within 16 publications', async () => {
+    const disk = createMemoryDisk()
+    const trail = await openMemoryTrail(0, disk)
+    appendTo(trail, 300)
+    const publish = async (chain: string): Promise<string> => {
+      await trail.publish({ checkpoint: note(300), size: 300, policyChain: utf8(chain) })
+      return utf8ToString((await disk.readFile('policy-chain'))!)
+    }
+    expect([await publish('one'), await publish('two')]).toEqual(['one', 'two'])
+    await disk.remove('policy-chain')
+    await (await disk.open('policy-chain')).close()
+    for (let n = 1; n < 16; n++) await publish('two')
+    expect(await publish('two')).toBe('two')
+  })
+
   it('derives a partial tile from a wider one, and grows packs without listing unwritten data', async () => {
     const trail = await openMemoryTrail(0)
     appendTo(trail, 300)

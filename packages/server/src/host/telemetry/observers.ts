@@ -1,5 +1,5 @@
 /** Converts the events and the state of the pipeline into Prometheus series. */
-import { Gauge, type Registry } from 'prom-client'
+import { Gauge } from 'prom-client'
 import { verdictName, verdicts } from '@cipherlog/format'
 import type { ProofVerifier } from '@cipherlog/proof'
 import type { GroupMember } from '../../pipeline/group-member.ts'
@@ -122,7 +122,17 @@ export function countingVerifier(verifier: ProofVerifier, metrics: Metrics): Pro
 }
 
 /** Registers the series of the root log that are read at each scrape. */
-export function observeLog(registry: Registry, member: Pick<GroupMember, 'replica' | 'replicator'>): void {
+export function observeLog(
+  metrics: Metrics,
+  member: Pick<GroupMember, 'replica' | 'replicator' | 'ledger'>,
+  damagedEntries: () => number,
+): void {
+  const { registry } = metrics
+  const scrape = (gauge: Gauge, read: () => number): void =>
+    void Object.assign(gauge, { collect: () => gauge.set(read()) })
+  scrape(metrics.commitIndex, () => member.replicator.status().commitIndex)
+  scrape(metrics.appliedIndex, () => member.ledger.appliedIndex)
+  scrape(metrics.damagedEntries, damagedEntries)
   scrapedGauge(
     registry,
     'cipherlog_term',

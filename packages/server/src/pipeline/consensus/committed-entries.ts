@@ -34,6 +34,7 @@ export class CommittedEntries {
   /** A reader waits with the same signal again and again, so one listener serves all of its waits. */
   readonly #signals = new WeakSet<AbortSignal>()
   #index: number
+  #readFrom = 0
   /** The highest index for which a linearizable read has waited. */
   #wantedIndex = 0
   #wokenAt = -Infinity
@@ -49,6 +50,11 @@ export class CommittedEntries {
   /** Index of the last committed entry. */
   get index(): number {
     return this.#index
+  }
+
+  /** Where the last read began. The entries before it have been applied. */
+  get readFrom(): number {
+    return this.#readFrom
   }
 
   /** @param isLeader - the writers of these entries wait for their answers here. */
@@ -92,6 +98,7 @@ export class CommittedEntries {
   /** As {@link Replicator.committed}. */
   async read(from: number, bytesMax: number, signal?: AbortSignal): Promise<readonly CommittedEntry[]> {
     const { compactedIndex, isInstalling } = this.#options
+    this.#readFrom = from
     if (signal !== undefined && !this.#signals.has(signal)) {
       this.#signals.add(signal)
       signal.addEventListener('abort', () => this.#news.wake(), { once: true })

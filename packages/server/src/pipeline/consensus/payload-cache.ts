@@ -31,13 +31,21 @@ export class PayloadCache {
     this.#payloads.set(index, { term, payload, carried })
     this.#bytes += entryOverheadBytes + payload.length
     // A map keeps the slots of deleted entries for a while, and an iterator has to step over them all.
-    if (this.#bytes > this.#bytesMax) this.#dropOldest()
+    // So a little more than necessary is dropped.
+    if (this.#bytes > this.#bytesMax) this.#dropOldest(this.#bytesMax - this.#bytesMax / 64)
   }
 
-  /** Drops a little more than necessary, so that it is not needed for each payload. */
-  #dropOldest(): void {
+  /**
+   * Keeps only a few of the payloads that nobody waits for. Otherwise each log of a node would slowly fill a whole cache.
+   * @param firstNeeded - the first entry that is still to be applied or sent.
+   */
+  trim(firstNeeded: () => number): void {
+    if (this.#bytes > this.#bytesMax / 16) this.#dropOldest(this.#bytesMax / 32, firstNeeded())
+  }
+
+  #dropOldest(bytesLeft: number, end = Infinity): void {
     for (const [oldest, { payload: dropped }] of this.#payloads) {
-      if (this.#bytes <= this.#bytesMax - this.#bytesMax / 64) break
+      if (this.#bytes <= bytesLeft || oldest >= end) break
       this.#payloads.delete(oldest)
       this.#bytes -= entryOverheadBytes + dropped.length
     }

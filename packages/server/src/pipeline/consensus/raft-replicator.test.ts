@@ -1,7 +1,7 @@
 import { errorCode, utf8, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Message } from '@cipherlog/raft'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { Leadership, Replicator } from '../../replicator.ts'
 import { createdAt } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from './memory-replicator.fixture.ts'
@@ -42,6 +42,29 @@ describe('RaftReplicator', () => {
   const textsOf = async (replicator: Replicator): Promise<string[]> =>
     (await replicator.committed(1, 1 << 20)).map(({ payload }) => utf8ToString(payload))
   const others = (leader: RaftNode): string[] => [...raft.nodes.keys()].filter((name) => name !== leader.name)
+
+  it('keeps payloads in memory until they are applied and every follower has them', async () => {
+    raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+    const { replicator, wal, ...leader } = await raft.elect()
+    await raft.settle()
+    raft.cut([...raft.nodes.keys()].find((name) => name !== leader.name)!)
+    const first = replicator.status().lastIndex + 1
+    for (let n = 0; n < 20; n++) await replicator.propose(kind, utf8(`${n}`.padEnd(1000)))
+    const read = vi.spyOn(wal, 'read')
+    const tickAndRead = async (): Promise<number> => {
+      for (let tick = 0; tick < 3; tick++) await raft.settle().then(() => raft.tick([leader.name]))
+      read.mockClear()
+      expect(await replicator.committed(first, 1 << 20)).toHaveLength(20)
+      return read.mock.calls.length
+    }
+    const applyAll = () => replicator.committed(replicator.status().commitIndex, 1)
+    await applyAll()
+    expect(await tickAndRead()).toBe(0)
+    raft.heal()
+    expect(await tickAndRead()).toBe(0)
+    await applyAll()
+    expect(await tickAndRead()).toBe(1)
+  })
 
   it('acknowledges no entry until a quorum holds it', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])

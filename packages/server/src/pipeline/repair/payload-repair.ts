@@ -138,8 +138,8 @@ export class PayloadRepair {
     if (this.#stopped) return
     const holes = wal.holes(group)
     this.#logProgress(holes)
-    const candidates = peers()
-    if (holes.length === 0 || candidates.length === 0) return
+    const candidates = holes.length === 0 ? [] : peers()
+    if (candidates.length === 0) return
     const asked = new Set([...this.#requests].flatMap(({ indexes }) => [...indexes]))
     const left = this.#urgentFirst(holes.filter(({ index }) => !asked.has(index)))
     for (let at = 0; at < left.length && this.#requests.size < requestsMax;) {
