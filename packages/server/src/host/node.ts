@@ -407,12 +407,13 @@ function startTicks(
   peers: ConnectedPeers,
   tasks: readonly { tick(): void }[],
 ): () => Promise<void> {
-  const { config, findings, diskSpace, history } = context
+  const { config, metrics, findings, diskSpace, history } = context
   const { root: member } = groups
   const scrubbing = readOnly ? undefined : scrubbingOf(wal, context)
   const bytesPerSecond = config.storage.scrubBytesPerSecond
   const states = new StateScrubber({ members: () => groups.members, bytesPerSecond, clock: context.clock })
   const ticks = setInterval(() => {
+    metrics.probeEventLoop?.(config.tuning.tickMs)
     groups.tick()
     peers.tick()
     diskSpace.tick()

@@ -59,13 +59,14 @@ export function createMetrics(options: { readonly process: boolean }) {
   /** At the leader of the root log, which runs the placement driver. */
   const ofPlacement = <const L extends string = never>(name: string, help: string, labelNames: readonly L[] = []) =>
     new Gauge<L>({ name: `cipherlog_placement_${name}`, help, labelNames, registers })
-  if (options.process) observeProcess(registry)
+  const probeEventLoop = options.process ? observeProcess(registry) : undefined
   const proposalsRefused = counter('proposals_refused_total', 'Proposals refused without a leaf.', ['code'])
   for (const code of refusals) proposalsRefused.inc({ code }, 0)
   const proposalsRejected = counter('proposals_rejected_total', 'Commands rejected by a verdict.', ['verdict'])
   for (const verdict of Object.keys(verdicts)) if (verdict !== 'applied') proposalsRejected.inc({ verdict }, 0)
   return {
     registry,
+    probeEventLoop,
     hasLeader: gauge('has_leader', '1 if this replica knows a leader.'),
     isLeader: gauge('is_leader', '1 if this replica leads.'),
     leaderChangesSeen: counter(

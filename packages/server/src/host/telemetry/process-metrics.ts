@@ -1,25 +1,25 @@
 /** The series of the process: CPU, memory, event loop and garbage collection, under the names of prom-client. */
-import { monitorEventLoopDelay } from 'node:perf_hooks'
+import { createHistogram } from 'node:perf_hooks'
 import { collectDefaultMetrics, Gauge, type Registry } from 'prom-client'
 
-/** The event loop is probed this often. At the library's 10 ms, the probes would wake an idle node more than all its work. */
-const probeMs = 100
-
-/** Call it once in a process. */
-export function observeProcess(registry: Registry): void {
+/**
+ * Call it once in a process.
+ * @returns the probe of the event loop, which a timer calls with its interval. A timer of its own would wake an idle node as often
+ *   as all its work does.
+ */
+export function observeProcess(registry: Registry): (intervalMs: number) => void {
   // The library's probe cannot be turned off, and its series count the interval as lag. So they are replaced below.
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: 3_600_000 })
-  const probes = monitorEventLoopDelay({ resolution: probeMs })
-  probes.enable()
-  const lagOf = (ns: number): number => Math.max(0, ns / 1e9 - probeMs / 1000)
+  const probes = createHistogram()
+  let probedAt: number | undefined
   const series = Object.entries({
-    min: () => lagOf(probes.min),
-    max: () => lagOf(probes.max),
-    mean: () => lagOf(probes.mean),
-    stddev: () => probes.stddev / 1e9,
-    p50: () => lagOf(probes.percentile(50)),
-    p90: () => lagOf(probes.percentile(90)),
-    p99: () => lagOf(probes.percentile(99)),
+    min: () => probes.min,
+    max: () => probes.max,
+    mean: () => probes.mean,
+    stddev: () => probes.stddev,
+    p50: () => probes.percentile(50),
+    p90: () => probes.percentile(90),
+    p99: () => probes.percentile(99),
   }).map(([statistic, read], number) => {
     const name = `nodejs_eventloop_lag_${statistic}_seconds`
     const help = `Lag of the event loop since the last scrape: ${statistic}.`
@@ -28,7 +28,13 @@ export function observeProcess(registry: Registry): void {
     return { read, gauge: new Gauge({ name, help, registers: [registry], ...(number === 0 ? { collect } : {}) }) }
   })
   function collect(): void {
-    for (const { gauge, read } of series) gauge.set(probes.count === 0 ? 0 : read())
+    for (const { gauge, read } of series) gauge.set(probes.count === 0 ? 0 : read() / 1e9)
     probes.reset()
+  }
+  return (intervalMs) => {
+    const now = performance.now()
+    // The histogram takes no zero.
+    if (probedAt !== undefined) probes.record(Math.max(1, Math.round(1e6 * (now - probedAt - intervalMs))))
+    probedAt = now
   }
 }

@@ -59,8 +59,8 @@ export class NodePlacement {
   tick(): void {
     const { groups, clock } = this.#options
     const settings = groups.root.ledger.registry.groups
-    const { leaderId } = groups.root.replicator.status()
     if (settings === undefined) return
+    const { leaderId } = groups.root.replicator.status()
     this.#driver.tick()
     const limits = limitsOf(settings)
     if (leaderId === undefined || clock.monotonic() - this.#reportedAt < limits.reportMs) return
