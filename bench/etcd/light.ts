@@ -35,7 +35,8 @@ export const light: Bench = {
   async run(context) {
     const { folder, quick, rounds, scope, say, choices } = context
     // The pause lets the compiler and the garbage collector finish the work that the warm-up has caused.
-    const [warmUpCalls, pauseMs, windowMs] = quick ? [4, 0, 1_400] : [2_000, 10_000, 14_000]
+    // A window must be long enough to contain rare work, such as a full collection or a pass of a scrubber.
+    const [warmUpCalls, pauseMs, windowMs] = quick ? [4, 0, 1_400] : [2_000, 10_000, 42_000]
     say('starting the clusters')
     const options = { members: quick ? 1 : 3, tls: false, loadProgram: await buildEtcdLoad(folder), scope }
     const sides: Side[] = []
