@@ -274,6 +274,23 @@ test('Ctrl-C stops an import of amounts promptly, and rerunning it adds the rest
   expect(await done('read', 'refunds')).toMatchObject({ sum: '-25', count: 5 })
 })
 
+test('a put warns if it drops the subject or the expiry of the value that it replaces', async () => {
+  await done('namespaces', 'create', 'passes', '--machine', 'kv')
+  const warningsOf = async (...flags: string[]) => {
+    const { code, err } = await cipherlog(['put', 'passes', 'ida', '1', ...flags])
+    expect(code).toBe(0)
+    return err.match(/had an? (subject|expiry)/g) ?? []
+  }
+  const [subject, expiry] = [
+    ['--subject', 'ida'],
+    ['--expires-in', '1d'],
+  ]
+  expect(await warningsOf(...subject, ...expiry)).toEqual([])
+  expect(await warningsOf(...subject)).toEqual(['had an expiry'])
+  expect(await warningsOf(...expiry)).toEqual(['had a subject'])
+  expect(await warningsOf(...expiry)).toEqual([])
+})
+
 // It comes last, because an erasure adds an entry to the namespaces of other tests.
 test('values come back from each format with their partition, expiry and subject', async () => {
   const formats = ['csv', 'json', 'jsonl']

@@ -1,5 +1,5 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
-import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
+import type { Cipherlog, Kv, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { toExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable, writeNew } from '@cipherlog/common/files'
@@ -60,10 +60,33 @@ interface GetOptions extends PartitionOptions, Pick<WriteOptions, 'receipt'> {
 
 const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
 
+interface PutOptions extends ValueOptions, ConditionOptions {
+  readonly expiresIn?: string
+}
+
+/** A put is also the remedy for a lost value, whose read lasts until its time limit. */
+const replacedReadMsMax = 3_000
+
+/** Warnings about the subject and the expiry of the present value, which a put replaces too. */
+async function droppedByPut(kv: Kv, name: string, { subject, expiresIn, ifAbsent }: PutOptions): Promise<string[]> {
+  if (ifAbsent === true || (subject !== undefined && expiresIn !== undefined)) return []
+  const old = await kv.get(name, { timeoutMs: replacedReadMsMax }).catch((error: unknown) => {
+    // The put needs neither the old value, nor the right and the key to read it.
+    if (!(error instanceof CipherlogError)) throw error
+  })
+  const warnings: string[] = []
+  if (old?.subjectId !== undefined && subject === undefined)
+    warnings.push(
+      'The replaced value had a subject, and the new one has none, so `erase --subject` will miss it. If that is not intended, erase the name, and put it again with --subject.',
+    )
+  if (old?.expiresAt !== undefined && expiresIn === undefined)
+    warnings.push(
+      'The replaced value had an expiry, and the new one stays for ever. If that is not intended, repeat the put with --expires-in.',
+    )
+  return warnings
+}
+
 export function addValues(program: CliCommand): void {
-  interface PutOptions extends ValueOptions, ConditionOptions {
-    readonly expiresIn?: string
-  }
   withIfPosition(withWriteOptions(program.command('put').description('encrypt and store a value under a name (kv)')))
     .option('--if-absent', 'write only if the name has no value')
     .option('--expires-in <duration>', 'let the value expire after this time, such as 15m; servers see the expiry')
@@ -72,15 +95,16 @@ export function addValues(program: CliCommand): void {
     .argument('<value>', valueHelp)
     .handle(async (context, namespace: string, name: string, value: string, options: PutOptions) => {
       const given = await readValue(value, options, context)
-      const { expiresIn } = options
-      const putOptions = {
-        ...optionsOfName(options),
-        ...subjectOf(options),
-        ...(expiresIn === undefined ? {} : { expiresIn }),
-      }
-      await write(context, options, async (log) =>
-        kvOf(log, namespace, options).put(name, given.value, await withLongPosition(log, putOptions)),
-      ).catch((error: unknown) => {
+      const { subject = null, expiresIn } = options
+      const expiry = expiresIn === undefined ? { expiresAt: null } : { expiresIn }
+      await write(context, options, async (log) => {
+        const kv = kvOf(log, namespace, options)
+        const warnings = await droppedByPut(kv, name, options)
+        const condition = await withLongPosition(log, optionsOfName(options))
+        const done = await kv.put(name, given.value, { ...condition, subject, ...expiry })
+        for (const warning of warnings) context.output.warn(warning)
+        return done
+      }).catch((error: unknown) => {
         throw options.ifAbsent === true ? asAlreadyExists(error, name, namespace) : error
       })
       context.output.note(given.taken)
