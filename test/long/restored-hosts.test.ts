@@ -65,6 +65,12 @@ test('a rehearsal needs an option while the cluster runs, and a restore keeps se
   await cipherlog('admin', 'up', '--detach')
   await using restored = await open('admin')
   expect((await restored.read({ namespace: 'trail' })).entries.map(({ value }) => value)).toContain('evidence')
+
+  // Only the new generation has this write.
+  await (await restored.log('trail').append('later')).receipt()
+  await cipherlog('admin', 'down')
+  await rm(file('admin/nodes.0'), { recursive: true })
+  expect((await attempt('admin', ...restore, '--dry-run')).out).toContain('have later leaves')
 }, 600_000)
 
 test('a group is restored in the folder of a node, without a cluster directory, and begins when operators have signed', async () => {

@@ -124,4 +124,27 @@ export const faultsOfRecovery = {
     { ...backUp, hasBases: true },
     recover({ oldNodes: 'named', fast: true }),
   ),
+  'a backup of a generation that was left out supplies a value from before it': history(
+    price,
+    backUp,
+    recover({ oldNodes: 'lost' }),
+    backUp,
+    recover({ from: 1, oldNodes: 'lost' }),
+    backUp,
+    { op: 'rotBackup', written: 0 },
+    recover({ oldNodes: 'lost' }),
+  ),
+  'the restore of a group accepts a loss again whose erasure it has undone': {
+    ...history(
+      put('people', 'ada'),
+      put('people', 'ada'),
+      split('prices'),
+      { op: 'loseValue', namespace: 'people', written: 0 },
+      backUp,
+      { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
+      { op: 'wait', hours: 1 },
+      recoverPeople,
+    ),
+    nodes: 3,
+  },
 } satisfies Record<string, Scenario>

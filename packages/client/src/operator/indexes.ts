@@ -116,12 +116,7 @@ export class IndexAdmin {
       return rest.length < all.length ? rest : undefined
     })
     if (!isReplaced) return report
-    const stale = await this.#sweep(true).catch((cause: unknown) => {
-      if (errorCode(cause) !== 'ERR_UNAVAILABLE') throw cause
-      const message = `The index ${name} is rebuilt, and answers lookups, but some of its old entries are left. ${(cause as Error).message}`
-      throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
-    })
-    return { ...report, stale }
+    return { ...report, stale: await this.#sweepAfter(`The index ${name} is rebuilt, and answers lookups`) }
   }
 
   async drop(name: string): Promise<IndexReport> {
@@ -132,7 +127,7 @@ export class IndexAdmin {
     // The restore of a group can lose the definitions that the registry names.
     const isLost = before?.entry?.definitions !== undefined && before.indexes.length === 0
     if ((isKnown || isLost) && !(await this.#change(without, before === undefined))) return nothing
-    const stale = await this.#sweep(true)
+    const stale = await this.#sweepAfter(`${this.#namespace} has no index ${name} any more`)
     if (!isKnown && !isLost && stale === 0) throw unknownIndex(this.#namespace, name, before.indexes)
     return { ...nothing, stale }
   }
@@ -142,7 +137,9 @@ export class IndexAdmin {
     const { indexes, replacedBy } = definitions
     if (repair && replacedBy !== undefined) await this.#update(({ definition }) => definition)
     const report = indexes.length === 0 ? nothing : await this.#scan(definitions, indexes, repair)
-    return { ...report, stale: await this.#sweep(repair), ...(replacedBy && { replacedBy }) }
+    const { records, missing, duplicates } = report
+    const found = `The check of ${counted(records, 'record')} has ${repair ? 'added' : 'found'} ${missing} missing entries, and found ${counted(duplicates.length, 'duplicate')}`
+    return { ...report, stale: await this.#sweepAfter(found, repair), ...(replacedBy && { replacedBy }) }
   }
 
   async #begin(): Promise<Definitions> {
@@ -324,6 +321,15 @@ export class IndexAdmin {
         if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
       }
     }
+  }
+
+  /** A lost entry ends every sweep. @param done - what the call has achieved even then. */
+  #sweepAfter(done: string, repair = true): Promise<number> {
+    return this.#sweep(repair).catch((cause: unknown) => {
+      if (errorCode(cause) !== 'ERR_UNAVAILABLE') throw cause
+      const message = `${done}, but some old entries may be left, which no lookup returns. ${(cause as Error).message}`
+      throw new CipherlogError('ERR_UNAVAILABLE', message, { cause, details: (cause as CipherlogError).details })
+    })
   }
 
   /** @returns the number of stale entries. */

@@ -8,7 +8,7 @@ import { trailDirectory } from '@cipherlog/audit/node'
 import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
 import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, utf8 } from '@cipherlog/core'
-import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
+import { backedUpEnvelopes, backedUpEnvelopesBytesMax, splitOrigin } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes, type State } from '@cipherlog/machine'
 import { envelopesIn, envelopesName, trailsIn, type Manifest } from '@cipherlog/server/backup-folder'
 import {
@@ -30,6 +30,8 @@ export interface SourceFolder {
   readonly folder: string
   readonly isNode: boolean
   readonly machinesDir?: string | undefined
+  /** For a backup whose generation a later restore has left out: the logs that both histories have. Only their trails count. */
+  readonly sharedOrigins?: readonly string[] | undefined
 }
 
 export interface OpenOptions {
@@ -45,7 +47,19 @@ export interface OpenOptions {
 }
 
 export function openSource(source: SourceFolder, options: OpenOptions): Promise<RescueSource> {
-  return source.isNode ? openNode(source, options) : openBackedUp(source, options)
+  return (source.isNode ? openNode : source.sharedOrigins ? openShared : openBackedUp)(source, options)
+}
+
+/** Without its own generation, such a backup is like one from before both restores. */
+async function openShared({ name, folder, sharedOrigins }: SourceFolder, { warn }: OpenOptions): Promise<RescueSource> {
+  const { logs = [] } = (await manifestUnlessDamaged(folder)) ?? {}
+  const trails = logs
+    .filter(({ origin }) => sharedOrigins!.includes(origin))
+    .map((log) => ({ ...splitOrigin(log.origin), path: join(folder, log.folder) }))
+    // The root log has the lowest id.
+    .sort((a, b) => a.group.localeCompare(b.group) || b.generation - a.generation)
+    .map(async ({ group, path }) => ({ group, files: await filesOf(path, warn) }))
+  return { name, trails: await Promise.all(trails), async *wraps() {} }
 }
 
 async function filesOf(trail: string, warn: OpenOptions['warn']): Promise<TrailSource> {

@@ -8,6 +8,9 @@ import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './c
 import { checkGroups, joinChanges, type Changes } from './erasure-list.ts'
 import { readRepeated } from './repeated-erasures.ts'
 
+/** A generation or a group begins with these, before anybody has written to it. */
+const leavesOfStart = 2
+
 export interface SearchOptions {
   /** Exported lists, and folders of newer backups or nodes, that know later erasures and revocations. */
   readonly erasures?: readonly string[]
@@ -100,7 +103,7 @@ export async function lostChanges(
     : { repeats: [], doubts: [] }
   const later = new Map<string, number>()
   for (const { origin: log, size } of local.ends)
-    if (endOf(log) > 0) later.set(log, Math.max(later.get(log) ?? 0, size - endOf(log)))
+    later.set(log, Math.max(later.get(log) ?? 0, size - (endOf(log) || leavesOfStart)))
   return {
     laterLeavesHere: [...later.values()].reduce((sum, count) => sum + count, 0),
     ...planned,

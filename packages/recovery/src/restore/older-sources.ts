@@ -32,7 +32,12 @@ export async function withOlderSources<T>(
   } catch (error) {
     if (choices.length === 0 || !isDamage(error)) throw error
     for (const choice of choices) {
-      const older = choice.map(({ path }) => ({ name: shown(path), folder: path, isNode: false }))
+      const older = choice.map(({ path, sharedOrigins }) => ({
+        name: shown(path),
+        folder: path,
+        isNode: false,
+        sharedOrigins,
+      }))
       output.progress(undefined)
       output.note(`The sources are not whole, so the restore also reads ${older.map(({ name }) => name).join(', ')}.`)
       let isPlanned = false
@@ -49,11 +54,13 @@ export async function withOlderSources<T>(
   }
 }
 
+type OlderBackup = ListedBackup & Pick<SourceFolder, 'sharedOrigins'>
+
 /** An encrypted backup must be decrypted whole, so only two are taken: the newest, and the newest that may have a known loss. */
-async function olderBackups(named: readonly SourceFolder[]): Promise<ListedBackup[]> {
+async function olderBackups(named: readonly SourceFolder[]): Promise<OlderBackup[]> {
   const backups = named.filter(({ isNode }) => !isNode).map(({ folder }) => folder)
   const given = new Set(await Promise.all(backups.map((folder) => unlessMissing(realpath(folder)))))
-  const chosen = new Map<string, ListedBackup>()
+  const chosen = new Map<string, OlderBackup>()
   for (const backup of backups) {
     const { logs, lostValues = [] } = (await readableManifest(backup)) ?? {}
     // Without the manifest, nothing may show how far a ruined backup reached, and an older one would silently take its place.
@@ -68,6 +75,10 @@ async function olderBackups(named: readonly SourceFolder[]): Promise<ListedBacku
     const encrypted = ancestors.filter((each) => !canBeSearched(each))
     const wanted = [encrypted[0], encrypted.find(({ manifest }) => mayHoldAny(manifest, lostValues))]
     for (const each of ancestors) if (canBeSearched(each) || wanted.includes(each)) chosen.set(each.path, each)
+    const sharedOrigins = logs.map(({ origin }) => origin)
+    for (const each of older.filter(canBeSearched))
+      if (!chosen.has(each.path) && each.manifest?.logs.some(({ origin }) => sharedOrigins.includes(origin)))
+        chosen.set(each.path, { ...each, sharedOrigins })
   }
   return [...chosen.values()]
 }

@@ -58,7 +58,7 @@ export interface Work extends Pick<RescueOptions, 'findRepeats'> {
 
 /** @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID` */
 export async function rebuildSources(work: Work): Promise<Rebuilt> {
-  const { sources, until, fast = false, onDamage, warn, note } = work.options
+  const { sources, otherHistories = [], until, fast = false, onDamage, warn, note } = work.options
   const backups = sources.filter(({ isNode }) => !isNode)
   const isTest = work.options.onBatch !== undefined
   const without = (sentence: string): void => warn(`${sentence} The restore goes on without that file.`)
@@ -80,7 +80,7 @@ export async function rebuildSources(work: Work): Promise<Rebuilt> {
   const copiedAt = Math.max(0, ...manifests.map((each) => each?.time ?? 0))
   const isOrdinary =
     work.needsRescue !== true &&
-    sources.length === 1 &&
+    sources.length + otherHistories.length === 1 &&
     backups.length === 1 &&
     existsSync(join(backups[0]!.folder, backupFiles.genesis)) &&
     (await endsTogether(backups[0]!.folder, manifests[0]))
@@ -202,7 +202,7 @@ async function rescueSources(
   const progress = await RestoreProgress.of(options, bases === undefined ? 'rescue and audit' : 'unknown')
   const folder = join(scratch, 'finished')
   const written = await writeRescued(folder, {
-    sources,
+    sources: [...sources, ...(options.otherHistories ?? [])],
     signedGenesis: await genesisOf(profile),
     until,
     completeUntil: Math.max(0, ...manifests.map((each) => (each && isCurrent(each) ? each.time : 0))),

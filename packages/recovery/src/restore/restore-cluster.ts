@@ -24,6 +24,8 @@ const replayScratch = 'replaying'
 export interface RestoreOptions extends SearchOptions {
   /** Stopped nodes, and backups that are not encrypted. */
   readonly sources: readonly SourceFolder[]
+  /** Backups of generations that were left out. They only supply leaves, because their erasures and bases do not apply. */
+  readonly otherHistories?: readonly SourceFolder[]
   /** Replicas of the new generation. */
   readonly nodes: number
   /** Hosts of the replicas, one for each, if they are not to run here; as in `createCluster`. */

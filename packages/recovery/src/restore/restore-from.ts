@@ -92,8 +92,9 @@ async function fromSources(
   const isNew = (text: string): boolean => said.size < said.add(text).size
   const action: (...args: Parameters<typeof dryRun>) => Promise<DryRun | Restored> =
     options.dryRun === true ? dryRun : restoreCluster
-  const run = (sources: readonly SourceFolder[], acceptsGaps: boolean, onPlanned: () => void) =>
-    allDecrypted(
+  const run = (all: readonly SourceFolder[], acceptsGaps: boolean, onPlanned: () => void) => {
+    const sources = all.filter(({ sharedOrigins }) => sharedOrigins === undefined)
+    return allDecrypted(
       sources.map(({ folder }) => folder),
       open,
       (folders) =>
@@ -109,6 +110,7 @@ async function fromSources(
             fast,
             ...searched,
             sources: sources.map((source, i) => ({ ...source, folder: folders[i]! })),
+            otherHistories: all.filter((each) => !sources.includes(each)),
             // The sources themselves know the revocations in the leaves that are left out.
             newerBackups: [
               ...searched.newerBackups,
@@ -131,6 +133,7 @@ async function fromSources(
           }),
         ),
     )
+  }
   const done = await withOlderSources(
     named,
     { force, readsEncrypted: identity !== undefined && fast !== true, output },

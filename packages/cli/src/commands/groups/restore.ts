@@ -75,6 +75,7 @@ async function restoreHere(context: Context, name: string, node: NodeFiles, opti
     (use) => withAnonymousAdmin(context, (admin, log) => use({ log, admin, progress: showProgress(context) })),
     next,
     node,
+    holes,
   )
   context.output.result(
     {

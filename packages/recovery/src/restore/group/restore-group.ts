@@ -15,6 +15,7 @@ import type { Reporter } from '@cipherlog/common/reporter'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, counted, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
+import { acceptLosses, findLosses } from '@cipherlog/cluster/losses'
 import { buildKeyEvent, type Registry } from '@cipherlog/registry'
 import { addRestoredGroups, copyOnNode, openBackup } from '@cipherlog/server'
 import { withScratchTables, type LevelTables } from '@cipherlog/storage'
@@ -61,11 +62,16 @@ export async function restoreOntoLocal(
   return rebuilt
 }
 
-/** Adds members to a group that has just been restored on `node`. @returns warnings. */
+/**
+ * Adds members to a group that has just been restored on `node`.
+ * @param holes - the positions of the values whose loss the restore has accepted.
+ * @returns warnings.
+ */
 export async function settleRestored(
   withSession: (use: (session: GroupSession) => Promise<string[]>) => Promise<string[]>,
   group: string,
   node: NodeFiles,
+  holes: readonly string[],
 ): Promise<string[]> {
   try {
     return await withSession(async (session) => {
@@ -73,13 +79,35 @@ export async function settleRestored(
       await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
         (await session.log.view.logs.servingGroups()).some((entry) => toHex(entry.group) === group),
       )
-      return settleGroups(session, { group })
+      try {
+        return await settleGroups(session, { group })
+      } catch (error) {
+        if (errorCode(error) !== 'ERR_TIMEOUT' || !(await acceptAgain(session, holes))) throw error
+        return settleGroups(session, { group })
+      }
     })
   } catch (cause) {
     if (errorCode(cause) !== 'ERR_TIMEOUT') throw cause
     const message = `Group ${group} is restored on node ${node.number}, but lacks members. Add them with \`cipherlog cluster groups move ${group.slice(0, 8)} --to NODE\`.`
     throw new CipherlogError('ERR_TIMEOUT', message, { cause })
   }
+}
+
+/**
+ * Nodes forget the acceptance of a lost value once it is erased. If the restore has undone that erasure, they report a new loss,
+ * which stops every move. @returns false if no node reports one of `holes`.
+ */
+async function acceptAgain({ admin }: GroupSession, holes: readonly string[]): Promise<boolean> {
+  if (holes.length === 0) return false
+  // The lost members of the group cannot be searched for copies.
+  const options = { force: true, onProgress: () => {} }
+  const names = (await findLosses(admin, options)).losses
+    .filter(
+      ({ origin, positions, isAccepted }) => !isAccepted && positions.every((at) => holes.includes(`${origin}#${at}`)),
+    )
+    .map(({ name }) => name)
+  if (names.length > 0) await acceptLosses(admin, names, options)
+  return names.length > 0
 }
 
 /** Writes the group into the folder of a stopped node, and a request for the operators. The group begins when they submit it. */
