@@ -26,7 +26,9 @@ afterAll(async () => {
 })
 
 async function runNode(args: readonly string[]): Promise<{ code: number | null; stderr: string }> {
-  const child = spawn(process.execPath, [bin, ...args], { stdio: ['ignore', 'ignore', 'pipe'] })
+  // A node would warn of the variables of the nightly tests.
+  const env = { ...process.env, CIPHERLOG_SEED: undefined, CIPHERLOG_LONG_TESTS: undefined }
+  const child = spawn(process.execPath, [bin, ...args], { env, stdio: ['ignore', 'ignore', 'pipe'] })
   let stderr = ''
   child.stderr.on('data', (chunk: Buffer) => {
     stderr += chunk.toString()

@@ -29,6 +29,8 @@ export interface NodeContext {
   readonly clock: TimedClock & { readonly cluster: ClusterTime }
   readonly logger: NodeLogger
   readonly metrics: Metrics
+  /** Set in the one node that reports the metrics of its process. */
+  readonly probeEventLoop: ((intervalMs: number) => void) | undefined
   /** The processor time that each group costs this node. */
   readonly load: NodeLoad
   readonly placementChoice: PlacementChoice

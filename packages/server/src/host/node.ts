@@ -32,6 +32,7 @@ import { loadMachines } from './config/machine-files.ts'
 import { notify, type NodeListeners } from './telemetry/listeners.ts'
 import { createLogger, type NodeLogger } from './telemetry/logging.ts'
 import { leadershipObserver, observeLog } from './telemetry/observers.ts'
+import { observeProcess } from './telemetry/process-metrics.ts'
 import { createMetrics, type Metrics } from './telemetry/metrics.ts'
 import type { NodeContext } from './node-context.ts'
 import { DiskDamage } from './health/disk-damage.ts'
@@ -224,7 +225,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
 /** Reads and checks the keys and the genesis, and creates the shared parts that need no closing. */
 async function createContext(config: NodeConfig, options: NodeOptions) {
   const logger = options.logger ?? createLogger({ ...config.log })
-  const metrics = createMetrics({ process: options.processMetrics ?? false })
+  const metrics = createMetrics()
   const clock = nodeClock(options.clock)
   const placementChoice = placementChoiceOf(config, options.placementChoice, { clock, logger })
   const keys = await readNodeKeys(config.keysFile, config.token)
@@ -252,6 +253,7 @@ async function createContext(config: NodeConfig, options: NodeOptions) {
     history: new History({ metrics, clock, disk: () => diskSpace.status() }),
     namespaces: new NamespaceCounts({ clock, logger }),
     traces: new PeerTraces(),
+    probeEventLoop: options.processMetrics === true ? observeProcess(metrics.registry) : undefined,
     listeners: options,
   }
   return { context, keysUsed, signedGenesis }
@@ -407,13 +409,13 @@ function startTicks(
   peers: ConnectedPeers,
   tasks: readonly { tick(): void }[],
 ): () => Promise<void> {
-  const { config, metrics, findings, diskSpace, history } = context
+  const { config, findings, diskSpace, history } = context
   const { root: member } = groups
   const scrubbing = readOnly ? undefined : scrubbingOf(wal, context)
   const bytesPerSecond = config.storage.scrubBytesPerSecond
   const states = new StateScrubber({ members: () => groups.members, bytesPerSecond, clock: context.clock })
   const ticks = setInterval(() => {
-    metrics.probeEventLoop?.(config.tuning.tickMs)
+    context.probeEventLoop?.(config.tuning.tickMs)
     groups.tick()
     peers.tick()
     diskSpace.tick()

@@ -204,7 +204,7 @@ export async function start(options: Partial<ApiServerOptions> = {}) {
   const node = new PlainNode()
   const server = createApiServer({
     node,
-    metrics: createMetrics({ process: false }),
+    metrics: createMetrics(),
     listen: { host: '127.0.0.1', port: 0 },
     tls: [pinned, browser],
     logger: silentLogger,

@@ -18,7 +18,7 @@ function worldOf(offsets: readonly number[]) {
   let monotonic = 0
   const gone = new Set<string>()
   const ahead = new Map(ids.map((id, i) => [id, offsets[i]!]))
-  const metrics = createMetrics({ process: false })
+  const metrics = createMetrics()
   const replicas = new Map<string, ReplicaClocks>()
   for (const selfId of ids) {
     const clock = { now: () => 1_700_000_000_000 + monotonic + ahead.get(selfId)!, monotonic: () => monotonic }
@@ -32,7 +32,7 @@ function worldOf(offsets: readonly number[]) {
         connected: (peerId) => !gone.has(peerId),
         apiOf: (peerId) => `https://${peerId}.test`,
         send: (to, header) => replicas.get(to)!.receive(selfId, header),
-        metrics: selfId === 'a' ? metrics : createMetrics({ process: false }),
+        metrics: selfId === 'a' ? metrics : createMetrics(),
       }),
     )
   }
@@ -66,7 +66,7 @@ function oneOfThree(arePeersMute: boolean) {
     isMute: (peerId) => arePeersMute && peerId !== 'a',
     apiOf: () => '',
     send: () => {},
-    metrics: createMetrics({ process: false }),
+    metrics: createMetrics(),
   })
   clocks.tick()
   return { time, clocks }

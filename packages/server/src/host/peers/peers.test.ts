@@ -79,7 +79,7 @@ async function start(
 ) {
   const received: Received[] = []
   const states: (readonly [peerId: string, connected: boolean])[] = []
-  const metrics = createMetrics({ process: false })
+  const metrics = createMetrics()
   const transport = createPeerTransport({
     self,
     cluster,

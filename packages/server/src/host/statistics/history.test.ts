@@ -4,7 +4,7 @@ import { createMetrics } from '../telemetry/metrics.ts'
 import { History, samplesMax } from './history.ts'
 
 function started() {
-  const metrics = createMetrics({ process: false })
+  const metrics = createMetrics()
   let ms = 0
   const clock = { now: () => 1_000_000 + ms, monotonic: () => ms }
   const history = new History({ metrics, clock, disk: () => ({ sizeBytes: 9e9, freeBytes: 9e9 - ms }) })

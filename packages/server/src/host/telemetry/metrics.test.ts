@@ -5,7 +5,7 @@ import { createMetrics } from './metrics.ts'
 
 describe('createMetrics()', () => {
   it('prints every series with its labels in the Prometheus text format', async () => {
-    const metrics = createMetrics({ process: false })
+    const metrics = createMetrics()
     metrics.hasLeader.set(1)
     metrics.proposalsRejected.inc({ verdict: 'proof' })
     metrics.walAppendDuration.observe(0.0003)
@@ -17,7 +17,7 @@ describe('createMetrics()', () => {
   })
 
   it('creates a series for each refusal and rejection reason before it first occurs', async () => {
-    const text = await createMetrics({ process: false }).registry.metrics()
+    const text = await createMetrics().registry.metrics()
     expect(text).toContain('cipherlog_proposals_rejected_total{verdict="proof"} 0\n')
     const sources = join(import.meta.dirname, '../../../..')
     const files = ['server/src/pipeline/propose', 'server/src/host', 'machine/src'].flatMap((folder) =>
@@ -37,9 +37,8 @@ describe('createMetrics()', () => {
   })
 
   it('keeps the metrics of several nodes in one process separate', async () => {
-    const [a, b] = [createMetrics({ process: true }), createMetrics({ process: false })]
+    const [a, b] = [createMetrics(), createMetrics()]
     a.treeSize.set(7)
     expect(await b.registry.getSingleMetricAsString('cipherlog_tree_size')).toContain('cipherlog_tree_size 0')
-    expect(await a.registry.metrics()).toContain('process_cpu_seconds_total')
   })
 })

@@ -5,7 +5,6 @@
 import { verdicts } from '@cipherlog/format'
 import { Counter, Gauge, Registry } from 'prom-client'
 import { BufferedHistogram } from './buffered-histogram.ts'
-import { observeProcess } from './process-metrics.ts'
 
 /** 0.1 ms to 3.3 s, doubling. The sync of a fast disk is at the low end, and a hanging one is above the high end. */
 export const durationBuckets = Array.from({ length: 16 }, (_, i) => 0.0001 * 2 ** i)
@@ -44,8 +43,7 @@ const refusals = [
 
 export type Metrics = ReturnType<typeof createMetrics>
 
-/** @param options.process - also CPU, memory, event loop and garbage collection of the process; once per process. */
-export function createMetrics(options: { readonly process: boolean }) {
+export function createMetrics() {
   const registry = new Registry()
   const registers = [registry]
   const gauge = (name: string, help: string) => new Gauge({ name: `cipherlog_${name}`, help, registers })
@@ -59,14 +57,12 @@ export function createMetrics(options: { readonly process: boolean }) {
   /** At the leader of the root log, which runs the placement driver. */
   const ofPlacement = <const L extends string = never>(name: string, help: string, labelNames: readonly L[] = []) =>
     new Gauge<L>({ name: `cipherlog_placement_${name}`, help, labelNames, registers })
-  const probeEventLoop = options.process ? observeProcess(registry) : undefined
   const proposalsRefused = counter('proposals_refused_total', 'Proposals refused without a leaf.', ['code'])
   for (const code of refusals) proposalsRefused.inc({ code }, 0)
   const proposalsRejected = counter('proposals_rejected_total', 'Commands rejected by a verdict.', ['verdict'])
   for (const verdict of Object.keys(verdicts)) if (verdict !== 'applied') proposalsRejected.inc({ verdict }, 0)
   return {
     registry,
-    probeEventLoop,
     hasLeader: gauge('has_leader', '1 if this replica knows a leader.'),
     isLeader: gauge('is_leader', '1 if this replica leads.'),
     leaderChangesSeen: counter(

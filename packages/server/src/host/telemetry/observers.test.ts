@@ -4,7 +4,7 @@ import { createMetrics } from './metrics.ts'
 import { leadershipObserver } from './observers.ts'
 
 it('counts a returning leader as etcd does, and counts changes to a different leader separately', async () => {
-  const metrics = createMetrics({ process: false })
+  const metrics = createMetrics()
   const observe = leadershipObserver(metrics, silentLogger as never)
   const seen: (string | undefined)[] = [undefined, 'a', 'a', undefined, 'a', 'b', undefined, undefined, 'a']
   seen.forEach((leaderId, term) => observe({ role: 'follower', leaderId, term }))

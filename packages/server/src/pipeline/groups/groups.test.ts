@@ -41,7 +41,7 @@ async function startHost(name: string, members: () => readonly TransportMember[]
     cluster,
     listen: { host: '127.0.0.1', port: 0 },
     logger: silentLogger,
-    metrics: createMetrics({ process: false }),
+    metrics: createMetrics(),
   })
   const replicators = await Promise.all(
     groups.map(async (group) => {
