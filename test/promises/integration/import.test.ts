@@ -288,7 +288,10 @@ test('a put warns if it drops the subject or the expiry of the value that it rep
   expect(await warningsOf(...subject, ...expiry)).toEqual([])
   expect(await warningsOf(...subject)).toEqual(['had an expiry'])
   expect(await warningsOf(...expiry)).toEqual(['had a subject'])
-  expect(await warningsOf(...expiry)).toEqual([])
+  const once = [...expiry, '--idempotency-key', 'once']
+  expect(await warningsOf(...once)).toEqual([])
+  expect(await warningsOf(...subject, ...expiry)).toEqual([])
+  expect(await warningsOf(...once)).toEqual([])
 })
 
 // It comes last, because an erasure adds an entry to the namespaces of other tests.

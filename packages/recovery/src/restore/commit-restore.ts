@@ -99,7 +99,7 @@ async function beginGeneration(prepared: PreparedRestore, keys: readonly NodeKey
 /** Writes the new nodes into a scratch folder, with ports at which no client looks for the cluster. */
 async function stageNodes(
   profile: Profile,
-  { sources }: RestoreOptions,
+  { sources, otherHistories = [] }: RestoreOptions,
   keys: readonly NodeKeys[],
   prepared: PreparedRestore,
   scratch: string,
@@ -118,7 +118,7 @@ async function stageNodes(
       withSeed(
         {},
         seed,
-        sources.map(({ folder }) => folder),
+        [...sources, ...otherHistories].map(({ folder }) => folder),
       ),
     ),
   )
@@ -148,7 +148,7 @@ function withSeed(settings: TomlTable, first: string | undefined, sources: reado
 /** Sets the old nodes aside, and moves the staged ones into their place. */
 async function replaceNodes(
   profile: Profile,
-  { hosts, basePort, sources }: RestoreOptions,
+  { hosts, basePort, sources, otherHistories = [] }: RestoreOptions,
   { ended, modules, seed }: PreparedRestore,
   { keys, staged }: { readonly keys: readonly NodeKeys[]; readonly staged: readonly NodeFiles[] },
 ) {
@@ -165,7 +165,7 @@ async function replaceNodes(
   )
   const carried = await carrySettings(directory, folders, hosts === undefined)
   const old = join(await realpath(directory), 'nodes')
-  const moved = sources.map(({ folder }) =>
+  const moved = [...sources, ...otherHistories].map(({ folder }) =>
     folder.startsWith(old + sep) ? `${old}.${ended}${folder.slice(old.length)}` : folder,
   )
   const settings = carried.settings.map((each) => withSeed(each, seed, moved))

@@ -26,7 +26,11 @@ export async function withOlderSources<T>(
 ): Promise<T> {
   const all = await olderBackups(named)
   const plain = all.filter(canBeSearched)
-  const choices = [readsEncrypted && all.length > plain.length ? all : [], plain].filter(({ length }) => length > 0)
+  const ancestors = plain.filter(({ sharedOrigins }) => sharedOrigins === undefined)
+  // Each choice is a part of the one before it.
+  const choices = [...(readsEncrypted ? [all] : []), plain, ancestors].filter(
+    ({ length }, at, each) => length > (each[at + 1]?.length ?? 0),
+  )
   try {
     return await restore(named, force && choices.length === 0, () => {})
   } catch (error) {

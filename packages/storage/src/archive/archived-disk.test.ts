@@ -63,6 +63,17 @@ describe('old files of a trail in an archive', () => {
     await again.trail.close()
   })
 
+  it('keep a durable write through a crash, although it has removed their archived copy', async () => {
+    const disk = await filled()
+    const { moving, trail } = await opened(disk, folderArchive(createMemoryDisk(), 'the folder'))
+    await moving.moveOldest(place, 2)
+    await trail.close()
+    await (await moving.open(tilePath(0, 0), { durable: true })).write(Uint8Array.of(7, 7, 7, 7), 0)
+    disk.crash()
+    disk.restart('lost')
+    expect([...(await disk.readFile(tilePath(0, 0)))!.subarray(0, 4)]).toEqual([7, 7, 7, 7])
+  })
+
   it('stay local if the archive is unresponsive, returns different bytes, or is the wrong archive', async () => {
     const disk = await filled()
     const good = folderArchive(createMemoryDisk(), 'the folder')

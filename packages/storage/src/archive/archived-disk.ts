@@ -180,7 +180,7 @@ export class ArchivedDisk implements Disk {
     const change = (use: (file: DiskFile) => Promise<void>): Promise<void> =>
       this.#serially(async () => {
         await this.#bringBack(path)
-        await withFile(this.#disk, path, use)
+        await withFile(this.#disk, path, use, { durable: options?.durable ?? false })
       })
     return {
       size: () => this.#size(path),

@@ -102,7 +102,7 @@ export function addValues(program: CliCommand): void {
         const warnings = await droppedByPut(kv, name, options)
         const condition = await withLongPosition(log, optionsOfName(options))
         const done = await kv.put(name, given.value, { ...condition, subject, ...expiry })
-        for (const warning of warnings) context.output.warn(warning)
+        if (done.duplicate !== true) for (const warning of warnings) context.output.warn(warning)
         return done
       }).catch((error: unknown) => {
         throw options.ifAbsent === true ? asAlreadyExists(error, name, namespace) : error

@@ -95,7 +95,7 @@ export async function settleRestored(
 
 /**
  * Nodes forget the acceptance of a lost value once it is erased. If the restore has undone that erasure, they report a new loss,
- * which stops every move. @returns false if no node reports one of `holes`.
+ * which stops every move. @returns whether one of `holes` was accepted again.
  */
 async function acceptAgain({ admin }: GroupSession, holes: readonly string[]): Promise<boolean> {
   if (holes.length === 0) return false
@@ -106,8 +106,15 @@ async function acceptAgain({ admin }: GroupSession, holes: readonly string[]): P
       ({ origin, positions, isAccepted }) => !isAccepted && positions.every((at) => holes.includes(`${origin}#${at}`)),
     )
     .map(({ name }) => name)
-  if (names.length > 0) await acceptLosses(admin, names, options)
-  return names.length > 0
+  if (names.length === 0) return false
+  return acceptLosses(admin, names, options).then(
+    () => true,
+    (error: unknown) => {
+      // The caller reports that the group is restored and lacks members, and the nodes still report the loss.
+      if (['ERR_NOT_FOUND', 'ERR_UNAVAILABLE'].includes(errorCode(error) ?? '')) return false
+      throw error
+    },
+  )
 }
 
 /** Writes the group into the folder of a stopped node, and a request for the operators. The group begins when they submit it. */

@@ -52,7 +52,7 @@ export class CommittedEntries {
     return this.#index
   }
 
-  /** Where the last read began. The entries before it have been applied. */
+  /** Where the last read began. Except around a quarantine, that is the first entry which is not applied yet. */
   get readFrom(): number {
     return this.#readFrom
   }
