@@ -40,8 +40,8 @@ async function started() {
   }
 }
 
-function zeroIn(backup: string, position: string): void {
-  const file = join(backup, 'trail/tile/body/000')
+function zeroIn(backup: string, position: string, trail = 'trail'): void {
+  const file = join(backup, trail, 'tile/body/000')
   const pack = fs.readFileSync(file)
   const { offset, length } = readSlot(pack, placeOf(position).leaf)
   fs.writeFileSync(file, pack.fill(0, offset, offset + length))
@@ -159,6 +159,53 @@ test('a restore of a series fills a gap from its older backups', async () => {
   await cipherlog('up', '--detach')
   const { entries } = await use((log) => log.log('events').read())
   expect(entries.map(({ value }) => value)).toEqual(['early', 'late'])
+})
+
+/** Three backups with one entry. The newest has lost it, and descends from the oldest, so it leaves out the middle one's generation. */
+async function withLeftOutGeneration() {
+  const cluster = await started()
+  const { series, cipherlog, ofNode, use } = cluster
+  const { position } = await use((log) => log.log('events').append('early'))
+  const backUp = async (): Promise<string> => {
+    const node = (await replicaOf(ofNode(1, 'node.toml')))!
+    await node.backup(`/bases/${'0'.repeat(32)}`, { method: 'POST' }).finally(() => node.close())
+    await cipherlog('backup', series, '--keep', '3')
+    await cipherlog('down')
+    return fs.realpathSync(join(series, 'latest'))
+  }
+  const oldest = await backUp()
+  const restoreAndBackUp = async (): Promise<string> => {
+    await cipherlog('restore', oldest, '--nodes', '1', '--force')
+    await cipherlog('up', '--detach')
+    await use((log) => log.kv('orders').put('a', 1))
+    return backUp()
+  }
+  const leftOut = await restoreAndBackUp()
+  zeroIn(await restoreAndBackUp(), position, 'trail-0')
+  const restore = async (...options: string[]) => {
+    const restored = await cluster.attempt('restore', series, '--nodes', '1', ...options)
+    expect(restored.code, restored.err).toBe(0)
+    await cipherlog('up', '--detach')
+    const read = async () => (await use((log) => log.log('events').read())).entries.map(({ value }) => value)
+    await expect.poll(read).toEqual(['early'])
+    return restored
+  }
+  return { ...cluster, position, oldest, leftOut, restore }
+}
+
+test('a fast restore takes a value that only the backup of a left-out generation has', async () => {
+  const { position, oldest, leftOut, ofNode, restore } = await withLeftOutGeneration()
+  zeroIn(oldest, position)
+  await restore('--fast')
+  expect(fs.readFileSync(ofNode(1, 'node.toml'), 'utf8')).toContain(leftOut)
+})
+
+test('a ruined backup of a left-out generation does not hide the older backups of the same history', async () => {
+  const { leftOut, restore } = await withLeftOutGeneration()
+  // The folder of the shared generation gets the trail of the left-out one.
+  fs.rmSync(join(leftOut, 'trail-0'), { recursive: true })
+  fs.cpSync(join(leftOut, 'trail'), join(leftOut, 'trail-0'), { recursive: true })
+  expect((await restore()).err).toContain('cannot be used together')
 })
 
 test('an older backup neither replaces a ruined one in silence, nor is it hidden by one that cannot be opened', async () => {

@@ -4,7 +4,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { run } from '@cipherlog/cli'
-import { Keyring, type Cipherlog, type Value, type Warning } from '@cipherlog/client'
+import { Cipherlog, Keyring, type Value, type Warning } from '@cipherlog/client'
 import { encodeSecret } from '@cipherlog/client/operator'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { z } from 'zod'
@@ -205,6 +205,19 @@ test('a misfit in a log only warns, and a replicated machine is judged by its co
   await owner.eraseSubject('nobody')
   const { problems, warnings: found, namespaces: counts } = await checkData(owner, { namespaces })
   expect([problems, summaryOf(found), counts[0]!.records]).toEqual([[], ['1 misfit value'], 2])
+})
+
+test('the check of a log fails if its connection closes, and reports no part as the whole', async () => {
+  const namespaces = { visits: { machine: 'log', value: z.number() } } as const
+  await apply({ namespaces })
+  await Promise.all(Array.from({ length: 3000 }, (_, i) => owner.log('visits').append(i)))
+  const log = await Cipherlog.connect({
+    endpoints: cluster.profile.endpoints,
+    trustPolicy: owner.trustPolicy,
+    keyring: new Keyring(owner.keyring.entries),
+  })
+  const checking = checkData(log, { namespaces }, { onProgress: () => void log.close() })
+  await expect(checking).rejects.toMatchObject({ code: 'ERR_CLOSED' })
 })
 
 test('a phase warns of the appends and files that a new subject does not reach', async () => {
