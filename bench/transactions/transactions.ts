@@ -81,7 +81,9 @@ export const transactions: Bench = {
         }),
     }
 
-    const oneLog = isChosen('transfers') ? await inOneLog(context, sides, ofRelease) : undefined
+    // The release does the plain writes too. Otherwise its log would be half as long, and more of it would fit into the caches.
+    const plainOfRelease = released ? [sideOf((caller, callers) => released.accounts.readAndPut(caller, callers))] : []
+    const oneLog = isChosen('transfers') ? await inOneLog(context, sides, ofRelease, plainOfRelease) : undefined
     await accounts.checkAll()
     await etcd!.stop()
     await bank.split()
@@ -145,6 +147,7 @@ async function inOneLog(
   context: BenchContext,
   sides: Sides,
   ofRelease: readonly Side[],
+  plainOfRelease: readonly Side[],
 ): Promise<{ table: Table; etcd: Figures[] }> {
   const [rows, ofEtcd] = [new Array<Table['rows'][number]>(), new Array<Figures>()]
   for (const callers of levels) {
@@ -153,6 +156,7 @@ async function inOneLog(
       sides.plain,
       sides.etcd,
       ...ofRelease,
+      ...plainOfRelease,
     ])
     const [own, plain, etcd, ...released] = compared as [Figures, Figures, Figures, ...Figures[]]
     ofEtcd.push(etcd)
@@ -163,7 +167,7 @@ async function inOneLog(
       plain.rate,
       ratio(plain.rate, own.rate),
       ...beside(own, etcd),
-      ...released.flatMap((other) => toRelease(own, other)),
+      ...released.slice(0, ofRelease.length).flatMap((other) => toRelease(own, other)),
     ])
   }
   const columns = [
