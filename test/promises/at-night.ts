@@ -13,6 +13,7 @@ export const atNight: readonly string[] = [
   'test/promises/integration/import.test.ts',
   'test/promises/integration/interim-receipts.test.ts',
   'test/promises/integration/large-lists.test.ts',
+  'test/promises/integration/lost-index-entry.test.ts',
   'test/promises/integration/machines.test.ts',
   'test/promises/integration/many-envelopes.test.ts',
   'test/promises/integration/slow-lines.test.ts',

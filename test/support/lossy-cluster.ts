@@ -79,3 +79,34 @@ export async function clusterOf(nodes: number, ...initOptions: string[]) {
     },
   }
 }
+
+/** One node with the `log` namespace `events` and the `kv` namespace `orders`. */
+export async function runningNode() {
+  const cluster = await clusterOf(1)
+  const { folder, directory, cipherlog, open, bodyAt, losses } = cluster
+  await cipherlog('up', '--detach')
+  await cipherlog('namespaces', 'create', 'events', '--machine', 'log')
+  await cipherlog('namespaces', 'create', 'orders', '--machine', 'kv')
+  return {
+    ...cluster,
+    series: join(folder, 'series'),
+    async use<T>(work: (log: Awaited<ReturnType<typeof open>>) => Promise<T>): Promise<T> {
+      await using log = await open()
+      return await work(log)
+    },
+    /** Flips a bit in each of these values on the only node. @returns what `accept-loss` has warned of. */
+    async loseAndAccept(...positions: string[]): Promise<string> {
+      await cipherlog('down')
+      for (const position of positions) {
+        const { bytes, overwrite } = bodyAt(1, position)
+        overwrite(Uint8Array.of(bytes[5]! ^ 1), 5)
+      }
+      for (const marker of fs.globSync(join(directory, '**/trail-open'))) fs.rmSync(marker)
+      await cipherlog('up', '--detach')
+      const names = (await losses()).losses.map(({ name }) => name)
+      const { code, err } = await cluster.attempt('cluster', 'accept-loss', ...names)
+      expect(code).toBe(0)
+      return err
+    },
+  }
+}

@@ -8,37 +8,7 @@ import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { replicaOf } from '../../../packages/recovery/src/backup/replicas.ts'
 import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
-import { clusterOf } from '../../support/lossy-cluster.ts'
-
-async function started() {
-  const cluster = await clusterOf(1)
-  const { folder, directory, cipherlog, open, bodyAt, losses } = cluster
-  await cipherlog('up', '--detach')
-  await cipherlog('namespaces', 'create', 'events', '--machine', 'log')
-  await cipherlog('namespaces', 'create', 'orders', '--machine', 'kv')
-  return {
-    ...cluster,
-    series: join(folder, 'series'),
-    async use<T>(work: (log: Awaited<ReturnType<typeof open>>) => Promise<T>): Promise<T> {
-      await using log = await open()
-      return await work(log)
-    },
-    /** Flips a bit in each of these values on the only node. @returns what `accept-loss` has warned of. */
-    async loseAndAccept(...positions: string[]): Promise<string> {
-      await cipherlog('down')
-      for (const position of positions) {
-        const { bytes, overwrite } = bodyAt(1, position)
-        overwrite(Uint8Array.of(bytes[5]! ^ 1), 5)
-      }
-      for (const marker of fs.globSync(join(directory, '**/trail-open'))) fs.rmSync(marker)
-      await cipherlog('up', '--detach')
-      const names = (await losses()).losses.map(({ name }) => name)
-      const { code, err } = await cluster.attempt('cluster', 'accept-loss', ...names)
-      expect(code).toBe(0)
-      return err
-    },
-  }
-}
+import { runningNode } from '../../support/lossy-cluster.ts'
 
 function zeroIn(backup: string, position: string, trail = 'trail'): void {
   const file = join(backup, trail, 'tile/body/000')
@@ -55,7 +25,7 @@ test.each([
 ])(
   'with %s, a lost append and a lost old version cost only themselves, over two restores',
   async (_, hasGroups) => {
-    const { folder, series, attempt, cipherlog, ofNode, use, loseAndAccept, losses, split } = await started()
+    const { folder, series, attempt, cipherlog, ofNode, use, loseAndAccept, losses, split } = await runningNode()
     if (hasGroups) await cipherlog('cluster', 'groups', 'on', '--yes')
     const holes = await use(async (log) => {
       await log.log('events').append('first')
@@ -118,7 +88,7 @@ test.each([
 )
 
 test('a backup takes a lost value from an older one until it is erased, and spares an encrypted one', async () => {
-  const { folder, series, attempt, cipherlog, use, loseAndAccept } = await started()
+  const { folder, series, attempt, cipherlog, use, loseAndAccept } = await runningNode()
   const { position } = await use((log) => log.log('events').append('only copy', { subject: 'ann' }))
   const encrypted = [join(folder, 'encrypted'), '--encrypt-to', await identityToRecipient(await generateIdentity())]
   await cipherlog('backup', series, '--keep', '1')
@@ -147,7 +117,7 @@ test('a backup takes a lost value from an older one until it is erased, and spar
 })
 
 test('a restore of a series fills a gap from its older backups', async () => {
-  const { series, attempt, cipherlog, use } = await started()
+  const { series, attempt, cipherlog, use } = await runningNode()
   const { position } = await use((log) => log.log('events').append('early'))
   await cipherlog('backup', series, '--keep', '2')
   await use((log) => log.log('events').append('late'))
@@ -163,7 +133,7 @@ test('a restore of a series fills a gap from its older backups', async () => {
 
 /** Three backups with one entry. The newest has lost it, and descends from the oldest, so it leaves out the middle one's generation. */
 async function withLeftOutGeneration() {
-  const cluster = await started()
+  const cluster = await runningNode()
   const { series, cipherlog, ofNode, use } = cluster
   const { position } = await use((log) => log.log('events').append('early'))
   const backUp = async (): Promise<string> => {
@@ -209,7 +179,7 @@ test('a ruined backup of a left-out generation does not hide the older backups o
 })
 
 test('an older backup neither replaces a ruined one in silence, nor is it hidden by one that cannot be opened', async () => {
-  const { series, attempt, cipherlog, use } = await started()
+  const { series, attempt, cipherlog, use } = await runningNode()
   const { position } = await use((log) => log.log('events').append('early'))
   await cipherlog('backup', series, '--keep', '3', '--encrypt-to', await identityToRecipient(await generateIdentity()))
   await cipherlog('backup', series, '--keep', '3')
@@ -225,7 +195,7 @@ test('an older backup neither replaces a ruined one in silence, nor is it hidden
 })
 
 test('the gaps that were accepted for a backup of a stopped node excuse no hole', async () => {
-  const { folder, attempt, cipherlog, use, bodyAt } = await started()
+  const { folder, attempt, cipherlog, use, bodyAt } = await runningNode()
   const [live, first, second] = await use(async (log) => [
     await log.kv('orders').put('a', 1),
     await log.log('events').append('first'),
@@ -255,7 +225,7 @@ test('the gaps that were accepted for a backup of a stopped node excuse no hole'
 })
 
 test('accept-loss, doctor and backup say that a lost amount costs every later write', async () => {
-  const { series, attempt, cipherlog, use, loseAndAccept, finding } = await started()
+  const { series, attempt, cipherlog, use, loseAndAccept, finding } = await runningNode()
   await cipherlog(
     'namespaces',
     'create',
@@ -277,7 +247,7 @@ test('accept-loss, doctor and backup say that a lost amount costs every later wr
 })
 
 test('no backup counts as whole without a command of an own machine, although its loss is accepted', async () => {
-  const { folder, env, attempt, cipherlog, use, loseAndAccept } = await started()
+  const { folder, env, attempt, cipherlog, use, loseAndAccept } = await runningNode()
   const machines = join(folder, 'machines')
   const file = join(machines, 'queue.mjs')
   fs.mkdirSync(machines)
