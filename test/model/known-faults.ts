@@ -24,6 +24,12 @@ export const faultsOfTrust = {
 } satisfies Record<string, Scenario>
 
 export const knownFaults: Readonly<Record<string, Scenario>> = {
+  'a group answers lookups after their index was dropped': onOneNode(
+    { op: 'forgeEntry', entry: 8, sends: 'put' },
+    { op: 'put', by: 'fresh', namespace: 'people', name: 'bob' },
+    { op: 'splitTenants', namespace: 'events' },
+    { op: 'dropIndex', index: 2 },
+  ),
   'no command says that a client keeps a key, or lacks one': onOneNode(
     { op: 'regrant', reads: ['people'] },
     { op: 'regrant', reads: ['prices'], keys: 'printed' },
