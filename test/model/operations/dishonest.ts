@@ -119,8 +119,7 @@ export const dishonest = {
     async (scene, step) => {
       const { cluster, model } = scene
       const admin = await scene.handle('admin')
-      const logs = [admin.view.logs.root, ...(await admin.view.logs.newestOf())]
-      if (logs.some(({ view }) => view.signers.members.length < 3)) return skipped
+      if (!(await bearsLiar(admin))) return skipped
       const isIndexed = await hasIndex(scene)
       // A program has the content keys of its own values, except those of subjects.
       const target = { by: 'veteran', namespace, name: step.name, subject: 'bob' } as const
@@ -193,4 +192,10 @@ async function openWriter(scene: Scene, grants = kvGrants): Promise<Cipherlog> {
   scene.history.hasForgery = true
   await scene.cluster.command('clients', 'add', label, ...grants.flatMap((each) => ['--grant', each]), '--out', folder)
   return scene.cluster.open(folder)
+}
+
+/** Whether every log has a majority without one of its members. An idle handle may not have seen the last removal of a node. */
+export async function bearsLiar({ view }: Cipherlog): Promise<boolean> {
+  await view.refresh()
+  return [view.logs.root, ...(await view.logs.newestOf())].every((log) => log.view.signers.members.length >= 3)
 }

@@ -11,6 +11,7 @@ import { storedKeysOf } from '../../support/dishonest/writer.ts'
 import { filesNamespace as namespace, targetOf, type FileVersion } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { rulesOf, splitWithin } from './cluster.ts'
+import { bearsLiar } from './dishonest.ts'
 import { erased, erasing } from './erasing.ts'
 import { bytesOf, checkFile, checkFiles, filesOf } from './file-checks.ts'
 import { keys } from './keys.ts'
@@ -176,8 +177,7 @@ export const files = {
     async (scene, step) => {
       const { cluster } = scene
       const admin = await scene.handle('admin')
-      const logs = [admin.view.logs.root, ...(await admin.view.logs.newestOf())]
-      if (logs.some(({ view }) => view.signers.members.length < 3) || !(await createNamespace(scene))) return skipped
+      if (!(await bearsLiar(admin)) || !(await createNamespace(scene))) return skipped
       const file = newFile(scene, { ...step, subject: 'bob' }, smallBytes)
       await upload(scene, admin, file)
       const log = await cluster.open(undefined, lyingDial(lies[step.lie]))
