@@ -24,6 +24,29 @@ export const faultsOfTrust = {
 } satisfies Record<string, Scenario>
 
 export const knownFaults: Readonly<Record<string, Scenario>> = {
+  'a stream waits for the quorum of a group that has ended': {
+    nodes: 3,
+    rules: 4,
+    byLibrary: true,
+    steps: [
+      {
+        op: 'race',
+        by: 'veteran',
+        first: { namespace: 'sorted', name: 'ada/1' },
+        second: { namespace: 'people', name: 'ada' },
+      },
+      { op: 'split', at: 'prices', group: 1, overlaps: true },
+      { op: 'removeNode', node: 1, killedAfter: 7, fails: 0 },
+      {
+        op: 'race',
+        by: 'guest',
+        first: { namespace: 'people', name: 'bob' },
+        second: { namespace: 'sorted', name: 'søren' },
+      },
+      { op: 'split', group: 2 },
+      { op: 'removeNode', node: 3, killedAfter: 18, fails: 0 },
+    ],
+  },
   'a group answers lookups after their index was dropped': onOneNode(
     { op: 'forgeEntry', entry: 8, sends: 'put' },
     { op: 'put', by: 'fresh', namespace: 'people', name: 'bob' },

@@ -1,7 +1,7 @@
-import { CipherlogError, NotLeaderError } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
+import type { ConnectionEvent } from './connection-events.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
@@ -92,17 +92,4 @@ describe('ready()', () => {
     await log.view.refresh()
     await expect(log.ready()).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })
   })
-})
-
-test('other endpoints are looked for if one is down and the other knows no leader, as a removed member does', () => {
-  let searches = 0
-  const known = new ConnectionEvents(undefined, () => searches++)
-  known.failed('a', new CipherlogError('ERR_UNAVAILABLE', 'down'), ['a', 'b'])
-  known.failed('b', new NotLeaderError('00ff'), ['a', 'b'])
-  expect(searches).toBe(0)
-  known.failed('b', new NotLeaderError(undefined), ['a', 'b'])
-  expect(searches).toBe(1)
-  known.answered('b')
-  known.failed('a', new CipherlogError('ERR_UNAVAILABLE', 'down'), ['a', 'b'])
-  expect(searches).toBe(1)
 })

@@ -28,8 +28,8 @@ export class ConnectionEvents {
   readonly #notify: (event: ConnectionEvent) => void
   /** Endpoints whose last call got no answer. */
   readonly #lost = new Set<string>()
-  /** Endpoints that answer, but showed a key which is not listed or know no leader, as after the removal of their node. */
-  readonly #unfit = new Set<string>()
+  /** Endpoints that showed a key which is not listed, as after the replacement of a node. */
+  readonly #unlisted = new Set<string>()
   readonly #onExhausted: (() => void) | undefined
   readonly #onFailed: OnFailed | undefined
   #isConnected = false
@@ -50,7 +50,7 @@ export class ConnectionEvents {
 
   answered(endpoint: string): void {
     this.#lost.delete(endpoint)
-    this.#unfit.delete(endpoint)
+    this.#unlisted.delete(endpoint)
     if (!this.#isConnected) this.#notify({ kind: 'connected', endpoint })
     this.#isConnected = true
   }
@@ -58,12 +58,11 @@ export class ConnectionEvents {
   /** @param endpoints - all known endpoints. */
   failed(endpoint: string, error: unknown, endpoints: readonly string[]): void {
     if (!(error instanceof CipherlogError) || error.code === 'ERR_CLOSED' || isLostRequest(error)) return
-    if (error.code === 'ERR_POLICY_ENDPOINT') this.#unfit.add(endpoint)
+    if (error.code === 'ERR_POLICY_ENDPOINT') this.#unlisted.add(endpoint)
     else if (noAnswer.has(error.code)) this.#lost.add(endpoint)
     else this.answered(endpoint)
-    if (error.code === 'ERR_NOT_LEADER' && error.details['leaderId'] === undefined) this.#unfit.add(endpoint)
     this.#onFailed?.(endpoint, error)
-    if (endpoints.every((each) => this.#lost.has(each) || this.#unfit.has(each))) this.#onExhausted?.()
+    if (endpoints.every((each) => this.#lost.has(each) || this.#unlisted.has(each))) this.#onExhausted?.()
     if (!this.#isConnected || !endpoints.every((each) => this.#lost.has(each))) return
     this.#isConnected = false
     this.#notify({ kind: 'disconnected', error })
