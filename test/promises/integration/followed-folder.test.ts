@@ -5,7 +5,14 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { decode, emptyBytes, encode, plainBytes } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
-import { connectCluster, cosignerMemberOf, followLeaves, followWraps, readNodeKeys } from '@cipherlog/server'
+import {
+  connectCluster,
+  cosignerMemberOf,
+  followHeads,
+  followLeaves,
+  followWraps,
+  readNodeKeys,
+} from '@cipherlog/server'
 import { bodiesOfLeaf, bundleOfLeaf, openFileTrail, zeroedInLeaf } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { readManifest } from '@cipherlog/server/backup-folder'
@@ -147,6 +154,27 @@ test('a node that repeats an old checkpoint neither freezes the folder nor makes
   expect((await contentOf('frozen')).bodies).toHaveLength(4)
 })
 
+test('members that could not catch up do not make the folder look current', async () => {
+  await follow('lagging')
+  const { time } = (await readManifest(pathOf('lagging')))!
+  const stop = new AbortController()
+  let answers = 0
+  const lagging: Lie = (path, bytes) => {
+    if (!path.endsWith('heads')) return bytes
+    if (++answers > 4) stop.abort()
+    const heads = decode(followHeads, bytes, bytes.length)
+    return encode(followHeads, { ...heads, trails: heads.trails.map((head) => ({ ...head, mayLag: true })) })
+  }
+  await follow('lagging', [lagging, honest, lagging], { once: false, signal: stop.signal })
+  expect((await readManifest(pathOf('lagging')))!.time).toBe(time)
+})
+
+test('nodes that know only the request of 0.5.0 are followed too', async () => {
+  const older: Lie = (path, bytes) => (path.endsWith('confirmed-heads') ? 409 : bytes)
+  await follow('of-older-nodes', [older, older, older])
+  expect((await contentOf('of-older-nodes')).bodies).toHaveLength(4)
+})
+
 test('erasures remove bodies and wraps, also without the index, and a new folder does without them', async () => {
   await follow('erased')
   await rm(pathOf('erased/.index'), { recursive: true })
@@ -240,4 +268,23 @@ test('a running follower names a value that a group has lost, keeps copying, and
   expect(onCurrent).not.toHaveBeenCalled()
   isLost = false
   await expect.poll(() => onCurrent.mock.calls.length, { timeout: 60_000 }).toBe(1)
+})
+
+test('a single run has a write that was acknowledged just before, and that only the leader has applied', async () => {
+  const own = await createWorld({ nodes: 3 })
+  const shared = world
+  world = own
+  onTestFinished(() => ((world = shared), own.close()))
+  for (let round = 0; round < 5; round++) {
+    await follow('fresh')
+    let leaf = 0
+    // The connections are open before the write, so that the followers have no time to apply it.
+    const connect = async () => {
+      const nodes = await Promise.all([honest, honest, honest].map(connectTo))
+      leaf = (await own.log.kv('orders').put('last', round)).leaf
+      return nodes
+    }
+    await follow('fresh', undefined, { connect })
+    expect((await readManifest(pathOf('fresh')))!.logs[0]!.size).toBeGreaterThan(leaf)
+  }
 })

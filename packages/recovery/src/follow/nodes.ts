@@ -88,7 +88,7 @@ export class Nodes {
       .filter((node) => !this.#waitedFor.has(node))
       .map(async (node) => {
         this.#waitedFor.add(node)
-        const heads = await this.ask(node, 'heads', followHeads).finally(() => this.#waitedFor.delete(node))
+        const heads = await this.#headsOf(node).finally(() => this.#waitedFor.delete(node))
         if (heads !== undefined) claims.push({ ...heads, node })
         if (claims.length > this.#open.size / 2) majority.resolve()
       })
@@ -97,6 +97,11 @@ export class Nodes {
     await Promise.race([Promise.all(asked), Promise.all([majority.promise, waited])])
     clearTimeout(timer)
     return [...claims]
+  }
+
+  /** Nodes before 0.6.0 know only the second request. */
+  async #headsOf(node: FollowedNode): Promise<FollowHeads | undefined> {
+    return (await this.ask(node, 'confirmed-heads', followHeads)) ?? this.ask(node, 'heads', followHeads)
   }
 
   /** Whether all nodes run a version that cannot be followed. */

@@ -185,7 +185,8 @@ export class Rounds {
 
   /** A quorum must answer, and the largest size among them counts, so one node cannot make an old checkpoint look current. */
   #observe({ claims }: ClusterView, log: KnownLog, moment: Moment, signedSize: number): void {
-    const sizes = claims.flatMap((claim) => (isMember(claim, log) ? (headOf(claim, log)?.size ?? []) : []))
+    const heads = claims.flatMap((claim) => (isMember(claim, log) ? (headOf(claim, log) ?? []) : []))
+    const sizes = heads.filter(({ mayLag }) => mayLag !== true).map(({ size }) => size)
     const ofQuorum = log.end?.treeSize ?? sizes.sort((a, b) => a - b)[log.members.quorum - 1] ?? Infinity
     const size = Math.max(signedSize, ofQuorum)
     const before = this.#observed.get(log.number) ?? []

@@ -1,5 +1,5 @@
 /** The answers that a node gives to `cipherlog backup --follow`. They are claims, and the follower verifies them. */
-import { array, bytes, record, text, uint, type TypeOf } from '@cipherlog/core'
+import { array, boolean, bytes, record, text, uint, type TypeOf } from '@cipherlog/core'
 import { digest } from '@cipherlog/format/common'
 import { groupEntry } from '@cipherlog/format/group-directory'
 import { leafRecordBytesMax } from '@cipherlog/format/leaf-record'
@@ -18,11 +18,15 @@ export const followHeads = record('follow-heads', {
   path: [3, array(digest, 64)],
   /** It can be newer than the checkpoint. */
   directory: [4, array(groupEntry, logsMax)],
-  /** `size` also counts the leaves that are not published yet. */
+  /** `size` also counts the leaves that are not published yet. Unless `mayLag` is set, it covers every acknowledged write. */
   trails: [
     5,
     array(
-      record('follow-head', { folder: [1, text(64)], size: [2, uint()] }, { checkpoint: [3, text(noteBytesMax)] }),
+      record(
+        'follow-head',
+        { folder: [1, text(64)], size: [2, uint()] },
+        { checkpoint: [3, text(noteBytesMax)], mayLag: [4, boolean()] },
+      ),
       logsMax,
     ),
   ],

@@ -3,18 +3,20 @@
  *
  * | `GET /backup/follow/…` | answer (follow-answers.ts) |
  * | --- | --- |
- * | `heads` | the newest checkpoint of each trail here |
+ * | `confirmed-heads` | the size and the newest checkpoint of each trail here |
+ * | `heads` | the same without `mayLag`, which followers before 0.6.0 cannot decode |
  * | `leaves/FOLDER/FROM/SIZE` | leaves from an index on, proven against the tree of that size |
  * | `wraps/GROUP/ID,ID…` | the wraps of these envelopes in a log that serves data here |
  */
 import { join } from 'node:path'
-import { emptyBytes, encode, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, emptyBytes, encode, fromHex, Signal, systemClock, toHex } from '@cipherlog/core'
 import { group0, verifyLeaf, type SnapshotLeaf } from '@cipherlog/format'
 import { storedEnvelopeOf } from '@cipherlog/machine'
 import { consistencyProof, inclusionProof } from '@cipherlog/merkle/tree'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
 import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
+import type { GroupMember } from '../../pipeline/group-member.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import { groupTrailName, olderTrailName } from './folder/layout.ts'
@@ -25,16 +27,21 @@ import { policyChainAt } from './group-backups.ts'
 const leavesBytes = 2 * 1024 * 1024
 /** On a busy node each read waits for a turn of the event loop. */
 const readsAtOnce = 16
+/** A log that cannot catch up must not keep the follower from the others. */
+const catchUpMsMax = 3_000
 
 interface FollowSource {
   readonly dataDir: string
-  readonly groups: Pick<NodeGroups, 'root' | 'find'>
+  readonly groups: Pick<NodeGroups, 'root' | 'find' | 'members'>
   readonly trailOf: (folder: string) => TrailReader | undefined
 }
 
 /** @returns undefined if this node does not have the answer. */
 export async function answerFollower(source: FollowSource, path: string): Promise<Uint8Array | undefined> {
-  if (path === 'heads') return readHeads(source)
+  if (path === 'heads' || path === 'confirmed-heads') {
+    const lagging = await catchUp(source)
+    return readHeads(source, path === 'heads' ? new Set() : lagging)
+  }
   const [, folder, from, size] = /^leaves\/(.{5,45})\/(\d{1,15})\/(\d{1,15})$/.exec(path) ?? []
   if (folder !== undefined) return readLeaves(source.trailOf(folder), Number(from), Number(size))
   const [, group, list] = /^wraps\/([\da-f]{32})\/([\da-f]{64}(?:,[\da-f]{64})*)$/.exec(path) ?? []
@@ -49,7 +56,33 @@ export async function answerFollower(source: FollowSource, path: string): Promis
   )
 }
 
-async function readHeads({ dataDir, groups: { root }, trailOf }: FollowSource): Promise<Uint8Array | undefined> {
+/**
+ * A trail grows only when its replica applies entries, which can be long after their acknowledgement.
+ * @returns the folders of the logs that may still lack acknowledged writes here.
+ */
+async function catchUp({ groups: { root, members } }: FollowSource): Promise<ReadonlySet<string>> {
+  const folderOf = (member: GroupMember) => (member === root ? 'trail' : groupTrailName(toHex(member.ledger.group)))
+  // A sleeping log has had no write for a while, and a barrier would wake it.
+  const growing = members.filter((each) => !each.replicator.isAsleep && (each === root || !each.ledger.hasEnded))
+  const lagging = new Set(growing.map(folderOf))
+  const ended = new AbortController()
+  const barriers = growing.map(async (member) => {
+    try {
+      await member.replica.caughtUp()
+      lagging.delete(folderOf(member))
+    } catch (error) {
+      if (!(error instanceof CipherlogError)) throw error
+    }
+  })
+  const late = new Signal(systemClock).wait(catchUpMsMax, ended.signal)
+  await Promise.race([Promise.all(barriers), late]).finally(() => ended.abort())
+  return lagging
+}
+
+async function readHeads(
+  { dataDir, groups: { root }, trailOf }: FollowSource,
+  lagging: ReadonlySet<string>,
+): Promise<Uint8Array | undefined> {
   const note = root.trail.checkpoint()
   const published = note === undefined ? undefined : checkpointIn(note)
   if (published === undefined || published.size > root.trail.size) return undefined
@@ -61,7 +94,8 @@ async function readHeads({ dataDir, groups: { root }, trailOf }: FollowSource): 
   ]
   const trails = folders.flatMap((folder) => {
     const trail = trailOf(folder)
-    return trail === undefined ? [] : [{ folder, size: trail.size, checkpoint: trail.checkpoint() }]
+    const mayLag = lagging.has(folder) || undefined
+    return trail === undefined ? [] : [{ folder, size: trail.size, checkpoint: trail.checkpoint(), mayLag }]
   })
   return encode(followHeads, {
     policyChain: await policyChainAt(join(dataDir, 'trail'), published),
