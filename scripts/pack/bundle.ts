@@ -56,7 +56,14 @@ export async function writeBundle(
       !libraries.some((name) => specifier === name || specifier.startsWith(`${name}/`)),
     plugins: [keepLocations(folder, isOwn), httpWithoutWebSocket],
   })
-  const { output } = await build.write({ dir: folder, format: 'esm', keepNames: true, comments: { jsdoc: false } })
+  const { output } = await build.write({
+    dir: folder,
+    format: 'esm',
+    keepNames: true,
+    comments: { jsdoc: false },
+    // The polyfill needs `import.meta.url` as it loads, which is missing once an application bundles the SDK as CommonJS.
+    polyfillRequire: into !== bundleFolder,
+  })
   await build.close()
   // Node parses the `exports` of the nearest manifest again for each import.
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }\n')

@@ -191,9 +191,7 @@ export class IndexAdmin {
       const all = indexes.map((each) => each.definition)
       return [all, all.slice(0, exposedIndexCount(events.log.view.current.registry, namespace))] as const
     }
-    const [before, inheritedBefore] = await current()
-    const after = edit(before, inheritedBefore)
-    if (after === undefined) return true
+    if (edit(...(await current())) === undefined) return true
     const operation = async () => {
       const [all, inherited] = await current()
       const entry = entryNow()
@@ -213,8 +211,7 @@ export class IndexAdmin {
       return { type: 'setIndexes', namespace, replaces: entry?.eventNumber ?? 0, definitions } as const
     }
     const isFirst = entryNow() === undefined
-    // A group that lacks a removal still answers lookups, from entries that nobody keeps up. After an addition, the scan waits.
-    await events.submit(operation, { inGroups: after.length <= before.length })
+    await events.submit(operation, { inGroups: false })
     if (events.isDraft) return false
     return isFirst ? this.#change(edit) : true
   }
