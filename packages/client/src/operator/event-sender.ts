@@ -231,7 +231,7 @@ export class EventSender {
     }
     if (open.length > 0 && isRestriction && onGroup === undefined) {
       const seconds = (this.registry.groups?.registryAgeMsMax ?? 0) / 1000
-      const message = `These groups have not confirmed the change, and may accept the old keys and rights for up to ${seconds} s: ${open.toSorted().join(', ')}. Check that their nodes run and reach the root log.`
+      const message = `These groups have not confirmed the change, and may keep to the old keys, rights and indexes for up to ${seconds} s: ${open.toSorted().join(', ')}. Check that their nodes run and reach the root log.`
       this.warn({ code: 'groups-unconfirmed', severity: 'warning', message })
     }
     return open

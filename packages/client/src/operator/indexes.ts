@@ -116,6 +116,7 @@ export class IndexAdmin {
       return rest.length < all.length ? rest : undefined
     })
     if (!isReplaced) return report
+    await this.#events.confirmInGroups()
     return { ...report, stale: await this.#sweepAfter(`The index ${name} is rebuilt, and answers lookups`) }
   }
 
@@ -127,6 +128,8 @@ export class IndexAdmin {
     // The restore of a group can lose the definitions that the registry names.
     const isLost = before?.entry?.definitions !== undefined && before.indexes.length === 0
     if ((isKnown || isLost) && !(await this.#change(without, before === undefined))) return nothing
+    // A group that lacks the removal still answers lookups, from entries that nobody keeps up.
+    await this.#events.confirmInGroups()
     const stale = await this.#sweepAfter(`${this.#namespace} has no index ${name} any more`)
     if (!isKnown && !isLost && stale === 0) throw unknownIndex(this.#namespace, name, before.indexes)
     return { ...nothing, stale }
