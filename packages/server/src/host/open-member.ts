@@ -98,6 +98,7 @@ export function memberOptions(
         }))
       },
     },
+    isObserved: context.listeners?.onApplied !== undefined,
     crossCheck: crossCheckTree,
     onMembersChanged: () => network.membersChanged(),
     idleMarkMs: tuning.idleMarkMs,

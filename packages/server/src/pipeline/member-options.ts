@@ -63,6 +63,8 @@ export interface GroupMemberOptions extends ReplicaSettings {
   readonly clock: TimedClock
   readonly logger: Logger
   readonly memberObserver: MemberObserver
+  /** A program listens to the applied entries, so a follower learns of each commit at once. */
+  readonly isObserved?: boolean
   /** Only the root log uses it, because the directory names the members of a group. */
   readonly listedWith?: SnapshotInstallerOptions['listedWith']
   /** The members that the host knows, this replica included. */

@@ -41,3 +41,15 @@ test('a watcher counts for as long as it waits, and for five seconds after that'
   demand.appended('a')
   expect(told.at(-1)).toEqual(['a', false])
 })
+
+test('a report is repeated after the connection to the leader was lost', () => {
+  demand.readBegan()
+  for (const peer of ['b', 'b', 'a']) {
+    demand.reconnected(peer)
+    demand.appended('a')
+  }
+  expect(told).toEqual([
+    ['a', true],
+    ['a', true],
+  ])
+})

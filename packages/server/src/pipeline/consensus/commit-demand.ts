@@ -40,6 +40,11 @@ export class CommitDemand {
       this.#tell(leader, isAwaited)
   }
 
+  /** A report may have been lost with the connection, so the next append repeats it. */
+  reconnected(peer: string): void {
+    if (this.#told?.leader === peer) this.#told = { ...this.#told, at: -Infinity }
+  }
+
   #tell(leader: string, isAwaited: boolean): void {
     this.#told = { leader, isAwaited, at: this.#clock.monotonic() }
     this.#send(leader, isAwaited)
