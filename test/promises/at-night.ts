@@ -10,6 +10,7 @@ export const atNight: readonly string[] = [
   'test/promises/integration/deployments.test.ts',
   'test/promises/integration/example-verifier.test.ts',
   'test/promises/integration/examples.test.ts',
+  'test/promises/integration/export-without-quorum.test.ts',
   'test/promises/integration/import.test.ts',
   'test/promises/integration/interim-receipts.test.ts',
   'test/promises/integration/large-lists.test.ts',

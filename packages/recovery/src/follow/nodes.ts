@@ -99,9 +99,11 @@ export class Nodes {
     return [...claims]
   }
 
-  /** Nodes before 0.6.0 know only the second request. */
   async #headsOf(node: FollowedNode): Promise<FollowHeads | undefined> {
-    return (await this.ask(node, 'confirmed-heads', followHeads)) ?? this.ask(node, 'heads', followHeads)
+    const answer = await this.request(node, '/follow/confirmed-heads')
+    // Nodes before 0.6.0 do not know that request.
+    if (answer?.status === 404 || answer?.status === 409) return this.ask(node, 'heads', followHeads)
+    return this.#decoded(node, answer, followHeads)
   }
 
   /** Whether all nodes run a version that cannot be followed. */
@@ -123,6 +125,10 @@ export class Nodes {
       this.#outdated.add(node)
       this.#warn(`${nameOf(node)} runs a version before 0.3.0, which cannot be followed; upgrade it.`)
     }
+    return this.#decoded(node, answer, codec)
+  }
+
+  #decoded<T>(node: FollowedNode, answer: Awaited<ReturnType<Nodes['request']>>, codec: Codec<T>): T | undefined {
     return answer?.status === 200 ? this.verify(node, () => decode(codec, answer.bytes, answerBytesMax)) : undefined
   }
 

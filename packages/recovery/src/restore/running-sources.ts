@@ -2,13 +2,14 @@
 import { existsSync } from 'node:fs'
 import { checkpointIn } from '@cipherlog/audit/rescue'
 import { pollUntil, systemClock } from '@cipherlog/core'
+import { rootTrailName } from '@cipherlog/server/backup-folder'
 import { replicaOf } from '../backup/replicas.ts'
 import { Nodes, type Claim } from '../follow/nodes.ts'
 
 const limits = { msMax: 30_000, pollMs: 200 }
 
 /**
- * Waits until some node has published each leaf that any of them has now.
+ * Waits until some node has published each leaf that was acknowledged before the call.
  * @param configFiles - those of nodes that may run.
  * @returns the folder of a trail that stays behind.
  */
@@ -20,7 +21,15 @@ export async function untilPublished(configFiles: readonly string[]): Promise<st
   const trailsOf = (claims: readonly Claim[]) => claims.flatMap(({ trails }) => trails)
   try {
     await nodes.connect()
-    let behind = trailsOf(await nodes.claims())
+    let behind: Claim['trails'] = []
+    let unconfirmed: string | undefined
+    await pollUntil(systemClock, limits, async () => {
+      behind = trailsOf(await nodes.claims())
+      const confirmed = new Set(behind.filter(({ mayLag }) => mayLag !== true).map(({ folder }) => folder))
+      const isStarting = behind.length === 0 && nodes.all.length > 0 && !nodes.areOutdated
+      unconfirmed = isStarting ? rootTrailName : behind.find(({ folder }) => !confirmed.has(folder))?.folder
+      return unconfirmed === undefined
+    })
     for (const node of nodes.all) await nodes.request(node, '/follow/publish', { method: 'POST' })
     await pollUntil(systemClock, limits, async () => {
       const now = Map.groupBy(trailsOf(await nodes.claims()), ({ folder }) => folder)
@@ -29,7 +38,7 @@ export async function untilPublished(configFiles: readonly string[]): Promise<st
       )
       return behind.length === 0
     })
-    return behind[0]?.folder
+    return unconfirmed ?? behind[0]?.folder
   } finally {
     await nodes.close()
   }

@@ -233,10 +233,9 @@ async function exportErasures({ directory, output }: Context, file: string, from
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
   output.note('The list also has the revocations, which a restore repeats.')
   const newest = new Date(newestAt).toISOString()
-  if (from !== undefined)
-    output.note(
-      `The newest leaf in ${from} is from ${newest}. If something was erased or revoked later, export from a newer source too.`,
-    )
+  output.note(
+    `The newest leaf in ${from ?? 'these nodes'} is from ${newest}. If something was erased or revoked later, export from a newer source too.`,
+  )
 }
 
 export async function waitForErasure(

@@ -27,8 +27,8 @@ import { policyChainAt } from './group-backups.ts'
 const leavesBytes = 2 * 1024 * 1024
 /** On a busy node each read waits for a turn of the event loop. */
 const readsAtOnce = 16
-/** A log that cannot catch up must not keep the follower from the others. */
-const catchUpMsMax = 3_000
+/** A follower drops an answer that comes 1.5 seconds after those of a majority, with all its logs. */
+const catchUpMsMax = 1_000
 
 interface FollowSource {
   readonly dataDir: string
@@ -38,9 +38,12 @@ interface FollowSource {
 
 /** @returns undefined if this node does not have the answer. */
 export async function answerFollower(source: FollowSource, path: string): Promise<Uint8Array | undefined> {
-  if (path === 'heads' || path === 'confirmed-heads') {
-    const lagging = await catchUp(source)
-    return readHeads(source, path === 'heads' ? new Set() : lagging)
+  if (path === 'heads') return catchUp(source).then(() => readHeads(source, undefined))
+  if (path === 'confirmed-heads') {
+    const heads = await readHeads(source, await catchUp(source))
+    // A follower takes the absence of an answer for a node that knows only `heads`.
+    if (heads === undefined) throw new CipherlogError('ERR_UNAVAILABLE', 'This node has no checkpoint yet; try again.')
+    return heads
   }
   const [, folder, from, size] = /^leaves\/(.{5,45})\/(\d{1,15})\/(\d{1,15})$/.exec(path) ?? []
   if (folder !== undefined) return readLeaves(source.trailOf(folder), Number(from), Number(size))
@@ -56,45 +59,58 @@ export async function answerFollower(source: FollowSource, path: string): Promis
   )
 }
 
+/** Members whose last barrier has outlasted its limit. No request waits for them until it ends. */
+const slowMembers = new WeakSet<GroupMember>()
+
 /**
  * A trail grows only when its replica applies entries, which can be long after their acknowledgement.
- * @returns the folders of the logs that may still lack acknowledged writes here.
+ * @returns the members that have applied every write from before the call.
  */
-async function catchUp({ groups: { root, members } }: FollowSource): Promise<ReadonlySet<string>> {
-  const folderOf = (member: GroupMember) => (member === root ? 'trail' : groupTrailName(toHex(member.ledger.group)))
-  // A sleeping log has had no write for a while, and a barrier would wake it.
-  const growing = members.filter((each) => !each.replicator.isAsleep && (each === root || !each.ledger.hasEnded))
-  const lagging = new Set(growing.map(folderOf))
-  const ended = new AbortController()
-  const barriers = growing.map(async (member) => {
+async function catchUp({ groups: { root, members } }: FollowSource): Promise<ReadonlySet<GroupMember>> {
+  // A barrier would wake a sleeping log.
+  const isAtRest = ({ replicator, ledger }: GroupMember): boolean =>
+    (replicator.isAsleep && ledger.appliedIndex >= replicator.status().commitIndex) ||
+    (ledger !== root.ledger && ledger.hasEnded)
+  const current = new Set(members.filter(isAtRest))
+  const waiting = new Set(members.filter((member) => !current.has(member) && !slowMembers.has(member)))
+  const barriers = [...waiting].map(async (member) => {
     try {
       await member.replica.caughtUp()
-      lagging.delete(folderOf(member))
+      current.add(member)
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
+    } finally {
+      waiting.delete(member)
+      slowMembers.delete(member)
     }
   })
+  const ended = new AbortController()
   const late = new Signal(systemClock).wait(catchUpMsMax, ended.signal)
   await Promise.race([Promise.all(barriers), late]).finally(() => ended.abort())
-  return lagging
+  for (const member of waiting) slowMembers.add(member)
+  return current
 }
 
 async function readHeads(
-  { dataDir, groups: { root }, trailOf }: FollowSource,
-  lagging: ReadonlySet<string>,
+  { dataDir, groups, trailOf }: FollowSource,
+  current: ReadonlySet<GroupMember> | undefined,
 ): Promise<Uint8Array | undefined> {
+  const { root } = groups
   const note = root.trail.checkpoint()
   const published = note === undefined ? undefined : checkpointIn(note)
   if (published === undefined || published.size > root.trail.size) return undefined
   const directory = [...(root.ledger.directory?.entries ?? [])]
+  const lags = (member: GroupMember | undefined) => current !== undefined && (!member || !current.has(member))
   const folders = [
-    'trail',
-    ...[...root.olderTrails.keys()].map((generation) => olderTrailName(generation)),
-    ...directory.slice(1).map(({ group }) => groupTrailName(toHex(group))),
+    { folder: 'trail', isLagging: lags(root) },
+    ...[...root.olderTrails.keys()].map((generation) => ({ folder: olderTrailName(generation), isLagging: false })),
+    ...directory.slice(1).map(({ group, successors, endedAt }) => ({
+      folder: groupTrailName(toHex(group)),
+      isLagging: (successors ?? endedAt) === undefined && lags(groups.find(toHex(group))),
+    })),
   ]
-  const trails = folders.flatMap((folder) => {
-    const trail = trailOf(folder)
-    const mayLag = lagging.has(folder) || undefined
+  const trails = folders.flatMap(({ folder, isLagging }) => {
+    const [trail, mayLag] = [trailOf(folder), isLagging || undefined]
     return trail === undefined ? [] : [{ folder, size: trail.size, checkpoint: trail.checkpoint(), mayLag }]
   })
   return encode(followHeads, {
