@@ -50,6 +50,7 @@ test('an outsider follows the page from the trust policy to a complete export', 
   await writeFile('first.receipt.bundle', receipt.bundle)
   await asOperator(`disclose ${position} --out consent.disclosure`)
   await asOperator(`export activity --partition acme --since ${since} --until ${until} --proof --out november.jsonl`)
+  await asOperator('export activity --partition acme --self-contained --out acme.jsonl')
 
   // Replicas publish one after the other, and an auditor comes later than that.
   const published = cluster.profile.endpoints.map((url) => remoteTrail(url))
@@ -66,7 +67,7 @@ test('an outsider follows the page from the trust policy to a complete export', 
   }
   const pattern = new RegExp(Object.keys(real).join('|'), 'g')
   const blocks = await codeBlocksOf('docs/operating/audit.md')
-  expect(blocks.map(({ language }) => language)).toEqual(Array.from({ length: 5 }, () => 'sh'))
+  expect(blocks.map(({ language }) => language)).toEqual(Array.from({ length: 6 }, () => 'sh'))
   for (const { code } of blocks) {
     const text = code.replaceAll(pattern, (found) => real[found as keyof typeof real])
     const lines = text.replaceAll('\\\n', '').trimEnd().split('\n')
