@@ -52,7 +52,7 @@ export async function writeErasureList(
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   if (behind !== undefined) {
-    const message = `${file} has ${count} erasures, and may lack the newest, because the running nodes cannot confirm or publish the end of ${behind}. Check \`cipherlog cluster status\`, and export to the same file again. If the majority is lost for good, stop the nodes first.`
+    const message = `${file} has ${count} erasures, and may lack the newest, because the running nodes cannot confirm or publish the last writes of the log in the folder "${behind}". Check \`cipherlog cluster status\`, and export to the same file again. If the majority is lost for good, stop the nodes first.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   const unsearched: string[] = []

@@ -230,9 +230,9 @@ function withoutReading(error: unknown): true | undefined {
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
   const { writeErasureList } = await import('@cipherlog/recovery/restore/export-erasures')
   const { count, newestAt } = await writeErasureList(directory, file, from)
-  output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
-  output.note('The list also has the revocations, which a restore repeats.')
   const newest = new Date(newestAt).toISOString()
+  output.result({ file, erasures: count, newestLeafAt: newest }, `Wrote ${count} erasures to ${file}.`)
+  output.note('The list also has the revocations, which a restore repeats.')
   output.note(
     `The newest leaf in ${from ?? 'these nodes'} is from ${newest}. If something was erased or revoked later, export from a newer source too.`,
   )
