@@ -56,12 +56,13 @@ test.each(seeds)('a restore from damaged sources is whole, or names its gaps (se
   ).toEqual([])
 })
 
-/** A lost value excuses only its own name. A log that ends early excuses all. */
-function isNamed(difference: string, { plan }: Restored): boolean {
+/** A lost value excuses only its own name or position. A log that ends early excuses all. */
+function isNamed(difference: string, { plan, holes }: Restored): boolean {
   const { gaps = [], lostValues = [], logs = [] } = plan ?? {}
   if (gaps.some((gap) => !/^No source has the ciphertext|^The same holds/.test(gap))) return true
   // A continuous backup with an older manifest is the backup of that time, which the plan gives for all logs.
   if (logs.length > 0 && logs.every(({ time }) => time < workload.lastWriteAt)) return true
+  if (workload.appends.has(difference)) return holes.includes(difference)
   const { versions = [], isErased = true } = workload.names.get(difference) ?? {}
   // A part of a transaction has a further leaf, of which its writer does not learn.
   if (difference.endsWith('account')) return lostValues.length > 0

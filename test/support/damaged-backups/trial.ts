@@ -8,6 +8,7 @@ import { copy, type Kind, type Workload } from './workload.ts'
 
 export interface Restored {
   readonly seed?: string
+  readonly holes: readonly string[]
   readonly plan?: {
     readonly gaps: readonly string[]
     readonly lostValues: readonly { readonly position: string }[]
@@ -74,7 +75,7 @@ export class Trial {
     return { text, result: code === 0 ? (JSON.parse(out) as Restored) : undefined }
   }
 
-  /** Starts the restored cluster. @returns the names, and `events`, that differ from the record. @throws if a read fails. */
+  /** Starts the restored cluster. @returns the names, and the positions of appends, that differ from the record. @throws if a read fails. */
   async differences(): Promise<string[]> {
     await command(this.directory, 'up', '--detach')
     const log = await connect(this.directory)
@@ -95,7 +96,7 @@ export class Trial {
       return [
         ...found.flat(),
         ...revived,
-        ...(this.#workload.appends.every((each) => history.includes(each)) ? [] : ['events']),
+        ...[...this.#workload.appends].flatMap(([position, event]) => (history.includes(event) ? [] : position)),
       ]
     } finally {
       await log.close()

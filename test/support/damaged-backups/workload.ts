@@ -33,7 +33,8 @@ export class Workload {
   /** The file with the key of the encrypted backups. */
   readonly identity: string
   readonly names = new Map<string, Name>()
-  readonly appends: string[] = []
+  /** The value of each append, by its position. */
+  readonly appends = new Map<string, string>()
   /** The group that was split, and its two successors. */
   groups: string[] = []
   /** The time before the last write. */
@@ -127,8 +128,8 @@ export class Workload {
       // Concurrent writes share a leaf.
       await Promise.all([this.#put('east', `${prefix}-${i}`), this.#put('west', `${prefix}-${i}`)])
       await this.#put('brief', `${prefix}-${i % 10}`)
-      this.appends.push(`event ${this.appends.length}`)
-      await this.#log.log('events').append(this.appends.at(-1)!)
+      const event = `event ${this.appends.size}`
+      this.appends.set((await this.#log.log('events').append(event)).position, event)
     }
   }
 
