@@ -134,7 +134,7 @@ export const differences: readonly Difference[] = [
   {
     why: 'A cursor did not name its namespace, so another list took it and skipped values. Both releases accept its new tag.',
     from: ['0.4.0', '0.5.0'],
-    question: /cipherlog list /,
+    question: /cipherlog (?:list|find) /,
     when: afterReplacing(/(?<="cursor":"[^".]*)\.[\w-]{11}AAAAA/g, ''),
   },
   {
