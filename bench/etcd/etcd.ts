@@ -1,11 +1,11 @@
 /**
  * Sealed puts and reads against etcd's plain ones: rate, latency and CPU at several numbers of concurrent callers,
- * which share one signing key or have many. Both systems stay up all the time, three server processes each, and take
+ * which share one signing key or have many. Both systems run at the same time, three server processes each, and take
  * turns. If there are several etcd programs, the warm-up chooses the fastest for each workload.
  */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
 import type { CallFigures } from '../closed-loop.ts'
 import { cpuSecondsOf, settled } from '../cpu.ts'
 import { writeEtcdPlots, type PlottedFigures, type PlottedRow } from './etcd-plots.ts'
@@ -116,7 +116,16 @@ export const etcd: Bench = {
   async run(context) {
     // A folder that cannot be made is refused before the run instead of after it.
     if (context.choices.out !== undefined) await mkdir(context.choices.out, { recursive: true })
-    const compared = await measureRows(context)
+    const { only = context.quick ? quickRows : undefined } = context.choices
+    const compared: Compared[] = []
+    // Reads get new servers. On those that had taken the puts of all other rows, etcd read several times more slowly.
+    for (const [name, part] of Object.entries({ puts: [...sealedRows, ...otherRows], reads: readRows })) {
+      const chosen = part.filter((row) => only?.includes(row.name) ?? true)
+      if (chosen.length === 0) continue
+      const folder = join(context.folder, name)
+      await mkdir(folder)
+      compared.push(...(await alone({ ...context, folder }, (own) => measureRows(own, chosen))))
+    }
     const [sealed, others, reads] = [sealedRows, otherRows, readRows].map((some) =>
       compared.filter(({ row }) => some.includes(row)),
     )
@@ -129,10 +138,8 @@ export const etcd: Bench = {
   },
 }
 
-async function measureRows(context: BenchContext): Promise<Compared[]> {
-  const { quick, rounds, say, choices } = context
-  const { only = quick ? quickRows : undefined } = choices
-  const chosen = rows.filter(({ name }) => only?.includes(name) ?? true)
+async function measureRows(context: BenchContext, chosen: readonly Row[]): Promise<Compared[]> {
+  const { quick, rounds, say } = context
   const sides = await startBoth(context, chosen)
   const windowMs = quick ? 100 : 3_000
   const plainRows = new Map(chosen.map((row) => [plain(row).name, plain(row)]))
