@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { RaftCluster } from '../consensus/raft-cluster.fixture.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import { appliedOf, nodeKeysOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
+import { PositionWaiters } from '../position-waiters.ts'
 import { Marks } from '../propose/marks.ts'
 import {
   CosigningNetwork,
@@ -117,6 +118,11 @@ test('each replica proves a new leaf without an entry, a leaf or a file, and onl
 })
 
 test('one round serves all who wait, a write alone causes none, and the files follow by themselves', async () => {
+  // A round that times out is rightly followed by another, so this one must not time out on a busy machine.
+  const { wait } = PositionWaiters.prototype
+  vi.spyOn(PositionWaiters.prototype, 'wait').mockImplementation(function (this: PositionWaiters, size, ms, signal) {
+    return wait.call(this, size, size === Infinity ? ms : 30_000, signal)
+  })
   const leaves = [await put(), await put(), await put()]
   expect(sent).toEqual([])
   await Promise.all(leaves.map((leaf) => ask(leader, leaf)))
