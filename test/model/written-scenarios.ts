@@ -17,8 +17,8 @@ export const erasureOnFollower: Scenario = {
     { op: 'addNode', fails: 1 },
     { op: 'split', at: 'notes' },
     { op: 'erase', by: 'admin', namespace: 'sorted', name: 'ada' },
-    { op: 'read', by: 'veteran' },
     { op: 'read', by: 'fresh' },
+    { op: 'read', by: 'veteran' },
   ],
 }
 
