@@ -148,7 +148,10 @@ export interface RebuiltState {
   readonly report: AuditReport
   /** The groups that served data, by number, each with its state at the end of its trail. Empty: there is one log. */
   readonly groups: readonly RebuiltGroup[]
-  /** The state at the trail's checkpoint; undefined unless the audit was valid and complete. */
+  /**
+   * The state at the trail's checkpoint; undefined unless the audit was valid and complete. It may lack a quarantine that
+   * came after the end of its group.
+   */
   readonly state: State | undefined
   /** The trail's encoded policy chain. `Ledger.startGeneration` needs it. */
   readonly policyChain: Uint8Array | undefined
@@ -196,8 +199,12 @@ export async function rebuildInto(
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
   const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options)
   const { only } = options
-  const isComplete = only === undefined ? report.complete : groups?.get(toHex(only))?.report.complete === true
-  if (!isComplete || replayed?.state === undefined || trusted === undefined) {
+  const needed =
+    only === undefined
+      ? [replayed, ...[...(groups?.values() ?? [])].map(({ result }) => result)]
+      : [groups?.get(toHex(only))?.result]
+  const isRestorable = (only !== undefined || report.valid) && needed.every((result) => result?.isRestorable === true)
+  if (!isRestorable || replayed?.state === undefined || trusted === undefined) {
     return { report, groups: [], state: undefined, policyChain: undefined }
   }
   const { state, ledger } = replayed

@@ -31,6 +31,11 @@ export interface ReplayResult {
   readonly proofsChecked: number
   /** All leaves were replayed, and their root is the signed one. */
   readonly complete: boolean
+  /**
+   * The state may be restored: the replay is complete, or lacks only quarantines that came after the end of their group.
+   * Those get no leaf. The cosigners are then trusted to reject an entry, which they could as well have left out.
+   */
+  readonly isRestorable: boolean
   /** The state after the last leaf, if all were replayed. Its wraps are empty. */
   readonly state: State | undefined
   /** The ledger of that state. */
@@ -65,11 +70,14 @@ export async function replay(
       "Their files, digests and tree were checked again. Their clients' signatures, proofs, verdicts and sums were not, because the store holds the result of an earlier replay."
     reader.remarks.finding('replayed before', `leaves 0 to ${first - 1}`, message)
   }
+  const isGroupEnded = (): boolean => group !== undefined && ledger.ledger?.hasEnded === true
   const result = (complete: boolean, isAtEnd = complete): ReplayResult => ({
     name,
     leavesReplayed: ledger.leavesReplayed,
     proofsChecked: ledger.proofsChecked,
     complete: complete && ledger.quarantinedOnTrust.length === 0 && !ledger.trustsSomeNamespaces,
+    isRestorable:
+      complete && (ledger.quarantinedOnTrust.length === 0 || isGroupEnded()) && !ledger.trustsSomeNamespaces,
     state: complete ? ledger.state : undefined,
     ledger: complete ? ledger.ledger : undefined,
     lastLedger: isAtEnd ? ledger.ledger : undefined,
@@ -108,8 +116,9 @@ export async function replay(
     }
   }
   for (const leaf of ledger.quarantinedOnTrust) {
-    const message =
-      'The leaf is recorded as quarantined, but this checkpoint does not cover the quarantine; audit a newer trail.'
+    const message = isGroupEnded()
+      ? 'The leaf is recorded as quarantined, but the group ended before the quarantine could get a leaf; ask the operators whether they signed one.'
+      : 'The leaf is recorded as quarantined, but this checkpoint does not cover the quarantine; audit a newer trail.'
     reader.remarks.finding('quarantine not covered yet', `leaf ${leaf}`, message)
   }
   if (ledger.trustsVerdicts) return result(false, true)

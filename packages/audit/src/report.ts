@@ -37,7 +37,7 @@ export type FindingCode =
   | 'not witnessed yet'
   /**
    * Commands are recorded as quarantined, but the checkpoint does not cover the quarantine yet. Until then the cosigners
-   * are trusted.
+   * are trusted. If a group has ended before the quarantine, no checkpoint ever covers it.
    */
   | 'quarantine not covered yet'
   /** The trail of an older generation was not given, so the start of the newest one was not computed again. */

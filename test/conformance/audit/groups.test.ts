@@ -1,9 +1,9 @@
 /** Audits of a cluster with many logs: the trail of its root log, and those of its groups beside it. */
 import { decode, encode, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
-import { auditTrail, trailFiles, type AuditReport } from '@cipherlog/audit'
+import { auditTrail, rebuildState, trailFiles, type AuditReport } from '@cipherlog/audit'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { group0, groupEntry, storedCell, type TrustPolicy } from '@cipherlog/format'
-import { createMemoryState, Ledger } from '@cipherlog/machine'
+import { createMemoryState, Ledger, storedEnvelopes } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { encodeTrustPolicy, routingKeyOf } from '@cipherlog/registry'
 import { keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
@@ -269,4 +269,39 @@ test('a group to which the root log showed a different history is detected', asy
   await group.mark()
   const report = await audit(trails.root, [await published(group)])
   expect(problems(report)).toContainEqual(['ERR_AUDIT_FORK', `group ${ids[0]}, leaf 2`])
+})
+
+test('a group that ends between an entry and its quarantine can be restored, but not one that may still get the quarantine', async () => {
+  const { cluster, root, group, writer, envelope } = await firstGroup()
+  await group.apply(opening(writer, group))
+  const poison = writer.bundle([writer.put('a', envelope)])
+  const { group: id, generation } = group.ledger
+  const quarantine = cluster.quarantine(
+    { index: group.nextIndex, digest: sha256(poison.signed) },
+    { group: id, generation },
+  )
+  group.ledger.lookAhead(quarantine.signed, group.nextIndex + 100)
+  await group.apply(poison)
+  await group.mark()
+  const wraps = new Map<string, Uint8Array>()
+  for await (const stored of storedEnvelopes(group.state)) wraps.set(toHex(stored.id), stored.wraps)
+  const rebuild = async (...groups: LedgerDriver[]) =>
+    rebuildState(trailFiles(await published(root)), {
+      trustPolicy: { ...trustPolicy, cluster: cluster.id },
+      verifier,
+      groups: await Promise.all(groups.map(async (each) => trailFiles(await published(each)))),
+      wrapsOf: (envelopeId) => Promise.resolve(wraps.get(toHex(envelopeId))),
+    })
+  const early = await rebuild(group)
+  expect([early.report.valid, early.state]).toEqual([true, undefined])
+
+  const successors = await split(root, group, 1, routingKeyOf('revenue'))
+  expect(await group.commit(quarantine)).toMatchObject({ outcome: 'refused', error: { code: 'ERR_GROUP_ENDED' } })
+  const { report, groups } = await rebuild(group, ...successors)
+  expect(report).toMatchObject({ valid: true, complete: false })
+  expect(report.findings).toMatchObject([
+    { code: 'quarantine not covered yet', message: expect.stringContaining('the group ended before') },
+  ])
+  expect(groups.map((each) => toHex(each.group))).toEqual(successors.map(({ ledger }) => toHex(ledger.group)))
+  expect((await rebuild(group, successors[0])).state).toBeUndefined()
 })

@@ -204,7 +204,10 @@ export class RebuiltLog implements Lineage {
     if (this.ledger.batchDue) await this.close()
     this.committed = this.#tree.size
     await this.#replayEntries(logs, limit)
-    if (this.#quarantined !== undefined) throw this.cut(this.#quarantined, 'no source has the quarantine of that leaf')
+    // A quarantine that comes after the end of its group gets no leaf, so no source can have it.
+    const hasEnded = this.ledger.role.endsWithItsData && this.ledger.hasEnded
+    if (this.#quarantined !== undefined && !hasEnded)
+      throw this.cut(this.#quarantined, 'no source has the quarantine of that leaf')
     this.held = this.#tree.size
     await this.close()
   }

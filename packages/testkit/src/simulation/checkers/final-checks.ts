@@ -44,7 +44,13 @@ export async function auditDisk(
       ? {}
       : { groups: await Promise.all(groups.map(async (trail) => trailFiles(await filesOf(trail)))) }),
   })
-  invariant(report.valid && report.complete, 'The audit of a trail found a problem.', {
+  // A quarantine that comes after the end of its group gets no leaf, so the audit of that group stays incomplete.
+  const lacksLateQuarantine = ({ group }: { readonly group: string }): boolean =>
+    fleet.directory.entries.some((entry) => toHex(entry.group) === group && entry.successors !== undefined) &&
+    report.findings.some(({ code, where }) => code === 'quarantine not covered yet' && where.includes(group))
+  const incomplete = report.groups?.filter(({ complete }) => !complete) ?? []
+  const isExcused = incomplete.length > 0 && incomplete.every(lacksLateQuarantine)
+  invariant(report.valid && (report.complete || isExcused), 'The audit of a trail found a problem.', {
     replica: name,
     problems: report.problems.slice(0, 3),
     findings: report.findings.slice(0, 3),
