@@ -49,7 +49,10 @@ async function smoke(name: string, tableCount: number, choices: readonly string[
   for (const { columns, rows } of report.tables) {
     expect(rows.length).toBeGreaterThan(0)
     for (const row of rows) expect(row).toHaveLength(columns.length)
-    for (const cell of rows.flat()) if (typeof cell !== 'string') expect(cell?.values).toHaveLength(1)
+    // etcd lacks some events of `pauses`, such as the split of a group. Their rows have no figures for it.
+    const lacksEtcd = (row: (typeof rows)[number]): boolean => name === 'pauses' && row[0] !== 'cut-off-leader'
+    const cells = rows.flatMap((row) => row.filter((_, at) => !(lacksEtcd(row) && columns[at]!.includes('etcd'))))
+    for (const cell of cells) if (typeof cell !== 'string') expect(cell?.values).toHaveLength(1)
   }
   expect(stderr.split('\n').filter((line) => line.startsWith('| ')).length).toBeGreaterThan(tableCount)
   expect(rest).toEqual([])
