@@ -118,7 +118,7 @@ test('each replica proves a new leaf without an entry, a leaf or a file, and onl
 })
 
 test('one round serves all who wait, a write alone causes none, and the files follow by themselves', async () => {
-  // A round that times out is rightly followed by another, so this one must not time out on a busy machine.
+  // The leader starts a second round after a timeout. A long timeout prevents that on a busy machine.
   const { wait } = PositionWaiters.prototype
   vi.spyOn(PositionWaiters.prototype, 'wait').mockImplementation(function (this: PositionWaiters, size, ms, signal) {
     return wait.call(this, size, size === Infinity ? ms : 30_000, signal)
