@@ -162,6 +162,7 @@ async function fetchRound(first: Source, copy: Copy, options: FetchOptions, last
   const manifest: Manifest = {
     version: 1,
     time,
+    ...(hasCaughtUp === false && { mayLag: true }),
     encryptedTo: [],
     logs: logs.map(({ folder: logFolder, size, checkpoint, group }) => ({
       folder: logFolder,

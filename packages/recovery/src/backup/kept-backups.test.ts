@@ -103,6 +103,15 @@ test('a restore to a time takes the first backup after it, and the one before if
   expect(await Promise.all([5, 15, 20, 25, 45].map(around))).toEqual([[0], [1, 0], [1, 0], [2], [3, 2]])
 })
 
+test('a restore to a time does not rely on the time of a backup that no quorum has confirmed', async () => {
+  const paths: string[] = []
+  for (const [time, mayLag] of [[10], [20, true], [30]]) {
+    const manifest = JSON.stringify({ version: 1, time, mayLag, encryptedTo: [], logs: [], checked: 'restore' })
+    paths.push((await addBackupTo(folder, 9, (to) => writeFile(join(to, 'backup.json'), manifest))).path)
+  }
+  expect(await backupsAround(folder, 15)).toEqual([paths[2], paths[1]])
+})
+
 test('a followed folder, and what it has set aside later, are newer than what it has set aside', async () => {
   const followed = join(folder, 'followed')
   const aside = [1, 2, 3].map((time) => join(followed, `before-restore-${time}`))

@@ -53,7 +53,7 @@ export async function readableManifest(backup: string): Promise<Manifest | undef
 
 /**
  * Resolves a path to the backups that a restore to a time needs. Later ones may lack what retention or a rewrap has removed since.
- * @returns the first one that was begun after that time, and then the one before it.
+ * @returns the first one that has all writes up to that time, and then the one before it.
  */
 export async function backupsAround(path: string, time: number): Promise<string[]> {
   const all = existsSync(path) && !isBackup(path) ? await backupsIn(path) : []
@@ -61,7 +61,7 @@ export async function backupsAround(path: string, time: number): Promise<string[
   const manifests = await Promise.all(all.map(readableManifest))
   const after = Math.max(
     0,
-    manifests.findLastIndex((manifest) => (manifest?.time ?? 0) >= time),
+    manifests.findLastIndex((manifest) => manifest?.mayLag !== true && (manifest?.time ?? 0) >= time),
   )
   const rootOf = (at: number) => manifests[at]?.logs.find(({ folder }) => folder === rootTrailName)?.origin
   return all.slice(after, rootOf(after + 1) === rootOf(after) ? after + 2 : after + 1)

@@ -196,9 +196,10 @@ async function rescueSources(
     warn(
       `The backup has replaced values and wraps only since ${new Date(keptSince).toISOString()}. If the restore needs older ones, it names the gap.`,
     )
-  // The backup point of many logs, and the end of a survivor, can be older than the copy.
-  const isCurrent = ({ followed, rescued, logs }: Manifest): boolean =>
-    followed !== undefined || (rescued === undefined && logs.every((log) => !log.folder.startsWith('groups/')))
+  // The backup point of many logs, and the end of a survivor or of a node without a quorum, can be older than the copy.
+  const isCurrent = ({ followed, rescued, mayLag, logs }: Manifest): boolean =>
+    followed !== undefined ||
+    (rescued === undefined && mayLag !== true && logs.every((log) => !log.folder.startsWith('groups/')))
   const progress = await RestoreProgress.of(options, bases === undefined ? 'rescue and audit' : 'unknown')
   const folder = join(scratch, 'finished')
   const written = await writeRescued(folder, {

@@ -94,7 +94,8 @@ export async function takeBackup(session: BackupSession, folder: string, options
       return contents
     })
     requireAllBodies(path, made)
-    await replicas.tell(made.time)
+    // The alert for an old backup must fire if the job keeps copying a node that is cut off.
+    if (made.hasCaughtUp !== false) await replicas.tell(made.time)
     return { folder: path, ...made, removed, spared }
   } finally {
     await replicas.close()

@@ -33,6 +33,8 @@ const manifest = z.object({
   version: z.literal(1),
   /** When it was begun, in milliseconds. A followed backup has every write up to this time. */
   time: z.number(),
+  /** No quorum confirmed that its replica was up to date, so it may lack writes from before its time. */
+  mayLag: z.boolean().optional(),
   /** Recipients of age; none: the files are not encrypted. */
   encryptedTo: z.array(z.string()).readonly(),
   logs: z.array(log).readonly(),

@@ -1,0 +1,42 @@
+/** A backup of a node that has missed a write, and that no quorum can tell so. */
+import { execFile } from 'node:child_process'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { run } from '@cipherlog/cli'
+import { expect, onTestFinished, test } from 'vitest'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { createKv, passphrase, startProcesses } from '../../integration/processes.ts'
+
+test('such a backup does not cover the time at which it was made, and does not silence the alert', async () => {
+  const cluster = await startProcesses()
+  onTestFinished(() => cluster.close())
+  const { log, directory, profile } = cluster
+  const backups = join(directory, '..', 'backups')
+  async function command(...words: string[]) {
+    const io = testIo({ CIPHERLOG_DIR: directory, CIPHERLOG_PASSPHRASE: passphrase })
+    return { code: await run(words, io), text: io.err() + io.out() }
+  }
+  const backUp = () => command('backup', backups, '--node', '3', '--keep', '3')
+  async function reportedAt(): Promise<number> {
+    const { stdout } = await promisify(execFile)('curl', ['-sk', `${profile.endpoints[2]}/metrics`])
+    return Number(/^cipherlog_backup_timestamp_seconds (.*)$/m.exec(stdout)![1])
+  }
+  await createKv(cluster, 'orders')
+  await (await log.kv('orders').put('early', 1)).receipt({ published: true })
+  expect(await backUp()).toMatchObject({ code: 0 })
+  const first = await reportedAt()
+  await cluster.stop(3)
+  await log.kv('orders').put('late', 2)
+  const restore = ['restore', backups, '--until', new Date().toISOString(), '--dry-run']
+  for (const number of [1, 2]) await cluster.stop(number)
+  await cluster.start(3)
+
+  expect(await backUp()).toEqual({ code: 0, text: expect.stringContaining('No quorum confirmed') })
+  expect(await command(...restore)).toEqual({ code: 1, text: expect.stringContaining('The backup covers the time') })
+  expect(await reportedAt()).toBe(first)
+
+  for (const number of [1, 2]) await cluster.start(number)
+  expect(await backUp()).toEqual({ code: 0, text: expect.not.stringContaining('No quorum confirmed') })
+  expect(await command(...restore)).toMatchObject({ code: 0 })
+  expect(await reportedAt()).toBeGreaterThan(first)
+})
