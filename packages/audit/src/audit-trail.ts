@@ -199,11 +199,7 @@ export async function rebuildInto(
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
   const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options)
   const { only } = options
-  const needed =
-    only === undefined
-      ? [replayed, ...[...(groups?.values() ?? [])].map(({ result }) => result)]
-      : [groups?.get(toHex(only))?.result]
-  const isRestorable = (only !== undefined || report.valid) && needed.every((result) => result?.isRestorable === true)
+  const isRestorable = only === undefined ? store.isRestorable : groups?.get(toHex(only))?.result?.isRestorable
   if (!isRestorable || replayed?.state === undefined || trusted === undefined) {
     return { report, groups: [], state: undefined, policyChain: undefined }
   }
@@ -361,6 +357,8 @@ async function audit(
     ...(erased.losses.lost.length > 0 && { lostValues: erased.losses.lost }),
     ...(counts && { transactions: counts }),
   }
+  const results = [replayed, ...[...(groups?.values() ?? [])].map(({ result }) => result)]
+  store.isRestorable = found.valid && results.every((result) => result?.isRestorable === true)
   return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }
 }
 

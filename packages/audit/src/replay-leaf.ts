@@ -160,6 +160,11 @@ export class Replay {
   readonly roots: TableMap<string>
   /** Leaves that are recorded as quarantined, although this trail does not hold their quarantine. */
   readonly quarantinedOnTrust: number[] = []
+  /**
+   * Those of them that drop a part of a committed transaction. The end of the group does not explain these, because a leader
+   * proposes the hand-over only after it has applied every second leaf, and so after their quarantines.
+   */
+  readonly secondLeavesOnTrust: number[] = []
   /** SHA-256 of the wraps of each envelope that was applied, by its id. */
   readonly wrapDigests: State
 
@@ -186,6 +191,11 @@ export class Replay {
 
   get ledger(): Ledger | undefined {
     return this.#ledger
+  }
+
+  /** Whether this is a group that has handed over. A quarantine that comes after that gets no leaf. */
+  get hasEndedGroup(): boolean {
+    return this.#start.group !== undefined && this.#ledger?.hasEnded === true
   }
 
   /** Whether this replay of heads has met a namespace whose verdicts or sums may depend on bodies. */
@@ -329,6 +339,7 @@ export class Replay {
     if (!recorded.includes(verdicts.quarantined) || ledger.isQuarantined(entry)) return
     ledger.quarantineOnTrust(entry)
     this.quarantinedOnTrust.push(index)
+    if (ledger.locks.of(digest) !== undefined) this.secondLeavesOnTrust.push(index)
   }
 
   #noteWraps({ record, signed }: TrailLeaf, decided: readonly number[]): void {

@@ -70,14 +70,13 @@ export async function replay(
       "Their files, digests and tree were checked again. Their clients' signatures, proofs, verdicts and sums were not, because the store holds the result of an earlier replay."
     reader.remarks.finding('replayed before', `leaves 0 to ${first - 1}`, message)
   }
-  const isGroupEnded = (): boolean => group !== undefined && ledger.ledger?.hasEnded === true
+  const isTooLate = (leaf: number): boolean => ledger.hasEndedGroup && !ledger.secondLeavesOnTrust.includes(leaf)
   const result = (complete: boolean, isAtEnd = complete): ReplayResult => ({
     name,
     leavesReplayed: ledger.leavesReplayed,
     proofsChecked: ledger.proofsChecked,
     complete: complete && ledger.quarantinedOnTrust.length === 0 && !ledger.trustsSomeNamespaces,
-    isRestorable:
-      complete && (ledger.quarantinedOnTrust.length === 0 || isGroupEnded()) && !ledger.trustsSomeNamespaces,
+    isRestorable: complete && ledger.quarantinedOnTrust.every(isTooLate) && !ledger.trustsSomeNamespaces,
     state: complete ? ledger.state : undefined,
     ledger: complete ? ledger.ledger : undefined,
     lastLedger: isAtEnd ? ledger.ledger : undefined,
@@ -116,10 +115,13 @@ export async function replay(
     }
   }
   for (const leaf of ledger.quarantinedOnTrust) {
-    const message = isGroupEnded()
-      ? 'The leaf is recorded as quarantined, but the group ended before the quarantine could get a leaf; ask the operators whether they signed one.'
-      : 'The leaf is recorded as quarantined, but this checkpoint does not cover the quarantine; audit a newer trail.'
-    reader.remarks.finding('quarantine not covered yet', `leaf ${leaf}`, message)
+    const code = isTooLate(leaf) ? 'group ended before quarantine' : 'quarantine not covered yet'
+    const but = isTooLate(leaf)
+      ? 'the group ended before the quarantine could get a leaf; ask the operators whether they signed one'
+      : ledger.hasEndedGroup
+        ? 'the group ended without a quarantine, so its replicas have dropped a part of a committed transaction; keep the trail'
+        : 'this checkpoint does not cover the quarantine; audit a newer trail'
+    reader.remarks.finding(code, `leaf ${leaf}`, `The leaf is recorded as quarantined, but ${but}.`)
   }
   if (ledger.trustsVerdicts) return result(false, true)
   if (ledger.quarantinedOnTrust.length === 0 && ledger.ledger?.openLeaves === 0) {

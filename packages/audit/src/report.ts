@@ -37,9 +37,11 @@ export type FindingCode =
   | 'not witnessed yet'
   /**
    * Commands are recorded as quarantined, but the checkpoint does not cover the quarantine yet. Until then the cosigners
-   * are trusted. If a group has ended before the quarantine, no checkpoint ever covers it.
+   * are trusted.
    */
   | 'quarantine not covered yet'
+  /** A group was split or merged between an entry and its quarantine, which then got no leaf. The cosigners are trusted. */
+  | 'group ended before quarantine'
   /** The trail of an older generation was not given, so the start of the newest one was not computed again. */
   | 'older generation not at hand'
   /** The trail of a group was not given, so nothing is known of its data. */

@@ -30,13 +30,13 @@ export { decisionsProposal, isTooLate } from './transactions/decisions.ts'
 export type { Lock } from './transactions/locks.ts'
 export { machineOf, type LoadedMachine } from './machines/defined.ts'
 export {
-  awaitsQuarantine,
   baseStream,
   digestOfStream,
   encodeBasePairs,
   keyEventsOfBase,
   isNewestAt,
   liveValues,
+  leafAwaitingQuarantine,
   loadBaseStream,
   neededEnvelopes,
   putPrepared,

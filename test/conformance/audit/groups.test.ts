@@ -299,9 +299,7 @@ test('a group that ends between an entry and its quarantine can be restored, but
   expect(await group.commit(quarantine)).toMatchObject({ outcome: 'refused', error: { code: 'ERR_GROUP_ENDED' } })
   const { report, groups } = await rebuild(group, ...successors)
   expect(report).toMatchObject({ valid: true, complete: false })
-  expect(report.findings).toMatchObject([
-    { code: 'quarantine not covered yet', message: expect.stringContaining('the group ended before') },
-  ])
+  expect(report.findings).toMatchObject([{ code: 'group ended before quarantine' }])
   expect(groups.map((each) => toHex(each.group))).toEqual(successors.map(({ ledger }) => toHex(ledger.group)))
   expect((await rebuild(group, successors[0])).state).toBeUndefined()
 })

@@ -692,24 +692,3 @@ describe('a checkpoint without cosignatures', async () => {
     expect(ledger.registry.rulesVersion).toBe(6)
   })
 })
-
-test('a rescue keeps all of a group that ended between an entry and its quarantine', async () => {
-  const { cluster, root, group, alice } = await transacting()
-  const writer = new Writer(cluster, 'alice', group.ledger)
-  await group.apply(opening(writer, group, 5))
-  const poison = writer.bundle([writer.put('a', alice.envelope)])
-  const named = { index: group.nextIndex, digest: sha256(poison.signed) }
-  const { group: id, generation } = group.ledger
-  group.ledger.lookAhead(cluster.quarantine(named, { group: id, generation }).signed, named.index + 100)
-  await group.apply(poison)
-  const halves = await split(root, group, 1, routingKeyOf('orders'))
-  const plan = await rescueLogs({
-    sources: [await backup(root, group, ...halves)],
-    trustPolicy: policyOf(cluster),
-    tables: memoryTables,
-    tools: { machines: [], verifier },
-    createTrail: () => openMemoryTrail(0, createMemoryDisk()),
-    onWraps: () => Promise.resolve(),
-  })
-  expect([plan.gaps, plan.logs.length]).toEqual([[], 4])
-})

@@ -10,14 +10,13 @@ import {
   mark,
   markReasons,
   unsignedLeaf,
-  verdicts,
   type GroupEntry,
   type Seen,
 } from '@cipherlog/format'
 import { settleLeaf, tailCheckpointsMax, type RescuedLog, type SettleLeaf } from '@cipherlog/format/rescue'
 import {
-  awaitsQuarantine,
   digestOfStream,
+  leafAwaitingQuarantine,
   loadBaseStream,
   type EntryStamp,
   type Leaf,
@@ -137,8 +136,6 @@ export class RebuiltLog implements Lineage {
   readonly #roots: TableMap<string>
   #checkpoints: Seen[] = []
   #unflushedBytes = 0
-  /** The first quarantined leaf whose quarantine is still to come. */
-  #quarantined: number | undefined
 
   constructor(name: LogName, trail: TrailSink, context: LogContext, start?: LogBase) {
     this.base = start?.base
@@ -204,10 +201,10 @@ export class RebuiltLog implements Lineage {
     if (this.ledger.batchDue) await this.close()
     this.committed = this.#tree.size
     await this.#replayEntries(logs, limit)
-    // A quarantine that comes after the end of its group gets no leaf, so no source can have it.
-    const hasEnded = this.ledger.role.endsWithItsData && this.ledger.hasEnded
-    if (this.#quarantined !== undefined && !hasEnded)
-      throw this.cut(this.#quarantined, 'no source has the quarantine of that leaf')
+    const uncovered = this.#replay.hasEndedGroup
+      ? this.#replay.secondLeavesOnTrust[0]
+      : await leafAwaitingQuarantine(this.state)
+    if (uncovered !== undefined) throw this.cut(uncovered, 'no source has the quarantine of that leaf')
     this.held = this.#tree.size
     await this.close()
   }
@@ -222,7 +219,8 @@ export class RebuiltLog implements Lineage {
     })
     if (!found || !equalBytes(found, digest)) throw rejected('it does not have the digest that was signed')
     // The leaves after the base may end before the quarantine.
-    if (await awaitsQuarantine(this.state)) throw rejected('it lies between a leaf and its quarantine')
+    if ((await leafAwaitingQuarantine(this.state)) !== undefined)
+      throw rejected('it lies between a leaf and its quarantine')
     const ledger = await this.#replay.resume(rootHash).catch((error: unknown) => {
       throw error instanceof LeafProblem && !needsOtherSoftware(error) ? rejected('its state cannot be opened') : error
     })
@@ -370,8 +368,6 @@ export class RebuiltLog implements Lineage {
       this.#unflushedBytes = 0
     }
     this.order = this.ledger.role.openOrder ?? this.order
-    if (leaf.verdicts.includes(verdicts.quarantined)) this.#quarantined ??= index
-    if (kind === leafKinds.quarantine) this.#quarantined = undefined
     if (index < this.held) {
       if (kind === leafKinds.batchRecord) {
         const { end } = this

@@ -287,7 +287,7 @@ export class OwedAppends implements AuditObserver {
       this.#isReplayed &&
       !(this.#hasLimited && hasOwnMachine === true) &&
       findings.length < remarksMax &&
-      !findings.some(({ code }) => code === 'quarantine not covered yet')
+      !findings.some(({ code }) => code === 'quarantine not covered yet' || code === 'group ended before quarantine')
     )
   }
 

@@ -27,7 +27,7 @@ export interface KeptLog {
   readonly tables: LogTables<number>
 }
 
-/** Tables that outlive an audit. The audit changes them, so their owner discards them unless the report is complete. */
+/** Tables that outlive an audit. The audit changes them, so their owner discards them unless the result is restorable. */
 export interface KeptTables {
   readonly tables: Pick<Tables, 'settle'> & {
     create(): State & { readonly id: number }
@@ -52,6 +52,8 @@ export class ReplayStore {
   leavesSkipped = 0
   /** The audited trail is older than that of the earlier audit, whose tables are therefore the ones to keep. */
   isBehind = false
+  /** The audit was valid, and the state of each log may be restored. */
+  isRestorable = false
 
   constructor(scratch: Tables, kept?: KeptTables) {
     this.scratch = scratch
@@ -61,6 +63,11 @@ export class ReplayStore {
 
   get isKept(): boolean {
     return this.#kept !== undefined
+  }
+
+  /** The kept tables that this audit has used, also for replays that were not complete. */
+  get opened(): LogTables<number>[] {
+    return [...this.#ids.values()]
   }
 
   async settle(): Promise<void> {

@@ -97,13 +97,13 @@ export async function* loadBaseStream(
   }
 }
 
-/** Whether a leaf is quarantined, and its quarantine is still to come. */
-export async function awaitsQuarantine(state: ReadableState): Promise<boolean> {
+/** The first quarantined leaf whose quarantine is still to come. */
+export async function leafAwaitingQuarantine(state: ReadableState): Promise<number | undefined> {
   for await (const [, value] of state.iterate(statePrefixes.quarantines)) {
-    const { recorded, kept } = decodeStored(storedQuarantine, value)
-    if ((recorded ?? kept) === undefined) return true
+    const { leaf, recorded, kept } = decodeStored(storedQuarantine, value)
+    if ((recorded ?? kept) === undefined) return leaf
   }
-  return false
+  return undefined
 }
 
 /** Gives a lock its bundle again, which a base leaves out. */

@@ -1,5 +1,5 @@
 /** Audits a backup and computes its state: the first step of a restore, and the check of each new backup. */
-import type { AuditProgress, AuditReport, RebuiltGroup } from '@cipherlog/audit'
+import type { AuditProgress, AuditRemark, AuditReport, RebuiltGroup } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { rebuildInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
@@ -39,6 +39,13 @@ export interface RebuildOptions {
   readonly onBatch?: Parameters<typeof rebuildInto>[2]['onBatch']
 }
 
+/** The remark that best explains why an audit gave no state. */
+export const firstObstacle = ({
+  problems,
+  findings,
+}: Pick<AuditReport, 'problems' | 'findings'>): AuditRemark | undefined =>
+  problems[0] ?? findings.find(({ code }) => code !== 'replayed before' && code !== 'group ended before quarantine')
+
 /** `ERR_AUDIT_INVALID`: a restore cannot use the backup. */
 export class UnusableBackupError extends CipherlogError {
   /** Groups whose trails the backup lacks, in hex. */
@@ -59,7 +66,7 @@ export class UnusableBackupError extends CipherlogError {
     const missingGroups = findings.flatMap(({ code, where }) =>
       code === 'group not at hand' ? (/[0-9a-f]{32}$/.exec(where)?.[0] ?? []) : [],
     )
-    const [first] = [...problems, ...findings.filter(({ code }) => code !== 'replayed before')]
+    const first = firstObstacle({ problems, findings })
     const why =
       missingGroups.length > 0 && problems.length === 0
         ? `it lacks the trail of group ${missingGroups.join(', ')}. If that group had ended, copy groups/${missingGroups[0]}/trail from the data of a node or from another backup into this one.`

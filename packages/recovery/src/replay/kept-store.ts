@@ -7,7 +7,7 @@
  * work-<random>/              the copy that a run changes, and its scratch tables
  * ```
  *
- * Invariant: `kept/` is never opened as a database, and is replaced only after a valid and complete audit. LevelDB does not
+ * Invariant: `kept/` is never opened as a database, and is replaced only after an audit whose result is restorable. LevelDB does not
  * verify checksums when it reads, so the hashes find damage, also that of a power loss. They do not stop a forger.
  */
 import { createHash, hash } from 'node:crypto'
@@ -65,9 +65,9 @@ export async function withReplayStore(
         await tables.flush()
         const store = new ReplayStore(scratch, { tables, logs, replaysAll })
         const report = await audit(store)
-        if (!report.complete || store.isBehind) return report
-        const used = tablesOf(store.logs)
-        for (const id of tablesOf(logs)) if (!used.has(id)) await tables.drop(id)
+        if (!store.isRestorable || store.isBehind) return report
+        const used = idsOf(tablesOf(store.logs))
+        for (const id of idsOf([...tablesOf(logs), ...store.opened])) if (!used.has(id)) await tables.drop(id)
         await tables.flush()
         await tables.close()
         await writeContents(copy, [...store.logs])
@@ -139,7 +139,8 @@ async function hashFile(path: string): Promise<string> {
   return sha256.digest('hex')
 }
 
-const tablesOf = (logs: ReadonlyMap<string, KeptLog>): Set<number> =>
-  new Set([...logs.values()].flatMap(({ tables }) => [tables.state, tables.roots, tables.wrapDigests]))
+const tablesOf = (logs: ReadonlyMap<string, KeptLog>) => [...logs.values()].map(({ tables }) => tables)
+const idsOf = (all: readonly KeptLog['tables'][]): Set<number> =>
+  new Set(all.flatMap(({ state, roots, wrapDigests }) => [state, roots, wrapDigests]))
 
 const remove = (path: string): Promise<void> => rm(path, { recursive: true, force: true })

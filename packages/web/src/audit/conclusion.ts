@@ -76,6 +76,8 @@ const notCheckedInWords: Readonly<Partial<Record<FindingCode, (count: number) =>
   'not witnessed yet': () => 'The newest records, which outside witnesses have not signed yet.',
   'quarantine not covered yet': (count) =>
     `${countOfText(count, 'entry', 'entries')} in quarantine: the checkpoint does not cover the operators' order.`,
+  'group ended before quarantine': (count) =>
+    `${countOfText(count, 'entry', 'entries')} in quarantine: the group ended before it could record the operators' order.`,
   'older generation not at hand': () => 'The log from before a restore: its trail was not provided.',
   'group not at hand': (count) => `${countOfText(count, 'group')} of the cluster, whose trails were not provided.`,
   'transaction not whole': (count) =>

@@ -22,7 +22,7 @@ import { countListed, doubtWarnings, inLists } from '../erasure-list.ts'
 import { withinScope, type ScopedErasures } from '../erasure-scope.ts'
 import { ledgerOptions } from '../ledger-options.ts'
 import { machinesOf } from '../../backup/named-files.ts'
-import { replayBackup } from '../../backup/rebuild-backup.ts'
+import { firstObstacle, replayBackup } from '../../backup/rebuild-backup.ts'
 import type { GroupCopy, GroupErasures } from './group-erasures.ts'
 
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
@@ -82,7 +82,7 @@ export async function rebuildGroup(
   const [found] = groups
   const root = state && (await Ledger.open(state, ledgerOptions(machines)))
   if (root === undefined || found === undefined) {
-    const [first] = [...report.problems, ...report.findings]
+    const first = firstObstacle(report)
     const why = first === undefined ? 'it has no such group' : `${first.where}: ${first.message}`
     throw new CipherlogError(
       'ERR_AUDIT_INVALID',

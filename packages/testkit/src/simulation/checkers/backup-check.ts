@@ -62,9 +62,7 @@ export async function checkBackup(
   })
   const { report } = rebuilt
   // The backup point lies between an entry and its quarantine. `cipherlog backup` then sets a new one.
-  const isTooEarly = report.findings.some(
-    ({ code, message }) => code === 'quarantine not covered yet' && message.endsWith('audit a newer trail.'),
-  )
+  const isTooEarly = report.findings.some(({ code }) => code === 'quarantine not covered yet')
   if (isTooEarly && report.valid && rebuilt.state === undefined) return counts.add('backup before a quarantine')
   // A node that has joined since lacks the checkpoint of the backup point, and gives its groups a later one. The same remedy applies.
   const hasLateNode = replicas.some(({ running }) => running!.member.replica.backupPointNote() === undefined)

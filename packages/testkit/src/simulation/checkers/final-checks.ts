@@ -45,11 +45,14 @@ export async function auditDisk(
       : { groups: await Promise.all(groups.map(async (trail) => trailFiles(await filesOf(trail)))) }),
   })
   // A quarantine that comes after the end of its group gets no leaf, so the audit of that group stays incomplete.
-  const lacksLateQuarantine = ({ group }: { readonly group: string }): boolean =>
-    fleet.directory.entries.some((entry) => toHex(entry.group) === group && entry.successors !== undefined) &&
-    report.findings.some(({ code, where }) => code === 'quarantine not covered yet' && where.includes(group))
-  const incomplete = report.groups?.filter(({ complete }) => !complete) ?? []
-  const isExcused = incomplete.length > 0 && incomplete.every(lacksLateQuarantine)
+  const late = report.findings.filter(({ code }) => code === 'group ended before quarantine')
+  const ended = fleet.directory.entries.flatMap(({ group, successors }) => (successors ? toHex(group) : []))
+  const isExcused =
+    late.length > 0 &&
+    late.every(({ where }) => ended.some((group) => where.includes(group))) &&
+    report.findings.every(({ code }) => code !== 'quarantine not covered yet') &&
+    report.leavesReplayed === report.treeSize &&
+    report.groups!.every(({ group, complete }) => complete || late.some(({ where }) => where.includes(group)))
   invariant(report.valid && (report.complete || isExcused), 'The audit of a trail found a problem.', {
     replica: name,
     problems: report.problems.slice(0, 3),
