@@ -31,5 +31,6 @@ test(`a group moves between old and new nodes, and cancel refuses a group with a
   await groups('move', group, '--from', '3')
   await groups('move', group, '--to', '2')
   await expect(groups('cancel', group)).rejects.toThrow('ERR_UNIMPLEMENTED')
+  await expect.poll(() => mixed.hasTrail(3, group), { timeout: 120_000 }).toBe(false)
   await mixed.finish()
 }, 900_000)

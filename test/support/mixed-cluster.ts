@@ -2,6 +2,7 @@
  * Nodes of a release and of the present version in one cluster, which the release has made, under writes of clients of
  * both. Each node changes its version as an operator does it: stop, start the other program on the same files.
  */
+import { existsSync } from 'node:fs'
 import { appendFile, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -195,6 +196,11 @@ export class MixedCluster {
     for (const { trailDirectory } of this.#cluster.nodes) {
       expect(await this.command('audit', 'verify', trailDirectory)).toMatchObject({ valid: true })
     }
+  }
+
+  /** Whether a node has a trail of this group. It keeps an outdated one for some seconds after the group has moved away. */
+  hasTrail(node: number, group: string): boolean {
+    return existsSync(join(this.#cluster.nodes[node - 1]!.trailDirectory, '../groups', group, 'trail'))
   }
 
   async close(): Promise<void> {
