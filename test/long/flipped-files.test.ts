@@ -45,6 +45,7 @@ const repairable = [
   'index/{MANIFEST-*,CURRENT,*.log}',
   'index/*.ldb',
   'wal/{doublewrite,*.refs}',
+  '**/snapshots/*/manifest.copy',
 ]
 const others = [
   ...ofEachLog(

@@ -102,11 +102,13 @@ async function checkAgainstLog(folder: string, { firstIndex, lastIndex }: FsckGr
   }
   const snapshots = await checkSnapshots(createFileDisk(path.join(folder, 'snapshots')))
   // Only a compacted log needs a snapshot to start.
-  const isNeeded = firstIndex > 2 && ![...snapshots.values()].some((index = 0) => index >= firstIndex - 1)
+  const indexes = [...snapshots.values()].map((found) => found?.snapshot.manifest.index ?? 0)
+  const isNeeded = firstIndex > 2 && !indexes.some((index) => index >= firstIndex - 1)
   const remedy = isNeeded ? 'replace' : 'none'
-  for (const [name, index] of snapshots) {
-    if (index === undefined)
-      report({ store: 'snapshots', path: name, offset: undefined, problem: 'has a wrong hash', remedy })
+  for (const [name, found] of snapshots) {
+    const place = { store: 'snapshots', path: name, offset: undefined } as const
+    if (found === undefined) report({ ...place, problem: 'has a wrong hash', remedy })
+    else if (found.isCopy) report({ ...place, problem: 'has a damaged manifest', remedy: 'start' })
   }
 }
 

@@ -10,6 +10,9 @@
  * A folder gets its final name after everything in it is durable, and loses that name before anything in it is removed.
  * So a crash leaves a snapshot whole or not at all. Fetched chunks are not synced one by one. After a crash their
  * hashes show which ones are complete. Erased bodies in a stream are holes, which take no space.
+ *
+ * Each manifest has a copy, because nothing else holds the members with which a compacted log begins. Without them a replica
+ * cannot start, even if its state is intact.
  */
 import { hash } from 'node:crypto'
 import {
@@ -57,6 +60,7 @@ import {
 
 const writing = 'writing'
 const incoming = 'incoming'
+const manifestCopy = 'manifest.copy'
 /** A stream is synced after this many chunks. One large sync at its end would hold up the syncs of the log. */
 const chunksPerSync = 4
 const wholeName = /^[0-9a-f]{64}$/
@@ -75,13 +79,19 @@ export function openMemorySnapshots(disk: MemoryDisk = createMemoryDisk()): Prom
 async function openSnapshots(disk: Disk): Promise<SnapshotStore> {
   const whole = new Map<string, StoredSnapshot>()
   const damaged: string[] = []
+  const mended: string[] = []
   await guarded(async () => {
     for (const { name, isDirectory } of await disk.list('')) {
       if (!isDirectory || (name === incoming && (await readManifest(disk, name)) !== undefined)) continue
       if (wholeName.test(name)) {
         const found = await readWhole(disk, name)
         if (found !== undefined) {
-          whole.set(name, found)
+          whole.set(name, found.snapshot)
+          if (!found.isCopy) continue
+          // A rename also works on a full disk.
+          await disk.rename(`${name}/${manifestCopy}`, `${name}/manifest`)
+          await disk.syncDirectory(name)
+          mended.push(name)
           continue
         }
         damaged.push(name)
@@ -89,38 +99,58 @@ async function openSnapshots(disk: Disk): Promise<SnapshotStore> {
       await removeFolder(disk, name)
     }
   })
-  return new FileSnapshots(disk, whole, damaged)
+  return new FileSnapshots(disk, whole, { damaged, mended })
 }
 
-/** Reads all snapshots, and changes nothing. Returns the index of each by its folder, or undefined if it is damaged. */
-export async function checkSnapshots(disk: Disk): Promise<Map<string, number | undefined>> {
-  const indexes = new Map<string, number | undefined>()
+interface WholeSnapshot {
+  readonly snapshot: StoredSnapshot
+  /** Only the copy of its manifest is intact. */
+  readonly isCopy: boolean
+}
+
+/** Reads all snapshots, and changes nothing. Returns each by its folder, or undefined if it is damaged. */
+export async function checkSnapshots(disk: Disk): Promise<Map<string, WholeSnapshot | undefined>> {
+  const checked = new Map<string, WholeSnapshot | undefined>()
   for (const { name } of await disk.list('')) {
     if (!wholeName.test(name)) continue
-    indexes.set(name, undefined)
-    const found = await readManifest(disk, name)
+    checked.set(name, undefined)
     const hasStream = (await disk.list(name)).some((file) => file.name === 'stream')
-    if (found === undefined || toHex(found.digest) !== name || !hasStream) continue
+    const found = hasStream ? await readNamed(disk, name) : undefined
+    if (found === undefined) continue
+    const store = new FileSnapshots(disk, new Map([[name, found.snapshot]]), { damaged: [], mended: [] })
     try {
-      for await (const _ of batchesOf(new FileSnapshots(disk, new Map([[name, found]]), []).pairs(found.digest)));
-      indexes.set(name, found.manifest.index)
+      for await (const _ of batchesOf(store.pairs(found.snapshot.digest)));
+      checked.set(name, found)
     } catch (error) {
       if (!(error instanceof SnapshotDamagedError)) throw error
     }
   }
-  return indexes
+  return checked
 }
 
-/** A snapshot if its manifest is intact and its stream has the right length. */
-async function readWhole(disk: Disk, name: string): Promise<StoredSnapshot | undefined> {
-  const found = await readManifest(disk, name)
-  if (found === undefined || toHex(found.digest) !== name) return undefined
+/** A snapshot if a manifest is intact and its stream has the right length. */
+async function readWhole(disk: Disk, name: string): Promise<WholeSnapshot | undefined> {
+  const found = await readNamed(disk, name)
+  if (found === undefined) return undefined
   const bytes = await withFile(disk, `${name}/stream`, (file) => file.size())
-  return bytes === found.manifest.bytes ? found : undefined
+  return bytes === found.snapshot.manifest.bytes ? found : undefined
 }
 
-async function readManifest(disk: Disk, folder: string): Promise<StoredSnapshot | undefined> {
-  const manifestBytes = await disk.readFile(`${folder}/manifest`)
+/** The manifest whose hash is the name of its folder. */
+async function readNamed(disk: Disk, name: string): Promise<WholeSnapshot | undefined> {
+  for (const file of ['manifest', manifestCopy]) {
+    const snapshot = await readManifest(disk, name, file)
+    if (snapshot !== undefined && toHex(snapshot.digest) === name) return { snapshot, isCopy: file === manifestCopy }
+  }
+  return undefined
+}
+
+async function writeManifest(disk: Disk, folder: string, bytes: Uint8Array): Promise<void> {
+  for (const file of [manifestCopy, 'manifest']) await replaceFile(disk, `${folder}/${file}`, bytes)
+}
+
+async function readManifest(disk: Disk, folder: string, file = 'manifest'): Promise<StoredSnapshot | undefined> {
+  const manifestBytes = await disk.readFile(`${folder}/${file}`)
   if (manifestBytes === undefined) return undefined
   try {
     return { ...decodeSnapshotManifest(manifestBytes), manifestBytes }
@@ -132,6 +162,7 @@ async function readManifest(disk: Disk, folder: string): Promise<StoredSnapshot 
 
 class FileSnapshots implements SnapshotStore {
   readonly damaged: readonly string[]
+  readonly mended: readonly string[]
   readonly #disk: Disk
   readonly #whole: Map<string, StoredSnapshot>
   /** Changes of the directory run one after the other. */
@@ -143,10 +174,11 @@ class FileSnapshots implements SnapshotStore {
   #opening: Promise<unknown> = Promise.resolve()
   #closed = false
 
-  constructor(disk: Disk, whole: Map<string, StoredSnapshot>, damaged: readonly string[]) {
+  constructor(disk: Disk, whole: Map<string, StoredSnapshot>, found: Pick<SnapshotStore, 'damaged' | 'mended'>) {
     this.#disk = disk
     this.#whole = whole
-    this.damaged = damaged
+    this.damaged = found.damaged
+    this.mended = found.mended
   }
 
   list(): readonly StoredSnapshot[] {
@@ -195,7 +227,7 @@ class FileSnapshots implements SnapshotStore {
       await file.close()
     }
     const manifestBytes = encodeSnapshotManifest({ version: 1, ...head, ...stream })
-    await guarded(() => replaceFile(this.#disk, `${writing}/manifest`, manifestBytes))
+    await guarded(() => writeManifest(this.#disk, writing, manifestBytes))
     return manifestBytes
   }
 
@@ -320,7 +352,7 @@ class FileSnapshots implements SnapshotStore {
     await present?.discard()
     await this.#serially(async () => {
       await prepareFolder(this.#disk, incoming)
-      await replaceFile(this.#disk, `${incoming}/manifest`, snapshot.manifestBytes)
+      await writeManifest(this.#disk, incoming, snapshot.manifestBytes)
       await this.#disk.syncDirectory('')
     })
     this.#download = await this.#openDownload(snapshot)

@@ -317,13 +317,23 @@ describe('a snapshot on a damaged disk', () => {
     expect(disk.paths()).toEqual([])
   })
 
-  it.each<[string, string, (bytes: Uint8Array) => Uint8Array]>([
-    ['a flipped bit in its manifest', 'manifest', (bytes) => bytes.fill(bytes[40]! ^ 1, 40, 41)],
-    ['a manifest cut off', 'manifest', (bytes) => bytes.slice(1)],
-    ['a stream cut off', 'stream', (bytes) => bytes.slice(1)],
-    ['a longer stream', 'stream', (bytes) => Uint8Array.from([...bytes, 0])],
-  ])('is removed at the next start with %s', async (_, name, change) => {
-    disk.damage(pathOf(name), change)
+  const flip = (bytes: Uint8Array) => bytes.fill(bytes[40]! ^ 1, 40, 41)
+
+  it.each(['manifest', 'manifest.copy'])('survives a flipped bit in its %s', async (name) => {
+    disk.damage(pathOf(name), flip)
+    const again = await openMemorySnapshots(disk)
+    expect([again.list(), again.damaged]).toEqual([[snapshot], []])
+    expect(again.mended).toEqual(name === 'manifest' ? [toHex(snapshot.digest)] : [])
+    expect(await disk.readFile(pathOf('manifest'))).toEqual(snapshot.manifestBytes)
+  })
+
+  it.each<[string, string[], (bytes: Uint8Array) => Uint8Array]>([
+    ['a flipped bit in both manifests', ['manifest', 'manifest.copy'], flip],
+    ['both manifests cut off', ['manifest', 'manifest.copy'], (bytes) => bytes.slice(1)],
+    ['a stream cut off', ['stream'], (bytes) => bytes.slice(1)],
+    ['a longer stream', ['stream'], (bytes) => Uint8Array.from([...bytes, 0])],
+  ])('is removed at the next start with %s', async (_, names, change) => {
+    for (const name of names) disk.damage(pathOf(name), change)
     const again = await openMemorySnapshots(disk)
     expect([again.list(), again.damaged]).toEqual([[], [toHex(snapshot.digest)]])
     expect(disk.paths()).toEqual([])
@@ -395,7 +405,7 @@ describe('snapshots through a power loss', () => {
         found += indexes[0] === 3 ? 1 : 0
         await store.write(headOf(3), from(large))
         await store.prune()
-        expect(disk.paths()).toHaveLength(4)
+        expect(disk.paths()).toHaveLength(6)
       },
     )
     expect(operations).toBeGreaterThan(10)
@@ -420,7 +430,7 @@ describe('snapshots through a power loss', () => {
           await fetchAll(source, snapshot, store)
         }
         await store.verify(snapshot.digest)
-        expect(disk.paths()).toHaveLength(2)
+        expect(disk.paths()).toHaveLength(3)
       },
     )
     expect(resumed).toBeGreaterThan(0)
