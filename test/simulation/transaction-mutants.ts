@@ -117,7 +117,7 @@ export const transactionMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'many logs',
-    firstSeed: 36,
+    firstSeed: 37,
     seeds: 40,
     says: /no end of all locks/,
   },

@@ -616,7 +616,8 @@ class SimulationWorld {
         this.counts.add('transaction in a backup', history.checkCopy(transacted, has))
       })
     } else await checkNothingWithdrawn(this.#fleet.living, this.#checkers, this.counts)
-    this.#workload.history.check(entries)
+    const { history } = this.#workload
+    history.check(this.counts.has('trail file repaired') ? history.withExpiredValues(entries) : entries)
     for (const { group, ledger } of this.#checkers.logs) {
       const states = await Promise.all(this.#fleet.living.map((replica) => stateOf(replica, group)))
       ledger.equalStates(states.filter((state) => state !== undefined))

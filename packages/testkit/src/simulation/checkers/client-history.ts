@@ -169,6 +169,23 @@ export class ClientHistory {
   }
 
   /**
+   * A repair writes zeros over a damaged body that is past its retention, which every append and every replaced value of
+   * these runs may be. This gives such entries the values that were acknowledged at their positions.
+   */
+  withExpiredValues(entries: readonly WatchEntry[]): WatchEntry[] {
+    const values = new Map([...this.#acknowledged].map(([value, position]) => [position, value]))
+    return entries.map((entry, i) => {
+      const value = entry.problem === 'ERR_ERASED' ? values.get(entry.position) : undefined
+      if (value === undefined) return entry
+      const name = this.#operations.find((each) => each.kind === 'write' && each.value === value)?.key
+      const replaces = (later: WatchEntry): boolean =>
+        later.verdictName === 'applied' && later.namespace === entry.namespace && later.name === name
+      const hasEnded = entry.op === 'append' || (name !== undefined && entries.slice(i + 1).some(replaces))
+      return hasEnded ? { ...entry, name, value, problem: undefined } : entry
+    })
+  }
+
+  /**
    * Checks a copy of all logs: with each command it has all that the writer had written or read before.
    * @param isCopied - whether the copy has the command at a position.
    */
