@@ -9,7 +9,7 @@ const put = (namespace: string, name: string, more: object = {}): Step => ({
   ...more,
 })
 
-/** The mutant `ended-log-waits-for-no-group` shows that these steps still reach the fault. */
+/** These steps find the mutant `ended-log-waits-for-no-group` in about half of the runs, because they cannot choose the node that reads. */
 export const erasureOnFollower: Scenario = {
   nodes: 1,
   steps: [

@@ -231,8 +231,8 @@ const trustMutants: readonly UnitMutant[] = [
   server(
     'ended-log-waits-for-no-group',
     ['pipeline/read/later-groups', 'if (catchUpLogs === undefined) return', 'return'],
-    'test/promises/model.test.ts',
-    'no value from before a split',
+    'pipeline/read/later-groups',
+    'waits for the later groups',
   ),
 ]
 
