@@ -144,6 +144,8 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     const { log } = viewer.own
     // Several tiles, so that full ones count too.
     for (let i = 0; i < 600; i++) await log.log('events', { partition: 'busy' }).append(i)
+    // The trail must not grow between the estimate and the check.
+    await (await log.log('events', { partition: 'busy' }).append('last')).receipt({ published: true })
     await using page = await viewer.open()
     await viewer.drop(page, ...receipt)
     await viewer.drop(page, 'acme/acme.jsonl')

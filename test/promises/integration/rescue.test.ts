@@ -101,7 +101,12 @@ test('a single survivor brings back every write, erasure and revocation, and who
       acknowledged.push([namespaces[(i + 1) % 3]!, `transfer ${transfers++}`])
     }),
   ])
-  await Promise.race([load, expect.poll(() => transfers, { timeout: 90_000 }).toBeGreaterThan(5)])
+  const moreTransfers = (before = transfers) =>
+    Promise.race([load, expect.poll(() => transfers, { timeout: 90_000 }).toBeGreaterThan(before + 5)])
+  await moreTransfers()
+  // The last test has only the trails, and needs a transfer between each pair of groups in them.
+  for (const name of namespaces) await (await log.kv(name).put('flushed', 1)).receipt({ published: true })
+  await moreTransfers()
   isKilled = true
   await Promise.all([cluster.kill(1), cluster.kill(2)])
   await log.close()
