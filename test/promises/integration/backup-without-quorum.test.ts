@@ -1,5 +1,6 @@
-/** A backup of a node that has missed a write, and that no quorum can tell so. */
+/** A backup of a node that has missed a write, and that is stopped or has no quorum to tell it so. */
 import { execFile } from 'node:child_process'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { run } from '@cipherlog/cli'
@@ -29,14 +30,25 @@ test('such a backup does not cover the time at which it was made, and does not s
   await log.kv('orders').put('late', 2)
   const restore = ['restore', backups, '--until', new Date().toISOString(), '--dry-run']
   for (const number of [1, 2]) await cluster.stop(number)
-  await cluster.start(3)
+  const tooLate = { code: 1, text: expect.stringContaining('The backup covers the time') }
 
+  const ofDisk = join(directory, '..', 'of-disk')
+  expect(await command('backup', ofDisk, '--node', '3')).toMatchObject({ code: 0 })
+  // Its log ends with a cosigned checkpoint, like that of a running node.
+  expect(JSON.parse(await readFile(join(ofDisk, 'backup.json'), 'utf8'))).not.toHaveProperty('rescued')
+  expect(await command(...restore.with(1, ofDisk))).toEqual(tooLate)
+
+  await cluster.start(3)
   expect(await backUp()).toEqual({ code: 0, text: expect.stringContaining('No quorum confirmed') })
-  expect(await command(...restore)).toEqual({ code: 1, text: expect.stringContaining('The backup covers the time') })
+  expect(await command(...restore)).toEqual(tooLate)
+  const mayLack = { code: 0, text: expect.stringContaining('may lack writes from before') }
+  expect(await command('restore', backups, '--dry-run')).toEqual(mayLack)
+  expect(await command('backup', 'test', backups)).toEqual(mayLack)
   expect(await reportedAt()).toBe(first)
 
   for (const number of [1, 2]) await cluster.start(number)
   expect(await backUp()).toEqual({ code: 0, text: expect.not.stringContaining('No quorum confirmed') })
   expect(await command(...restore)).toMatchObject({ code: 0 })
+  expect(await command('backup', 'test', backups)).toEqual({ code: 0, text: expect.not.stringContaining('may lack') })
   expect(await reportedAt()).toBeGreaterThan(first)
 })

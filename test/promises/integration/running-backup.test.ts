@@ -173,7 +173,7 @@ test('a backup waits for a replica that lags, and says so if no quorum confirms 
     }),
   })
   const made = (status: number) => backUp(join(folder, `${status}`), [], { electionMsMax: 300 }, answering(status))
-  expect(await made(409)).toMatchObject({ hasCaughtUp: false })
+  for (const status of [409, 500]) expect(await made(status)).toMatchObject({ hasCaughtUp: false })
   expect(await made(404)).toMatchObject({ hasCaughtUp: undefined })
 })
 

@@ -263,7 +263,7 @@ async function catchUp(source: Source, electionMsMax: number): Promise<boolean |
   const barrier = await pollUntil(systemClock, { msMax: electionMsMax, pollMs }, async () => {
     const { status, body } = await source.backup('/barrier')
     const text = (await buffer(body)).toString()
-    return status === 200 ? Number(text) : status !== 409 && 'unsupported'
+    return status === 200 ? Number(text) : status === 404 && 'unsupported'
   })
   if (barrier === 'unsupported') return undefined
   if (barrier === undefined) return false

@@ -70,6 +70,11 @@ export async function rebuildSources(work: Work): Promise<Rebuilt> {
     else if (!equalBytes((await openBackup(folder)).signedGenesis, genesis))
       without(`${path} is damaged, or of another cluster.`)
   }
+  const newest = manifests.toSorted((a, b) => (b?.time ?? 0) - (a?.time ?? 0))[0]
+  if (newest?.mayLag === true && until === undefined && sources.length === backups.length)
+    warn(
+      `No quorum confirmed that the backup's replica was up to date, so it may lack writes from before ${new Date(newest.time).toISOString()}. A restore can take them from the other nodes, or from a later backup.`,
+    )
   const bases = await newestBases(backups, until)
   if (fast && bases === undefined) warn('No source has a base for this restore, so it replays everything.')
   const savedMs = replayMsPerLeaf * (bases?.leaves ?? 0)
@@ -77,7 +82,7 @@ export async function rebuildSources(work: Work): Promise<Rebuilt> {
     note(
       `This restore replays the whole history. With --fast it would begin at a signed base, and save about ${Math.round(savedMs / 60_000)} minutes.`,
     )
-  const copiedAt = Math.max(0, ...manifests.map((each) => each?.time ?? 0))
+  const copiedAt = newest?.time ?? 0
   const isOrdinary =
     work.needsRescue !== true &&
     sources.length + otherHistories.length === 1 &&
@@ -104,6 +109,14 @@ export async function rebuildSources(work: Work): Promise<Rebuilt> {
     return { ...(await rescueSources(work, { manifests, isOrdinary: false, bases: undefined }))!, copiedAt }
   }
 }
+
+/**
+ * Whether a backup has every write up to its time. The backup point of many logs can be older than the copy, and so can the end
+ * of a node that is stopped or has no quorum. Only the backups of running nodes record `checked`.
+ */
+const isCurrent = ({ followed, checked, mayLag, logs }: Manifest): boolean =>
+  followed !== undefined ||
+  (checked !== undefined && mayLag !== true && logs.every((log) => !log.folder.startsWith('groups/')))
 
 const genesisOf = async ({ directory }: Profile): Promise<Uint8Array> =>
   plainBytes(await readFile(join(directory, clusterFiles.genesis)))
@@ -196,10 +209,6 @@ async function rescueSources(
     warn(
       `The backup has replaced values and wraps only since ${new Date(keptSince).toISOString()}. If the restore needs older ones, it names the gap.`,
     )
-  // The backup point of many logs, and the end of a survivor or of a node without a quorum, can be older than the copy.
-  const isCurrent = ({ followed, rescued, mayLag, logs }: Manifest): boolean =>
-    followed !== undefined ||
-    (rescued === undefined && mayLag !== true && logs.every((log) => !log.folder.startsWith('groups/')))
   const progress = await RestoreProgress.of(options, bases === undefined ? 'rescue and audit' : 'unknown')
   const folder = join(scratch, 'finished')
   const written = await writeRescued(folder, {

@@ -138,10 +138,16 @@ async function readWhole(disk: Disk, name: string): Promise<WholeSnapshot | unde
 
 /** The manifest whose hash is the name of its folder. */
 async function readNamed(disk: Disk, name: string): Promise<WholeSnapshot | undefined> {
+  let unreadable: Error | undefined
   for (const file of ['manifest', manifestCopy]) {
-    const snapshot = await readManifest(disk, name, file)
+    const snapshot = await readManifest(disk, name, file).catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== 'EIO') throw error
+      unreadable = error
+    })
     if (snapshot !== undefined && toHex(snapshot.digest) === name) return { snapshot, isCopy: file === manifestCopy }
   }
+  // The error of the disk may pass, so the snapshot must not be removed as damaged.
+  if (unreadable !== undefined) throw unreadable
   return undefined
 }
 

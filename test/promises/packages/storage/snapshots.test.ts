@@ -327,6 +327,24 @@ describe('a snapshot on a damaged disk', () => {
     expect(await disk.readFile(pathOf('manifest'))).toEqual(snapshot.manifestBytes)
   })
 
+  const withUnreadable = (...names: string[]): MemoryDisk => ({
+    ...disk,
+    readFile: (file) =>
+      names.map(pathOf).includes(file)
+        ? Promise.reject(Object.assign(new Error('i/o error'), { code: 'EIO' }))
+        : disk.readFile(file),
+  })
+
+  it('survives a manifest that the disk cannot read', async () => {
+    const again = await openMemorySnapshots(withUnreadable('manifest'))
+    expect([again.list(), again.mended]).toEqual([[snapshot], [toHex(snapshot.digest)]])
+  })
+
+  it('is kept if the disk can read neither manifest for a while', async () => {
+    expect(await codeOf(openMemorySnapshots(withUnreadable('manifest', 'manifest.copy')))).toBe('ERR_STORAGE_FAILED')
+    expect((await openMemorySnapshots(disk)).list()).toEqual([snapshot])
+  })
+
   it.each<[string, string[], (bytes: Uint8Array) => Uint8Array]>([
     ['a flipped bit in both manifests', ['manifest', 'manifest.copy'], flip],
     ['both manifests cut off', ['manifest', 'manifest.copy'], (bytes) => bytes.slice(1)],
