@@ -53,7 +53,7 @@ export async function fsck(directory: string, options: FsckOptions = {}): Promis
     }
     for (const log of wal?.groups ?? []) {
       const { group } = log
-      if (/^0+$/.test(group)) await checkAgainstLog(directory, log, report)
+      if (isRoot(group)) await checkAgainstLog(directory, log, report)
       else await checkAgainstLog(folders.groupFolder(group), log, (problem) => report({ ...problem, group }))
     }
     for (const name of (await readdir(directory)).filter((each) => /^trail-\d+$/.test(each))) {
@@ -72,6 +72,8 @@ export async function fsck(directory: string, options: FsckOptions = {}): Promis
 }
 
 type Report = (problem: FsckProblem) => void
+
+const isRoot = (group: string): boolean => /^0+$/.test(group)
 
 async function checkIndex(folder: string, report: Report): Promise<void> {
   try {
@@ -92,7 +94,8 @@ async function checkFolder(directory: string, options: FsckOptions, report: Repo
 }
 
 /** Checks the files that a replica with this log must have, even if their folder is gone. */
-async function checkAgainstLog(folder: string, { firstIndex, lastIndex }: FsckGroup, report: Report): Promise<void> {
+async function checkAgainstLog(folder: string, log: FsckGroup, report: Report): Promise<void> {
+  const { group, firstIndex, lastIndex } = log
   // A crash can leave the first entry of a group without its folder.
   if (lastIndex <= 1) return
   const problem = await signedHeadProblem(folder)
@@ -101,15 +104,19 @@ async function checkAgainstLog(folder: string, { firstIndex, lastIndex }: FsckGr
     report({ store: 'trail', path: '', offset: undefined, problem: 'is missing', remedy: 'peers' })
   }
   const snapshots = await checkSnapshots(createFileDisk(path.join(folder, 'snapshots')))
-  // Only a compacted log needs a snapshot to start.
+  // Only a compacted log needs a snapshot to start. The log of a group always begins after entry 1.
   const indexes = [...snapshots.values()].map((found) => found?.snapshot.manifest.index ?? 0)
-  const isNeeded = firstIndex > 2 && !indexes.some((index) => index >= firstIndex - 1)
+  const isNeeded = firstIndex > (isRoot(group) ? 1 : 2) && !indexes.some((index) => index >= firstIndex - 1)
   const remedy = isNeeded ? 'replace' : 'none'
   for (const [name, found] of snapshots) {
     const place = { store: 'snapshots', path: name, offset: undefined } as const
     if (found === undefined) report({ ...place, problem: 'has a wrong hash', remedy })
-    else if (found.isCopy) report({ ...place, problem: 'has a damaged manifest', remedy: 'start' })
+    else if (found.damagedFile) report({ ...place, problem: `has a damaged ${found.damagedFile}`, remedy: 'start' })
   }
+  if (!isNeeded || [...snapshots.values()].includes(undefined)) return
+  // An earlier start may have removed the damaged snapshot. A group without a state fetches both from its peers.
+  if (isRoot(group) || (await ifThere(stat(path.join(folder, 'state', 'generation')))) !== undefined)
+    report({ store: 'snapshots', path: '', offset: undefined, problem: 'lacks the one that the log needs', remedy })
 }
 
 async function signedHeadProblem(folder: string): Promise<string | undefined> {

@@ -49,6 +49,7 @@ import {
   SnapshotUnknownError,
   StorageClosedError,
   StorageFailedError,
+  storageProblemOf,
 } from '../errors.ts'
 import {
   snapshotsKept,
@@ -87,11 +88,7 @@ async function openSnapshots(disk: Disk): Promise<SnapshotStore> {
         const found = await readWhole(disk, name)
         if (found !== undefined) {
           whole.set(name, found.snapshot)
-          if (!found.isCopy) continue
-          // A rename also works on a full disk.
-          await disk.rename(`${name}/${manifestCopy}`, `${name}/manifest`)
-          await disk.syncDirectory(name)
-          mended.push(name)
+          if (await mendManifest(disk, name, found)) mended.push(name)
           continue
         }
         damaged.push(name)
@@ -104,8 +101,27 @@ async function openSnapshots(disk: Disk): Promise<SnapshotStore> {
 
 interface WholeSnapshot {
   readonly snapshot: StoredSnapshot
-  /** Only the copy of its manifest is intact. */
-  readonly isCopy: boolean
+  /** The manifest or its copy, if only the other one is intact. */
+  readonly damagedFile: string | undefined
+}
+
+/** @returns whether a file was repaired. */
+async function mendManifest(disk: Disk, name: string, { snapshot, damagedFile }: WholeSnapshot): Promise<boolean> {
+  if (damagedFile === undefined) return false
+  const usesCopy = damagedFile !== manifestCopy
+  if (usesCopy) {
+    // A rename also works on a full disk.
+    await disk.rename(`${name}/${manifestCopy}`, `${name}/manifest`)
+    await disk.syncDirectory(name)
+  }
+  try {
+    await replaceFile(disk, `${name}/${manifestCopy}`, snapshot.manifestBytes)
+    return true
+  } catch (error) {
+    // The snapshot is usable without a copy, so a full or read-only disk must not prevent its use.
+    if (storageProblemOf(error) === undefined) throw error
+    return usesCopy
+  }
 }
 
 /** Reads all snapshots, and changes nothing. Returns each by its folder, or undefined if it is damaged. */
@@ -138,17 +154,22 @@ async function readWhole(disk: Disk, name: string): Promise<WholeSnapshot | unde
 
 /** The manifest whose hash is the name of its folder. */
 async function readNamed(disk: Disk, name: string): Promise<WholeSnapshot | undefined> {
+  // Versions before 0.6.0 wrote no copy.
+  const hasCopy = (await disk.list(name)).some((file) => file.name === manifestCopy)
+  let snapshot: StoredSnapshot | undefined
+  let damagedFile: string | undefined
   let unreadable: Error | undefined
-  for (const file of ['manifest', manifestCopy]) {
-    const snapshot = await readManifest(disk, name, file).catch((error: NodeJS.ErrnoException) => {
+  for (const file of hasCopy ? ['manifest', manifestCopy] : ['manifest']) {
+    const found = await readManifest(disk, name, file).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'EIO') throw error
       unreadable = error
     })
-    if (snapshot !== undefined && toHex(snapshot.digest) === name) return { snapshot, isCopy: file === manifestCopy }
+    if (found !== undefined && toHex(found.digest) === name) snapshot = found
+    else damagedFile = file
   }
   // The error of the disk may pass, so the snapshot must not be removed as damaged.
-  if (unreadable !== undefined) throw unreadable
-  return undefined
+  if (snapshot === undefined && unreadable !== undefined) throw unreadable
+  return snapshot && { snapshot, damagedFile }
 }
 
 async function writeManifest(disk: Disk, folder: string, bytes: Uint8Array): Promise<void> {

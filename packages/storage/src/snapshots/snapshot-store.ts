@@ -37,7 +37,7 @@ export interface SnapshotDownload extends OpenedSnapshotManifest {
 export interface SnapshotStore {
   /** Snapshots that were damaged when the store was opened, in hex; they have been removed. */
   readonly damaged: readonly string[]
-  /** Those whose damaged manifest was replaced by its copy when the store was opened. */
+  /** Those whose manifest, or its copy, was repaired from the other one when the store was opened. */
   readonly mended: readonly string[]
   /** Whole snapshots, newest first. */
   list(): readonly StoredSnapshot[]

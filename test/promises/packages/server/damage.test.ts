@@ -126,11 +126,13 @@ test('a group rebuilds its state from its snapshot or its peers, and worse damag
   expect(memberOf(node, other)).toBe(before[1])
   await cluster.halt(place)
 
-  flip(at('snapshots/*/manifest'))
-  expect(await problemsOf(place)).toMatchObject([{ store: 'snapshots', group, remedy: 'start' }])
-  await expectServing(await cluster.start(place), groups)
-  await cluster.halt(place)
-  expect(await problemsOf(place)).toEqual([])
+  for (const file of ['manifest', 'manifest.copy']) {
+    flip(at(`snapshots/*/${file}`))
+    expect(await problemsOf(place)).toMatchObject([{ store: 'snapshots', group, remedy: 'start' }])
+    await expectServing(await cluster.start(place), groups)
+    await cluster.halt(place)
+    expect(await problemsOf(place)).toEqual([])
+  }
 
   for (const path of ['state/*/MANIFEST-*', 'snapshots/*/stream']) flip(at(path))
   expect(await problemsOf(place)).toMatchObject([

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { cp, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -104,6 +104,24 @@ describe('fsck()', () => {
       Array.from({ length: segments }, (_, number) => `wal ${number + 1}/${segments}`),
     )
     expect([progress.includes('state 500/500'), progress.at(-1)]).toEqual([true, 'trail 3/3'])
+  })
+
+  it.each([
+    ['missing', 1, ''],
+    ['missing', 20, ''],
+    ['damaged', 1, 'ab'.repeat(32)],
+    ['damaged', 20, 'ab'.repeat(32)],
+  ])('needs a replacement if the only snapshot is %s and the log is compacted at entry %i', async (_, index, name) => {
+    const report = await check(async (directory) => {
+      await rm(path.join(directory, 'wal'), { recursive: true })
+      const log = await createFileWal(path.join(directory, 'wal'), { identity })
+      await log.open()
+      await log.append({ ...entries(2, index + 1, 40), snapshot: { index, term: 2, time: 0 } })
+      await log.close()
+      await mkdir(path.join(directory, 'snapshots', name), { recursive: true })
+    })
+    expect(report.wal!.groups).toMatchObject([{ firstIndex: index + 1 }])
+    expect(report.problems).toMatchObject([{ store: 'snapshots', path: name, remedy: 'replace' }])
   })
 
   it('distinguishes damage that the next start repairs from damage that needs peers', async () => {

@@ -323,8 +323,22 @@ describe('a snapshot on a damaged disk', () => {
     disk.damage(pathOf(name), flip)
     const again = await openMemorySnapshots(disk)
     expect([again.list(), again.damaged]).toEqual([[snapshot], []])
-    expect(again.mended).toEqual(name === 'manifest' ? [toHex(snapshot.digest)] : [])
+    expect(again.mended).toEqual([toHex(snapshot.digest)])
+    for (const file of ['manifest', 'manifest.copy'])
+      expect(await disk.readFile(pathOf(file))).toEqual(snapshot.manifestBytes)
+  })
+
+  it.each(['manifest', 'manifest.copy'])('survives a flipped bit in its %s on a full disk', async (name) => {
+    disk.damage(pathOf(name), flip)
+    disk.fault = ({ addedBytes = 0 }) => (addedBytes > 0 ? 'full' : undefined)
+    expect((await openMemorySnapshots(disk)).list()).toEqual([snapshot])
     expect(await disk.readFile(pathOf('manifest'))).toEqual(snapshot.manifestBytes)
+  })
+
+  it('is intact without a copy of its manifest, as earlier versions wrote it', async () => {
+    await disk.remove(pathOf('manifest.copy'))
+    const again = await openMemorySnapshots(disk)
+    expect([again.list(), again.damaged, again.mended]).toEqual([[snapshot], [], []])
   })
 
   const withUnreadable = (...names: string[]): MemoryDisk => ({

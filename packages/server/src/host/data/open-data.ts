@@ -114,8 +114,7 @@ export async function openFolder(
   const at = (name: string): string => join(folder, name)
   const snapshots = opened.add(await openFileSnapshots(at('snapshots')))
   for (const digest of snapshots.damaged) logger.warn({ digest }, 'removed a damaged snapshot')
-  for (const digest of snapshots.mended)
-    logger.warn({ digest }, 'replaced the damaged manifest of a snapshot by its copy')
+  for (const digest of snapshots.mended) logger.warn({ digest }, 'repaired a manifest of a snapshot')
   const state = opened.add(await openState({ logger, diskDamage }, folder, contents.group(group), isFreshCopy))
   state.persist = diskTimes.timed('state', state.persist.bind(state))
   return {
