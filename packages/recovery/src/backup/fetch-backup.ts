@@ -280,7 +280,7 @@ async function requireLeader(source: Source, electionMsMax: number): Promise<voi
   if (await pollUntil(systemClock, { msMax: electionMsMax, pollMs }, hasLeader)) return
   throw new CipherlogError(
     'ERR_UNAVAILABLE',
-    'Too few nodes are running, so the cluster cannot publish a checkpoint. Start the others, and try again. If they are lost, stop this node with `cipherlog down`, and run the same command: then it copies the disk.',
+    'Too few nodes are running, so the cluster cannot publish a checkpoint. Start the others, and try again. If they are lost, stop this node with `cipherlog down`, and copy its disk with `cipherlog backup NEW-FOLDER --node NODE`.',
   )
 }
 

@@ -112,6 +112,20 @@ test('a restore to a time does not rely on the time of a backup that no quorum h
   expect(await backupsAround(folder, 15)).toEqual([paths[2], paths[1]])
 })
 
+test('a restore to a time takes an unconfirmed backup if the next one is of a restored cluster', async () => {
+  const paths: string[] = []
+  for (const [time, origin, mayLag] of [
+    [10, 'old'],
+    [20, 'old', true],
+    [30, 'restored'],
+  ]) {
+    const logs = [{ folder: 'trail', origin, size: 1 }]
+    const manifest = JSON.stringify({ version: 1, time, mayLag, encryptedTo: [], logs, checked: 'restore' })
+    paths.push((await addBackupTo(folder, 9, (to) => writeFile(join(to, 'backup.json'), manifest))).path)
+  }
+  expect(await backupsAround(folder, 15)).toEqual([paths[1], paths[0]])
+})
+
 test('a followed folder, and what it has set aside later, are newer than what it has set aside', async () => {
   const followed = join(folder, 'followed')
   const aside = [1, 2, 3].map((time) => join(followed, `before-restore-${time}`))

@@ -59,11 +59,13 @@ export async function backupsAround(path: string, time: number): Promise<string[
   const all = existsSync(path) && !isBackup(path) ? await backupsIn(path) : []
   if (all.length === 0) return [await backupAt(path)]
   const manifests = await Promise.all(all.map(readableManifest))
-  const after = Math.max(
-    0,
-    manifests.findLastIndex((manifest) => manifest?.mayLag !== true && (manifest?.time ?? 0) >= time),
-  )
   const rootOf = (at: number) => manifests[at]?.logs.find(({ folder }) => folder === rootTrailName)?.origin
+  let after = Math.max(
+    0,
+    manifests.findLastIndex((manifest) => (manifest?.time ?? 0) >= time),
+  )
+  // A backup from after a restore does not reach back to this time.
+  while (after > 0 && manifests[after]?.mayLag === true && rootOf(after - 1) === rootOf(after)) after--
   return all.slice(after, rootOf(after + 1) === rootOf(after) ? after + 2 : after + 1)
 }
 
