@@ -85,13 +85,16 @@ async function healed(): Promise<void> {
 test('Damaged disks: an entry that is lost comes from the others', async () => {
   const [down, fsck, up, again] = commandsOf('disks.md', 'Repair a damaged disk')
   await shell(down!)
-  await flipBit((await entriesOnDisk(await node(2))).at(-1)!)
+  const last = (await entriesOnDisk(await node(2))).at(-1)!
+  await flipBit(last)
   const found = await run(fsck!)
   expect([found.code, found.err]).toEqual([
     1,
     expect.stringContaining('The disk has 1 damaged place. Start the node: it repairs itself'),
   ])
-  expect(found.out).toMatch(/wal +\d+\.wal +\d+ +start it +the payload of entry \d+ is damaged or missing/)
+  // If the node has handed over its leadership, the last entry is the new leader's, which has no payload.
+  const problem = last.header.bytes > 0 ? 'the payload of entry \\d+ is damaged' : 'a header or checksum of a record'
+  expect(found.out).toMatch(new RegExp(`wal +\\d+\\.wal +\\d+ +start it +${problem}`))
   await shell(up!)
   await healed()
   expect(await shell(again!)).toContain('No damage found.')
