@@ -344,10 +344,10 @@ export function checkEntries(
     assert.equal(entries.filter(isAt(commands[index]!)).length, 1, 'how often an entry is given')
     const command = commands[index]!
     if (problem !== undefined) {
-      assert.ok(!isOwed(command), `an entry comes without its value, with the problem ${problem}`)
+      assert.ok(!isOwed(command), `an entry comes without its value, with the problem ${problem}: ${op} at ${position}`)
     } else {
       const mayShow = op === 'delete' ? command.isNameErased !== true : !command.isErased
-      assert.ok(mayShow || wasEarlier, 'an erased entry comes with its value')
+      assert.ok(mayShow || wasEarlier, `an erased entry comes with its value: ${op} at ${position}`)
       assert.deepEqual(
         { namespace, partition, tags, name, op, value: value ?? undefined },
         {
