@@ -152,9 +152,7 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
   await scene.close()
   shelf.count('restores of a group')
   shelf.count("restores of a group after a cluster's", shelf.reached['restores of the cluster'] !== undefined)
-  // Nodes outside the group serve its older trails too. They get a repeated erasure, and a value that only the backup had, a moment later.
-  const hasReturned = model.stored.commands.some(({ position, isLost }) => !isLost && shelf.formerLosses.has(position))
-  await continueAfter(scene, output, missing, unknown, unknown.length > 0 || hasReturned)
+  await continueAfter(scene, output, missing, unknown)
 }
 
 /** The manual lets the operator remove the backup as soon as the running nodes have checked their trails. */
@@ -195,13 +193,7 @@ async function runRestore(
 }
 
 /** @param unknown - the erasures that no source of the restore knows. The operator repeats these, and no others. */
-async function continueAfter(
-  scene: Scene,
-  output: string,
-  lost: readonly string[],
-  unknown: Erasure[],
-  mayTrailsLag = false,
-): Promise<void> {
+async function continueAfter(scene: Scene, output: string, lost: readonly string[], unknown: Erasure[]): Promise<void> {
   for (const position of lost) assert.ok(output.includes(position), `a restore does not name a loss: ${position}`)
   scene.shelf.count('restores that lost a value', lost.length > 0)
   scene.history.restores++
@@ -212,7 +204,7 @@ async function continueAfter(
   // A later restore could hide a wrong result, so the reads do not wait for the end of the history.
   const log = await scene.handle('fresh')
   await checkValues(scene, log)
-  await (mayTrailsLag ? eventually(() => checkRead(scene, log, {})) : checkRead(scene, log, {}))
+  await checkRead(scene, log, {})
   await untilHistoryIsWhole(scene)
   await takeReturnedValues(scene)
   await checkLosses(scene)
