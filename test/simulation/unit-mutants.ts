@@ -230,9 +230,15 @@ const trustMutants: readonly UnitMutant[] = [
   ),
   server(
     'ended-log-waits-for-no-group',
-    ['pipeline/read/later-groups', 'if (catchUpLogs === undefined) return', 'return'],
-    'pipeline/read/later-groups',
-    'waits for the later groups',
+    ['pipeline/read/later-erasures', 'owner.local === undefined ? []', 'owner !== undefined ? []'],
+    'pipeline/read/later-erasures',
+    'waits once for a group on this node',
+  ),
+  server(
+    'ended-log-asks-no-other-node',
+    ['pipeline/read/later-erasures', '(await owner.ask?.(bodies)) ?? []', '[] as LogVerdict[]'],
+    'pipeline/read/later-erasures',
+    'asks a group on other nodes',
   ),
 ]
 

@@ -88,7 +88,7 @@ export interface GroupMemberOptions extends ReplicaSettings {
 }
 
 /** The links between a member and the other logs of its node. */
-export interface NodeLinks extends Pick<ReplicaOptions, 'judge' | 'catchUpLogs'> {
+export interface NodeLinks extends Pick<ReplicaOptions, 'judge'> {
   readonly role: MemberRole
   /** Default: snapshots run at full speed. */
   readonly snapshotPacer?: SnapshotPacer

@@ -18,7 +18,6 @@ import { rootLogOf } from './root/root-log.ts'
 import { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 import { DiskReserve } from './space/disk-reserve.ts'
 import { SpaceAdmission } from './space/space-admission.ts'
-import type { CatchUpLogs } from './read/later-groups.ts'
 import { otherMembers } from './membership/members.ts'
 import { PeerDisks } from './space/peer-disks.ts'
 
@@ -100,10 +99,6 @@ export class NodePipeline {
     // The root log may begin a snapshot while it is opened, before the node exists.
     let groups: NodePipeline['groups'] | undefined = undefined
     const ledgersOfNode = () => groups?.members.map(({ ledger }) => ledger) ?? []
-    const catchUpLogs: CatchUpLogs = (isChosen) => {
-      const chosen = groups?.members.filter(({ ledger }) => isChosen(ledger)) ?? []
-      return Promise.allSettled(chosen.map(({ replica }) => replica.caughtUp()))
-    }
     const appliedEntries = (): number => ledgersOfNode().reduce((sum, { appliedIndex }) => sum + appliedIndex, 0)
     const snapshotPacer = new SnapshotPacer(options.clock, appliedEntries)
     const { keys, diskReserve: reserve = new DiskReserve(), logger } = options.root
@@ -132,7 +127,6 @@ export class NodePipeline {
           canRewriteLog,
           sweepProgress,
           judge: () => groups!.successors.judge,
-          catchUpLogs,
           seed,
           isQuorum: (generation, peers) => groups!.successors.isQuorum(generation, peers),
           oldestFirst,

@@ -264,6 +264,31 @@ it('a node outside a group serves no value of the ended log, because it cannot k
   )
 })
 
+it('a node that has only the other half of a split group withholds an old value as soon as it is erased', async () => {
+  many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
+  const fourth = many.nodes[3]!
+  await letErase('dpo')
+  await (await leading()).groups.split((await many.group()).ledger.group, routingKeyOf('orders', Uint8Array.of(0x80)))
+  await until(() => many.nodes.every(({ groups }) => groups.members.length === 4), 'each node has both halves')
+  const key = routingKeyOf('orders', keyOf('before'))
+  const half = (hasKey: boolean) => (node: MemoryNode) =>
+    node.groups.members.find(({ ledger: { range } }) => range && rangeContains(range, key) === hasKey)
+  const { group } = half(true)(fourth)!.ledger
+  await until(() => (fourth.groups.root.ledger.directory?.entries.length ?? 0) >= 4, 'the directory has both halves')
+  await (await leading()).groups.move(group, { goes: idOf('r4') })
+  await until(() => half(true)(fourth) === undefined, 'the fourth has left the half with the value')
+  const leaf = await indexOfBefore(fourth)
+  const [{ root }, other] = [fourth.groups, half(false)(fourth)!]
+  const withheld = async () => {
+    const leaves = [leafBefore(other, leaf), leafBefore(root, leaf), other.replica.leaf(leaf, 0)]
+    return (await Promise.all(leaves)).map((each) => each.withheld)
+  }
+  expect(await withheld()).toEqual([[], [], []])
+  await erase(half(true), 'before')
+  expect(await withheld()).toEqual([[1], [1], [1]])
+  expect(many.faults).toEqual([])
+})
+
 it('zeros in an ended log count as erased only if a group has erased the value', async () => {
   many = await ManyLogs.start(['r1'])
   const [node] = many.nodes as [MemoryNode]

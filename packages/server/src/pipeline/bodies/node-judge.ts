@@ -201,6 +201,10 @@ export class NodeJudge {
     return [...new Set(erased)].sort((a, b) => a - b)
   }
 
+  successorsOf(generation: number): readonly Successor[] {
+    return this.#options.successorsOf(generation)
+  }
+
   /** If not, this node learns of an erasure in that trail only when it is told to overwrite the bodies. */
   hasSuccessorHere(generation: number): boolean {
     return this.#options.ledgersOf(generation).some(({ hasEnded }) => !hasEnded)

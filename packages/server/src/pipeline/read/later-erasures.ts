@@ -1,0 +1,142 @@
+/**
+ * Keeps a read of an ended log from serving what later groups have erased in it (docs/operating/erasure.md "Limits").
+ * The group that has a key now may run on other nodes, or its follower here may not have applied an acknowledged erasure.
+ */
+import type { WatchedLeaf } from '@cipherlog/api'
+import type { CommandBundle } from '@cipherlog/format'
+import type { AskedBody } from '@cipherlog/format/peer-frame'
+import type { Ledger } from '@cipherlog/machine'
+import { rangeContains, routingKeyOf } from '@cipherlog/registry'
+import type { LogVerdict } from '../bodies/log-verdicts.ts'
+import type { NodeJudge, Successor } from '../bodies/node-judge.ts'
+
+/** Each question costs a read barrier, so it covers several leaves. These wait in memory for the answer. */
+const [heldLeavesMax, heldBytesMax] = [256, 1024 * 1024]
+
+/** The commands of a leaf that a reader is about to get. */
+interface Served {
+  readonly leaf: number
+  readonly bundle: Pick<CommandBundle, 'generation' | 'heads'>
+  readonly commands: readonly number[]
+}
+
+interface Doubt {
+  readonly owner: Owner
+  readonly generation: number
+  readonly body: AskedBody
+}
+
+/** Reads a leaf again, without the bodies of these commands. */
+type Reread = (erased: readonly number[]) => Promise<WatchedLeaf>
+
+interface Owner extends Omit<Successor, 'local'> {
+  /** Undefined also once that replica has failed to catch up. */
+  local?: Successor['local']
+}
+
+/** Serves one read. It asks only the groups that have keys of the served commands, so its cost does not grow with the others. */
+export class LaterErasures {
+  readonly #judge: Pick<NodeJudge, 'successorsOf' | 'answer'>
+  readonly #own: Pick<Ledger, 'range' | 'erasures'>
+  /** The groups whose erasures the ledgers here may lack. */
+  #owners: Set<Owner> | undefined
+  readonly #noted = new Map<WatchedLeaf, { readonly doubts: readonly Doubt[]; readonly reread: Reread }>()
+
+  /** @param own - the ledger that answers the reader. The caller leaves out what the ledgers of this node have erased. */
+  constructor(judge: Pick<NodeJudge, 'successorsOf' | 'answer'>, own: Pick<Ledger, 'range' | 'erasures'>) {
+    this.#judge = judge
+    this.#own = own
+  }
+
+  /** The commands of a single leaf that later groups have erased. */
+  async of(served: Served): Promise<number[]> {
+    return [...(await this.#erasedAmong(this.#doubtsOf(served)))].map(({ body }) => body.command)
+  }
+
+  /** Describes a leaf before {@link filter} gets it. */
+  note(sent: WatchedLeaf, bundle: Served['bundle'], reread: Reread): void {
+    if (sent.body.length === 0) return
+    const unsent = new Set([...(sent.withheld ?? []), ...(sent.omitted ?? [])])
+    const commands = [...bundle.heads.keys()].filter((command) => !unsent.has(command))
+    const doubts = this.#doubtsOf({ leaf: sent.leaf, bundle, commands })
+    if (doubts.length > 0) this.#noted.set(sent, { doubts, reread })
+  }
+
+  /** Passes the leaves on in their order, without the erased bodies. The source must not wait for new leaves. */
+  async *filter(leaves: AsyncIterable<WatchedLeaf>): AsyncGenerator<WatchedLeaf> {
+    const held: WatchedLeaf[] = []
+    // The count begins at one, so that a short page reads little ahead.
+    let [countMax, bytes] = [1, 0]
+    try {
+      for await (const leaf of leaves) {
+        if (this.#noted.size === 0) {
+          yield leaf
+          continue
+        }
+        bytes += leaf.signed.length + leaf.body.length
+        if (held.push(leaf) < countMax && bytes < heldBytesMax) continue
+        countMax = Math.min(heldLeavesMax, 4 * countMax)
+        bytes = 0
+        yield* await this.#released(held)
+      }
+    } catch (error) {
+      // The end of a group is such an error. It follows the last leaf.
+      yield* await this.#released(held)
+      throw error
+    }
+    yield* await this.#released(held)
+  }
+
+  /** Empties the list. */
+  async #released(held: WatchedLeaf[]): Promise<WatchedLeaf[]> {
+    const [leaves, noted] = [held.splice(0), new Map(this.#noted)]
+    this.#noted.clear()
+    const erased = await this.#erasedAmong([...noted.values()].flatMap(({ doubts }) => doubts))
+    for (const [sent, { doubts, reread }] of noted) {
+      const commands = doubts.filter((doubt) => erased.has(doubt)).map(({ body }) => body.command)
+      if (commands.length > 0) leaves[leaves.indexOf(sent)] = await reread(commands)
+    }
+    return leaves
+  }
+
+  #doubtsOf({ leaf, bundle: { generation, heads }, commands }: Served): Doubt[] {
+    const { range, erasures } = this.#own
+    return commands.flatMap((command) => {
+      const head = heads[command]!
+      const key = routingKeyOf(head.namespace, head.key)
+      if ((range !== undefined && rangeContains(range, key)) || !erasures.canErase(head)) return []
+      this.#owners ??= new Set(this.#judge.successorsOf(generation))
+      // While a group begins, the directory may still name its predecessor for the same key.
+      const owners = [...this.#owners].filter((owner) => rangeContains(owner.range, key))
+      return owners.map((owner) => ({ owner, generation, body: { leaf, command, head } }))
+    })
+  }
+
+  async #erasedAmong(doubts: readonly Doubt[]): Promise<Set<Doubt>> {
+    const byOwner = Map.groupBy(doubts, ({ owner }) => owner)
+    const erased = await Promise.all(
+      Array.from(byOwner, async ([owner, asked]) => {
+        const bodies = asked.map(({ body }) => body)
+        const verdicts = await this.#ask(owner, asked[0]!.generation, bodies)
+        return asked.filter((_, at) => verdicts[at]?.verdict === 'erased')
+      }),
+    )
+    return new Set(erased.flat())
+  }
+
+  async #ask(owner: Owner, generation: number, bodies: readonly AskedBody[]): Promise<readonly LogVerdict[]> {
+    const here = owner.local === undefined ? [] : await this.#judge.answer(owner.local, generation, bodies)
+    if (here.some(isKnown)) {
+      // That ledger has now applied every erasure from before this read.
+      this.#owners!.delete(owner)
+      return here
+    }
+    owner.local = undefined
+    const elsewhere = (await owner.ask?.(bodies)) ?? []
+    // A group without a quorum must not keep readers from the past, so they wait for it only once.
+    if (!elsewhere.some(isKnown)) this.#owners!.delete(owner)
+    return elsewhere
+  }
+}
+
+const isKnown = ({ verdict }: LogVerdict): boolean => verdict !== 'unknown'
