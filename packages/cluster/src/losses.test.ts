@@ -1,24 +1,58 @@
 import { Readable } from 'node:stream'
-import { expect, test } from 'vitest'
-import { findLosses } from './losses.ts'
+import { expect, test, vi } from 'vitest'
+import { findLosses, searchAccepted } from './losses.ts'
 
 const loss = { name: '0123456789ab', origin: 'log/0', positions: ['4.0'], isAccepted: false }
+const waiting = { onProgress: () => undefined }
+
+interface Node {
+  readonly losses: () => object[]
+  /** @returns the status of the request to search again. */
+  readonly search: () => number
+}
+
+function adminOf(nodes: Record<string, Node>): never {
+  const replicaOf = ({ losses, search }: Node) => ({
+    backup: (_path: string, request?: { method: string }) =>
+      Promise.resolve({
+        status: request?.method === 'POST' ? search() : 200,
+        body: Readable.from([JSON.stringify({ uncheckedLeaves: 0, losses: losses() })]),
+      }),
+  })
+  const peers = Object.keys(nodes).map((peerId) => ({ peerId, peers: peerId, voter: true }))
+  return {
+    status: () => Promise.resolve({ peers }),
+    replicaAt: (address: string) => Promise.resolve(replicaOf(nodes[address]!)),
+  } as never
+}
 
 test.each([
-  [204, []],
-  [503, ['node 0a has not searched for copies again']],
-])('a loss is checked only if its node has searched again (status %i)', async (status, unchecked) => {
-  const backup = (_path: string, request?: { method: string }) =>
-    Promise.resolve({
-      status: request?.method === 'POST' ? status : 200,
-      body: Readable.from([JSON.stringify({ uncheckedLeaves: 0, losses: [loss] })]),
-    })
-  const admin = {
-    status: () => Promise.resolve({ peers: [{ peerId: '0a', peers: 'node', voter: true }] }),
-    replicaAt: () => Promise.resolve({ backup }),
-  }
-  expect(await findLosses(admin as never, { onProgress: () => undefined })).toEqual({
-    losses: [{ ...loss, nodes: ['0a'] }],
-    unchecked,
+  [204, false, []],
+  [503, false, ['node 0a has not searched for copies again']],
+  [404, true, []],
+])(
+  'an open loss is checked only if its node has searched again (status %i, accepted: %s)',
+  async (status, isAccepted, unchecked) => {
+    const admin = adminOf({ '0a': { losses: () => [{ ...loss, isAccepted }], search: () => status } })
+    expect(await findLosses(admin, waiting)).toEqual({ losses: [{ ...loss, isAccepted, nodes: ['0a'] }], unchecked })
+  },
+)
+
+test('every node takes an accepted loss back, also one that searched before the copy appeared', async () => {
+  const has = { first: false, seeded: false }
+  const nodeOf = (name: keyof typeof has, finds: () => boolean): Node => ({
+    losses: () => (has[name] ? [] : [{ ...loss, isAccepted: true }]),
+    search: () => ((has[name] = finds()), 204),
   })
+  await searchAccepted(
+    adminOf({ '0a': nodeOf('first', () => has.seeded), '0b': nodeOf('seeded', () => true) }),
+    waiting,
+  )
+  expect(has).toEqual({ first: true, seeded: true })
+})
+
+test('without an accepted loss, the end of a restore waits for no search', async () => {
+  const search = vi.fn(() => 204)
+  await searchAccepted(adminOf({ '0a': { losses: () => [loss], search } }), waiting)
+  expect(search).not.toHaveBeenCalled()
 })

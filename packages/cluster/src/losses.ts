@@ -54,11 +54,11 @@ interface Waiting {
 
 /** Waits while the nodes make progress with their checks. */
 export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Waiting): Promise<ClusterLosses> {
-  // A node also reports the removed peers that its settings still name.
-  const peers = (await admin.status()).peers.filter(({ voter, learner }) => voter || learner)
+  const peers = await membersOf(admin)
   let least = { leaves: Infinity, at: performance.now() }
-  let hasSearched = accepted.length > 0
-  const stale: string[] = []
+  /** The losses when the last search began. */
+  let searched = ''
+  let stale: string[] = []
   for (; ; await sleep(pollMs)) {
     const nodes = await Promise.all(
       peers.map(async ({ peerId, peers: address }) => ({ peerId, address, ...(await reportOf(admin, address)) })),
@@ -75,10 +75,16 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
       continue
     }
     // A node knows only the result of its last search, during which the peer with a copy may have been down.
-    const lacking = nodes.filter(({ report }) => report?.losses.some(({ isAccepted }) => !isAccepted))
-    if (!hasSearched && lacking.length > 0) {
-      hasSearched = true
-      for (const { peerId, address } of lacking) if ((await post(admin, address, '/losses')) !== 204) stale.push(peerId)
+    // The search is repeated if it changes the losses, because the others can then fetch what one node has found.
+    const lacking = all.map(({ peerId, loss }) => `${peerId} ${loss.name}`).join()
+    if (accepted.length === 0 && all.length > 0 && lacking !== searched) {
+      searched = lacking
+      stale = []
+      for (const { peerId, address, report } of nodes) {
+        if (report === undefined || report.losses.length === 0) continue
+        const hasBegun = (await post(admin, address, '/losses')) === 204
+        if (!hasBegun && report.losses.some(({ isAccepted }) => !isAccepted)) stale.push(peerId)
+      }
       continue
     }
     const byName = Map.groupBy(all, ({ loss }) => `${loss.name} ${loss.isAccepted}`)
@@ -91,6 +97,15 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
     }
   }
 }
+
+/** Has the nodes search for the values whose loss they have accepted, and waits for that. Without such a loss it returns at once. */
+export async function searchAccepted(admin: Admin, waiting: Pick<Waiting, 'onProgress'>): Promise<void> {
+  const nodes = await Promise.all((await membersOf(admin)).map(({ peers: address }) => reportOf(admin, address)))
+  if (nodes.some(({ report }) => report?.losses.some(({ isAccepted }) => isAccepted))) await findLosses(admin, waiting)
+}
+
+/** A node also reports the removed peers that its settings still name. */
+const membersOf = async (admin: Admin) => (await admin.status()).peers.filter(({ voter, learner }) => voter || learner)
 
 /** @returns the status, or undefined if the node does not answer. */
 async function post(admin: Admin, address: string, path: string): Promise<number | undefined> {

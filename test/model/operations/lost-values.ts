@@ -79,19 +79,17 @@ export async function checkLosses({ cluster, model, shelf }: Scene): Promise<voi
 
 /**
  * A new member may get a lost value from the write-ahead log of its leader, and the node of a restored group from the backup. The
- * manual says that the other nodes take such a copy when they start, so the value must then be back everywhere.
+ * manual says that the other nodes take such a copy during `cluster losses`, so the value must then be back everywhere.
  */
 export async function takeReturnedValues(scene: Scene): Promise<void> {
   const { cluster, model, shelf } = scene
-  // This waits for the search with which a node starts. Its seed may still name the sources of an earlier restore.
+  // The seed of a node may still name the sources of an earlier restore.
   await cluster.attempt('cluster', 'losses')
   const folders = runningNodes().map(({ dataDirectory }) => dataDirectory)
   const returned = model.stored.commands.filter(
     ({ isLost, position }) => (isLost || shelf.formerLosses.has(position)) && hasBodyIn(folders, position),
   )
   if (returned.length === 0) return
-  await cluster.stop()
-  await cluster.start()
   for (const command of returned) command.isLost = false
   await eventually(() => checkLosses(scene))
 }

@@ -15,7 +15,7 @@ import type { Reporter } from '@cipherlog/common/reporter'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, counted, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import type { GroupEntry, KeyOperation, TrustPolicy } from '@cipherlog/format'
-import { acceptLosses, findLosses } from '@cipherlog/cluster/losses'
+import { acceptLosses, findLosses, searchAccepted } from '@cipherlog/cluster/losses'
 import { buildKeyEvent, type Registry } from '@cipherlog/registry'
 import { addRestoredGroups, copyOnNode, openBackup } from '@cipherlog/server'
 import { withScratchTables, type LevelTables } from '@cipherlog/storage'
@@ -63,7 +63,7 @@ export async function restoreOntoLocal(
 }
 
 /**
- * Adds members to a group that has just been restored on `node`.
+ * Adds members to a group that has just been restored on `node`, and lets all nodes take the lost values that its backup has.
  * @param holes - the positions of the values whose loss the restore has accepted.
  * @returns warnings.
  */
@@ -79,12 +79,12 @@ export async function settleRestored(
       await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
         (await session.log.view.logs.servingGroups()).some((entry) => toHex(entry.group) === group),
       )
-      try {
-        return await settleGroups(session, { group })
-      } catch (error) {
+      const warnings = await settleGroups(session, { group }).catch(async (error: unknown) => {
         if (errorCode(error) !== 'ERR_TIMEOUT' || !(await acceptAgain(session, holes))) throw error
         return settleGroups(session, { group })
-      }
+      })
+      await searchAccepted(session.admin, { onProgress: () => session.progress('trail') })
+      return warnings
     })
   } catch (cause) {
     if (errorCode(cause) !== 'ERR_TIMEOUT') throw cause

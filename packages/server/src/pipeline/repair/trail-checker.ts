@@ -51,7 +51,7 @@ export class TrailChecker {
       const round = this.#rounds.get(trail.store)
       if (round === undefined || start < round.searchAt) continue
       round.searchAt = Infinity
-      this.#searchAccepted(trail)
+      this.searchAccepted(trail)
     }
     const due = trails.filter(({ store }) => {
       const { unchecked, marked, isStored } = store.marks
@@ -107,12 +107,12 @@ export class TrailChecker {
         searchAt,
       }),
     )
-    this.#searchAccepted(trail)
+    this.searchAccepted(trail)
     return round
   }
 
-  /** A start may bring a new seed, so each accepted loss is searched again. */
-  #searchAccepted({ origin, store }: LocalTrail): void {
+  /** Searches each accepted loss again, because a start of this node or of a peer may bring a new seed. */
+  searchAccepted({ origin, store }: LocalTrail): void {
     for (const leaf of store.marks.accepted.keys()) this.#options.repairs.add(origin, Math.floor(leaf / tileWidthMax))
   }
 

@@ -123,8 +123,9 @@ export class TrailScrubber {
     return this.#repairs.searching
   }
 
-  /** As {@link TrailRepairs.searchAgain}. */
+  /** As {@link TrailRepairs.searchAgain}, for accepted losses too. */
   searchAgain(): void {
+    for (const trail of this.#options.trails() ?? []) this.#checker.searchAccepted(trail)
     this.#repairs.searchAgain()
   }
 
