@@ -147,4 +147,28 @@ export const faultsOfRecovery = {
     ),
     nodes: 3,
   },
+  // The steps cannot choose the node that reads, so a few runs miss this fault.
+  'all nodes have a lost value again that the backup of a restored group has': {
+    ...history(
+      { op: 'loseValue', namespace: 'people', written: 4 },
+      put('prices', 'ada', 'bob'),
+      split('sorted'),
+      backUp,
+      put('people', 'ada'),
+      { op: 'loseValue', namespace: 'prices', written: 2 },
+      recoverPeople,
+    ),
+    nodes: 3,
+    rules: 3,
+  },
+  'a node outside a restored group serves no old value whose erasure was repeated': history(
+    backUp,
+    recover({ oldNodes: 'left', nodes: 3 }),
+    { op: 'loseValue', namespace: 'events', written: 4 },
+    put('people', 'ada', 'ada'),
+    split('prices'),
+    backUp,
+    { op: 'erase', by: 'veteran', namespace: 'people', name: 'ada' },
+    recoverPeople,
+  ),
 } satisfies Record<string, Scenario>
