@@ -230,13 +230,13 @@ const trustMutants: readonly UnitMutant[] = [
   ),
   server(
     'ended-log-waits-for-no-group',
-    ['pipeline/read/later-erasures', 'owner.local === undefined ? []', 'owner !== undefined ? []'],
+    ['pipeline/read/later-erasures', 'local !== undefined && here!.every(isKnown)', 'false'],
     'pipeline/read/later-erasures',
     'waits once for a group on this node',
   ),
   server(
     'ended-log-asks-no-other-node',
-    ['pipeline/read/later-erasures', '(await owner.ask?.(bodies)) ?? []', '[] as LogVerdict[]'],
+    ['pipeline/read/later-erasures', 'if (!mayAnswer()) return []', 'if (local === undefined) return []'],
     'pipeline/read/later-erasures',
     'asks a group on other nodes',
   ),

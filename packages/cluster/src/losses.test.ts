@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream'
+import { CipherlogError } from '@cipherlog/core'
 import { expect, test, vi } from 'vitest'
 import { findLosses, searchAccepted } from './losses.ts'
 
@@ -33,22 +34,43 @@ test.each([
 ])(
   'an open loss is checked only if its node has searched again (status %i, accepted: %s)',
   async (status, isAccepted, unchecked) => {
-    const admin = adminOf({ '0a': { losses: () => [{ ...loss, isAccepted }], search: () => status } })
+    const admin = adminOf({
+      '0a': { losses: () => [{ ...loss, isAccepted }], search: () => status },
+      '0b': { losses: () => [], search: () => 204 },
+    })
     expect(await findLosses(admin, waiting)).toEqual({ losses: [{ ...loss, isAccepted, nodes: ['0a'] }], unchecked })
   },
 )
 
 test('every node takes an accepted loss back, also one that searched before the copy appeared', async () => {
-  const has = { first: false, seeded: false }
+  const has = { first: false, seeded: false, other: true }
   const nodeOf = (name: keyof typeof has, finds: () => boolean): Node => ({
     losses: () => (has[name] ? [] : [{ ...loss, isAccepted: true }]),
     search: () => ((has[name] = finds()), 204),
   })
   await searchAccepted(
-    adminOf({ '0a': nodeOf('first', () => has.seeded), '0b': nodeOf('seeded', () => true) }),
+    adminOf({
+      '0a': nodeOf('first', () => has.seeded),
+      '0b': nodeOf('seeded', () => true),
+      '0c': nodeOf('other', () => true),
+    }),
     waiting,
   )
-  expect(has).toEqual({ first: true, seeded: true })
+  expect(has).toEqual({ first: true, seeded: true, other: true })
+})
+
+test('a node that fails during the request for a search is reported', async () => {
+  const search = (): number => {
+    throw new CipherlogError('ERR_UNAVAILABLE', 'The connection is closed.')
+  }
+  const { unchecked } = await findLosses(adminOf({ '0a': { losses: () => [loss], search } }), waiting)
+  expect(unchecked).toEqual(['node 0a has not searched for copies again'])
+})
+
+test('an accepted loss that all nodes report is not searched for', async () => {
+  const node = { losses: () => [{ ...loss, isAccepted: true }], search: vi.fn(() => 204) }
+  await findLosses(adminOf({ '0a': node, '0b': node }), waiting)
+  expect(node.search).not.toHaveBeenCalled()
 })
 
 test('without an accepted loss, the end of a restore waits for no search', async () => {

@@ -8,6 +8,8 @@ import type { ClusterAdmin } from './members/admin.ts'
 const pollMs = 250
 /** The wait ends when no node has checked a leaf for this long. A failed repair is tried again after half a minute. */
 const stallMsMax = 45_000
+/** A search is repeated if it changes the losses, because the others can then fetch what one node has found. */
+const searchesMax = 3
 
 const reportSchema = z.object({
   uncheckedLeaves: z.number().nonnegative(),
@@ -56,8 +58,8 @@ interface Waiting {
 export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Waiting): Promise<ClusterLosses> {
   const peers = await membersOf(admin)
   let least = { leaves: Infinity, at: performance.now() }
-  /** The losses when the last search began. */
-  let searched = ''
+  /** The losses at the start of each search. */
+  const searched: string[] = []
   let stale: string[] = []
   for (; ; await sleep(pollMs)) {
     const nodes = await Promise.all(
@@ -74,11 +76,18 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
       onProgress(leaves)
       continue
     }
-    // A node knows only the result of its last search, during which the peer with a copy may have been down.
-    // The search is repeated if it changes the losses, because the others can then fetch what one node has found.
-    const lacking = all.map(({ peerId, loss }) => `${peerId} ${loss.name}`).join()
-    if (accepted.length === 0 && all.length > 0 && lacking !== searched) {
-      searched = lacking
+    const byName = Map.groupBy(all, ({ loss }) => `${loss.name} ${loss.isAccepted}`)
+    const losses = Array.from(byName.values(), (same) => ({
+      ...same[0]!.loss,
+      nodes: same.map(({ peerId }) => peerId),
+    }))
+    // A node knows only the result of its last search, during which the peer with a copy may have been down. A search rewrites
+    // packs, so an accepted loss gets one only if a node does not report it, and so may have a copy.
+    const answering = nodes.filter(({ report }) => report !== undefined).length
+    const isSearchDue = losses.some((loss) => !loss.isAccepted || loss.nodes.length < answering)
+    const lacking = JSON.stringify(losses.map((loss) => [loss.name, loss.nodes]))
+    if (accepted.length === 0 && isSearchDue && lacking !== searched.at(-1) && searched.length < searchesMax) {
+      searched.push(lacking)
       stale = []
       for (const { peerId, address, report } of nodes) {
         if (report === undefined || report.losses.length === 0) continue
@@ -87,9 +96,8 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
       }
       continue
     }
-    const byName = Map.groupBy(all, ({ loss }) => `${loss.name} ${loss.isAccepted}`)
     return {
-      losses: Array.from(byName.values(), (same) => ({ ...same[0]!.loss, nodes: same.map(({ peerId }) => peerId) })),
+      losses,
       unchecked: nodes.flatMap(({ peerId, obstacle }) => {
         if (obstacle !== undefined) return `node ${peerId} ${obstacle}`
         return stale.includes(peerId) ? `node ${peerId} has not searched for copies again` : []
@@ -109,9 +117,14 @@ const membersOf = async (admin: Admin) => (await admin.status()).peers.filter(({
 
 /** @returns the status, or undefined if the node does not answer. */
 async function post(admin: Admin, address: string, path: string): Promise<number | undefined> {
-  const answer = await (await admin.replicaAt(address))?.backup(path, { method: 'POST' })
-  if (answer !== undefined) await buffer(answer.body)
-  return answer?.status
+  try {
+    const answer = await (await admin.replicaAt(address))?.backup(path, { method: 'POST' })
+    if (answer !== undefined) await buffer(answer.body)
+    return answer?.status
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+    return undefined
+  }
 }
 
 async function reportOf(

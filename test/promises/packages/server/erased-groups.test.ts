@@ -285,7 +285,9 @@ it('a node that has only the other half of a split group withholds an old value 
   }
   expect(await withheld()).toEqual([[], [], []])
   await erase(half(true), 'before')
-  expect(await withheld()).toEqual([[1], [1], [1]])
+  // More readers than a member answers at once.
+  const readers = await Promise.all(Array.from({ length: 100 }, withheld))
+  expect(readers).toEqual(readers.map(() => [[1], [1], [1]]))
   expect(many.faults).toEqual([])
 })
 

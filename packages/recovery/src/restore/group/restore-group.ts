@@ -83,13 +83,23 @@ export async function settleRestored(
         if (errorCode(error) !== 'ERR_TIMEOUT' || !(await acceptAgain(session, holes))) throw error
         return settleGroups(session, { group })
       })
-      await searchAccepted(session.admin, { onProgress: () => session.progress('trail') })
-      return warnings
+      return [...warnings, ...(await takeReturnedValues(session))]
     })
   } catch (cause) {
     if (errorCode(cause) !== 'ERR_TIMEOUT') throw cause
     const message = `Group ${group} is restored on node ${node.number}, but lacks members. Add them with \`cipherlog cluster groups move ${group.slice(0, 8)} --to NODE\`.`
     throw new CipherlogError('ERR_TIMEOUT', message, { cause })
+  }
+}
+
+/** The restore is complete without this step, so a failure must not hide its result. @returns warnings. */
+async function takeReturnedValues({ admin, progress }: GroupSession): Promise<string[]> {
+  try {
+    await searchAccepted(admin, { onProgress: () => progress('trail') })
+    return []
+  } catch (error) {
+    if (!(error instanceof CipherlogError)) throw error
+    return [`The nodes could not search the backup for lost values: ${error.message} Run \`cipherlog cluster losses\`.`]
   }
 }
 

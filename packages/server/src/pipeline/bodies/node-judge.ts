@@ -4,7 +4,7 @@
  *
  * Invariant: a body is called required only by a ledger that has passed a read barrier since the question was asked.
  */
-import { errorCode } from '@cipherlog/core'
+import { errorCode, Semaphore } from '@cipherlog/core'
 import { isBodyGone, type BodyVerdict, type CommandBundle } from '@cipherlog/format'
 import type { AskedBody } from '@cipherlog/format/peer-frame'
 import type { Ledger } from '@cipherlog/machine'
@@ -16,12 +16,17 @@ import { askedBodiesOf, judgeInLog, noVerdict, owns, type LocalLog, type LogVerd
 import { UnfinishedErasures } from './unfinished-erasures.ts'
 import { ValueEnds } from './value-ends.ts'
 
+/** The questions of all readers of a node. More would make the members refuse those of repairs too. */
+const readersQuestionsMax = 8
+
 /** A serving log that has or inherits a trail. */
 export interface Successor {
   readonly range: KeyRange
   readonly local?: LocalLog | undefined
   /** Asks a quorum of its members. */
   readonly ask?: ((bodies: readonly AskedBody[]) => Promise<LogVerdict[]>) | undefined
+  /** Whether enough of its members can be asked. Default: they can. */
+  readonly mayAnswer?: (() => boolean) | undefined
 }
 
 export interface NodeJudgeOptions {
@@ -47,6 +52,7 @@ interface Case {
 export class NodeJudge {
   readonly #options: NodeJudgeOptions
   readonly #ends: ValueEnds
+  readonly #readersQuestions = new Semaphore(readersQuestionsMax)
   readonly unfinished: UnfinishedErasures
 
   constructor(options: NodeJudgeOptions) {
@@ -203,6 +209,11 @@ export class NodeJudge {
 
   successorsOf(generation: number): readonly Successor[] {
     return this.#options.successorsOf(generation)
+  }
+
+  /** Asks the other members of a log on behalf of a reader. */
+  async askForReader({ ask }: Pick<Successor, 'ask'>, bodies: readonly AskedBody[]): Promise<LogVerdict[]> {
+    return ask === undefined ? bodies.map(() => noVerdict) : this.#readersQuestions.take(() => ask(bodies))
   }
 
   /** If not, this node learns of an erasure in that trail only when it is told to overwrite the bodies. */

@@ -12,6 +12,7 @@ export interface TrailSuccessorsOptions extends Pick<
   BodyQuestionsOptions,
   'selfId' | 'send' | 'isReceiving' | 'onFatal'
 > {
+  readonly connected: (peer: string) => boolean
   /** The logs that run here, the root log first. */
   readonly running: () => readonly GroupMember[]
   readonly entries: () => readonly GroupEntry[]
@@ -108,6 +109,7 @@ export class TrailSuccessors {
       byGroup.set(toHex(log.group), {
         range: log.range,
         ask: (bodies) => this.questions.ask(log.group, log, generation, bodies),
+        mayAnswer: () => this.questions.mayAnswer(log, this.#options.connected),
       })
     }
     // A group enters the directory right after it has begun.

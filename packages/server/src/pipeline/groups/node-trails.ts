@@ -37,6 +37,7 @@ const removeAgainMs = 60_000
 export interface NodeTrailsOptions
   extends
     Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'isReceiving' | 'logger' | 'onFatal'>,
+    Pick<TrailSuccessorsOptions, 'connected'>,
     Pick<EarlierLogsOptions, 'entries' | 'nodes'> {
   /** Peer id of this node, in hex. */
   readonly selfId: string
@@ -91,6 +92,7 @@ export class NodeTrails {
       selfId,
       send,
       isReceiving: options.isReceiving,
+      connected: options.connected,
       running,
       entries,
       lineageOf: (group) => this.#lineageOf(group),

@@ -110,6 +110,7 @@ export class RunningGroups {
       seed: options.seed,
       index: options.index,
       isReceiving: options.isReceiving,
+      connected,
       oldestFirst: options.oldestFirst,
       claimRoom: options.claimRoom,
       router,

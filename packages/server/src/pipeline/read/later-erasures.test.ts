@@ -15,16 +15,22 @@ const answering = (...erased: number[]) =>
 const silent = () => vi.fn(async (bodies: readonly AskedBody[]) => bodies.map(() => ({ verdict: 'unknown' })))
 
 type Answer = ReturnType<typeof answering | typeof silent>
-type Groups = Record<string, { readonly local?: Answer; readonly ask?: Answer }>
+type Groups = Record<string, { readonly local?: Answer; readonly ask?: Answer; readonly mayAnswer?: () => boolean }>
 
 /** The reader's own group has the namespace `a`. Each of `groups` has the namespace of its name. */
 function laterErasures(groups: Groups): LaterErasures {
   const judge = {
-    successorsOf: () => Object.entries(groups).map(([name, group]) => ({ range: rangeOf(name, `${name}~`), ...group })),
-    answer: (local: Answer, _generation: number, bodies: AskedBody[]) => local(bodies),
+    successorsOf: () =>
+      Object.entries(groups).map(([name, group]) => ({
+        ...group,
+        range: rangeOf(name, `${name}~`),
+        local: group.local && { ledger: group.local },
+      })),
+    answer: ({ ledger }: { ledger: Answer }, _generation: number, bodies: AskedBody[]) => ledger(bodies),
+    askForReader: ({ ask }: { ask: Answer }, bodies: AskedBody[]) => ask(bodies),
   }
   const erasures = { canErase: ({ key }: { key?: Uint8Array }) => key !== undefined }
-  return new LaterErasures(judge as never, { range: rangeOf('a', 'a~'), erasures } as never)
+  return new LaterErasures(judge as never, { generation: 2, range: rangeOf('a', 'a~'), erasures } as never)
 }
 
 const bundleOf = (namespace: string) => ({ generation: 1, heads: [{ namespace, key: utf8('k') }] }) as never
@@ -36,7 +42,12 @@ function read(groups: Groups, namespaces: string, { bytes = 1, end = (): void =>
   async function* source(): AsyncGenerator<WatchedLeaf> {
     for (const [leaf, namespace] of [...namespaces].entries()) {
       const sent = { leaf, record: emptyBytes, signed: emptyBytes, body: new Uint8Array(bytes) }
-      later.note(sent, bundleOf(namespace), async (withheld) => ({ ...sent, body: emptyBytes, withheld }))
+      later.note(
+        sent,
+        bundleOf(namespace),
+        (head) => head.namespace !== 'x',
+        async (withheld) => ({ ...sent, body: emptyBytes, withheld }),
+      )
       seen.ahead = Math.max(seen.ahead, ++seen.read - seen.leaves.length)
       yield sent
     }
@@ -68,14 +79,30 @@ test('a read waits once for a group on this node', async () => {
 test('the other members answer for a replica here that cannot catch up', async () => {
   const b = { local: silent(), ask: answering(0, 9) }
   expect((await read({ b }, 'b'.repeat(10)).done).withheld).toEqual([0, 9])
-  expect(b.local).toHaveBeenCalledOnce()
 })
 
-test('a group without a majority delays a read once, and hides no erasure of another group', async () => {
-  const groups = { b: { ask: silent() }, c: { ask: answering(9) } }
+test('a read fails if a group with a majority gives no verdict, and sends none of its values', async () => {
+  const { seen, done } = read({ b: { ask: silent() } }, 'abb')
+  await expect(done).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  expect(seen.leaves).toEqual([0])
+})
+
+test('a command that the reader ignores cannot fail its read', async () => {
+  expect((await read({ x: { ask: silent() } }, 'axa').done).leaves).toEqual([0, 1, 2])
+})
+
+test('a read asks the successor of a group that has ended meanwhile', async () => {
+  const groups: Groups = {}
+  const ending = answering()
+  groups['b'] = { ask: vi.fn((bodies) => ((groups['b'] = { ask: answering(3) }), ending(bodies))) }
+  expect((await read(groups, 'bbbb').done).withheld).toEqual([3])
+})
+
+test('a group without a majority delays no read, and hides no erasure of another group', async () => {
+  const groups = { b: { ask: silent(), mayAnswer: () => false }, c: { ask: answering(9) } }
   const { leaves, withheld } = await read(groups, 'bbbbbbbbbc').done
   expect([leaves.length, withheld]).toEqual([10, [9]])
-  expect(groups.b.ask).toHaveBeenCalledOnce()
+  expect(groups.b.ask).not.toHaveBeenCalled()
 })
 
 test.each([

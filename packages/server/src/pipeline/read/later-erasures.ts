@@ -3,12 +3,13 @@
  * The group that has a key now may run on other nodes, or its follower here may not have applied an acknowledged erasure.
  */
 import type { WatchedLeaf } from '@cipherlog/api'
-import type { CommandBundle } from '@cipherlog/format'
+import type { CommandBundle, CommandHead } from '@cipherlog/format'
 import type { AskedBody } from '@cipherlog/format/peer-frame'
 import type { Ledger } from '@cipherlog/machine'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { LogVerdict } from '../bodies/log-verdicts.ts'
 import type { NodeJudge, Successor } from '../bodies/node-judge.ts'
+import { unavailable } from '../unavailable.ts'
 
 /** Each question costs a read barrier, so it covers several leaves. These wait in memory for the answer. */
 const [heldLeavesMax, heldBytesMax] = [256, 1024 * 1024]
@@ -21,7 +22,7 @@ interface Served {
 }
 
 interface Doubt {
-  readonly owner: Owner
+  readonly owner: Successor
   readonly generation: number
   readonly body: AskedBody
 }
@@ -29,40 +30,52 @@ interface Doubt {
 /** Reads a leaf again, without the bodies of these commands. */
 type Reread = (erased: readonly number[]) => Promise<WatchedLeaf>
 
-interface Owner extends Omit<Successor, 'local'> {
-  /** Undefined also once that replica has failed to catch up. */
-  local?: Successor['local']
-}
+type Judge = Pick<NodeJudge, 'successorsOf' | 'answer' | 'askForReader'>
+type OwnLedger = Pick<Ledger, 'generation' | 'hasEnded' | 'range' | 'erasures'>
 
-/** Serves one read. It asks only the groups that have keys of the served commands, so its cost does not grow with the others. */
+/**
+ * Serves one read. It asks only the groups that have keys of the wanted commands, so its cost does not grow with the others.
+ * Its calls throw `ERR_UNAVAILABLE` if such a group has a majority but gives no answer, as during an election.
+ */
 export class LaterErasures {
-  readonly #judge: Pick<NodeJudge, 'successorsOf' | 'answer'>
-  readonly #own: Pick<Ledger, 'range' | 'erasures'>
+  readonly #judge: Judge
+  readonly #own: OwnLedger
+  /** The ledgers on this node that have applied every erasure from before this read. */
+  readonly #current = new Set<Ledger>()
   /** The groups whose erasures the ledgers here may lack. */
-  #owners: Set<Owner> | undefined
+  #owners: readonly Successor[] | undefined
   readonly #noted = new Map<WatchedLeaf, { readonly doubts: readonly Doubt[]; readonly reread: Reread }>()
 
   /** @param own - the ledger that answers the reader. The caller leaves out what the ledgers of this node have erased. */
-  constructor(judge: Pick<NodeJudge, 'successorsOf' | 'answer'>, own: Pick<Ledger, 'range' | 'erasures'>) {
+  constructor(judge: Judge, own: OwnLedger) {
     this.#judge = judge
     this.#own = own
   }
 
   /** The commands of a single leaf that later groups have erased. */
   async of(served: Served): Promise<number[]> {
+    if (this.#isServing(served.bundle)) return []
     return [...(await this.#erasedAmong(this.#doubtsOf(served)))].map(({ body }) => body.command)
   }
 
-  /** Describes a leaf before {@link filter} gets it. */
-  note(sent: WatchedLeaf, bundle: Served['bundle'], reread: Reread): void {
-    if (sent.body.length === 0) return
+  /** A log that still serves knows all its erasures. */
+  #isServing({ generation }: Served['bundle']): boolean {
+    return generation === this.#own.generation && !this.#own.hasEnded
+  }
+
+  /**
+   * Describes a leaf before {@link filter} gets it.
+   * @param isWanted - false for a command that the reader ignores, and whose group therefore must not hold the read up.
+   */
+  note(sent: WatchedLeaf, bundle: Served['bundle'], isWanted: (head: CommandHead) => boolean, reread: Reread): void {
+    if (sent.body.length === 0 || this.#isServing(bundle)) return
     const unsent = new Set([...(sent.withheld ?? []), ...(sent.omitted ?? [])])
-    const commands = [...bundle.heads.keys()].filter((command) => !unsent.has(command))
+    const commands = bundle.heads.flatMap((head, command) => (!unsent.has(command) && isWanted(head) ? command : []))
     const doubts = this.#doubtsOf({ leaf: sent.leaf, bundle, commands })
     if (doubts.length > 0) this.#noted.set(sent, { doubts, reread })
   }
 
-  /** Passes the leaves on in their order, without the erased bodies. The source must not wait for new leaves. */
+  /** Passes the leaves on in their order, without the erased bodies. It holds only leaves of ended logs, so none waits for a new one. */
   async *filter(leaves: AsyncIterable<WatchedLeaf>): AsyncGenerator<WatchedLeaf> {
     const held: WatchedLeaf[] = []
     // The count begins at one, so that a short page reads little ahead.
@@ -105,9 +118,11 @@ export class LaterErasures {
       const head = heads[command]!
       const key = routingKeyOf(head.namespace, head.key)
       if ((range !== undefined && rangeContains(range, key)) || !erasures.canErase(head)) return []
-      this.#owners ??= new Set(this.#judge.successorsOf(generation))
+      this.#owners ??= this.#judge
+        .successorsOf(generation)
+        .filter(({ local }) => local === undefined || !this.#current.has(local.ledger))
       // While a group begins, the directory may still name its predecessor for the same key.
-      const owners = [...this.#owners].filter((owner) => rangeContains(owner.range, key))
+      const owners = this.#owners.filter((owner) => rangeContains(owner.range, key))
       return owners.map((owner) => ({ owner, generation, body: { leaf, command, head } }))
     })
   }
@@ -121,21 +136,23 @@ export class LaterErasures {
         return asked.filter((_, at) => verdicts[at]?.verdict === 'erased')
       }),
     )
+    // Groups may split or move during a long read.
+    this.#owners = undefined
     return new Set(erased.flat())
   }
 
-  async #ask(owner: Owner, generation: number, bodies: readonly AskedBody[]): Promise<readonly LogVerdict[]> {
-    const here = owner.local === undefined ? [] : await this.#judge.answer(owner.local, generation, bodies)
-    if (here.some(isKnown)) {
-      // That ledger has now applied every erasure from before this read.
-      this.#owners!.delete(owner)
-      return here
+  /** @returns no verdicts for a group without a majority, which must not keep readers from the past. */
+  async #ask(owner: Successor, generation: number, bodies: readonly AskedBody[]): Promise<readonly LogVerdict[]> {
+    const { local, mayAnswer = () => true } = owner
+    if (!mayAnswer()) return []
+    const here = local && (await this.#judge.answer(local, generation, bodies))
+    if (local !== undefined && here!.every(isKnown)) {
+      this.#current.add(local.ledger)
+      return here!
     }
-    owner.local = undefined
-    const elsewhere = (await owner.ask?.(bodies)) ?? []
-    // A group without a quorum must not keep readers from the past, so they wait for it only once.
-    if (!elsewhere.some(isKnown)) this.#owners!.delete(owner)
-    return elsewhere
+    const elsewhere = await this.#judge.askForReader(owner, bodies)
+    if (elsewhere.every(isKnown) || !mayAnswer()) return elsewhere
+    throw unavailable('The group that can have erased older values does not answer yet; try again.')
   }
 }
 
