@@ -60,6 +60,12 @@ export async function erasePartition(
     )
     assert.ok(records >= owed.length, 'a dry run counts too few records')
   }
+  const all = (await log.countPartition(partition, { namespaces: 'all' })).map(({ namespace }) => namespace)
+  assert.deepEqual(
+    namespaces.filter((namespace) => !all.includes(namespace)),
+    [],
+    "the namespaces that 'all' leaves out",
+  )
   if (step.by !== undefined)
     return erased(scene, { partition, namespaces }, await log.erasePartition(partition, { namespaces }))
   const words = ['erase', '--whole-partition', partition, '--namespaces', ...namespaces, '--yes', '--timeout', '0s']

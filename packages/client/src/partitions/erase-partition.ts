@@ -124,7 +124,8 @@ function targetOf(method: string, given: string, options: Partial<PartitionScope
 }
 
 async function namespacesOf({ view, safeguards }: Writer, { named, except }: Target): Promise<readonly string[]> {
-  if (named === undefined || except.length > 0) await refreshByQuorum(view, async () => [view.logs.root])
+  // A namespace that this client does not know yet can be in any group.
+  if (named === undefined || except.length > 0) await refreshByQuorum(view, () => view.logs.newestOf())
   const { registry } = view.current
   // A misspelt exception would erase the records that it should keep.
   const unknown = except.find((name) => registry.namespace(name) === undefined)
