@@ -118,3 +118,34 @@ test("a node's backup right after a restore of many logs is refused with the cau
   await cipherlog('admin', 'backup', file('by an operator'))
   expect((await byNode('new point')).code).toBe(0)
 }, 600_000)
+
+test.each([
+  ['its last member, whose trail is longer', '1'],
+  ['a node that is newer than it', '4'],
+])(
+  'a backup of a group goes to %s, and the group gets members',
+  async (_, node) => {
+    const cluster = <T>(...args: string[]) => cipherlog<T>('admin', 'cluster', ...args)
+    await cipherlog('admin', 'up', '--detach', '--nodes', '3', '--base-port', '0')
+    await cipherlog('admin', 'namespaces', 'create', 'people', '--machine', 'kv')
+    await cluster('groups', 'on', '--yes')
+    await cluster('groups', 'pause')
+    await cipherlog('admin', 'put', 'people', 'ada', '1')
+    await cipherlog('admin', 'backup', file('backup'))
+    {
+      await using log = await open('admin')
+      await (await log.kv('people').put('ada', 2)).receipt()
+    }
+    for (let added = 0; added < 2; added++) await cluster('add')
+    const serving = async () =>
+      (await cluster<GroupInfo[]>('groups')).find(({ successors }) => successors.length === 0)!
+    const { group } = await serving()
+    for (const lost of ['2', '3']) await cipherlog('admin', 'down', '--node', lost)
+    await expect.poll(async () => (await serving()).leaderId, { timeout: 60_000 }).toBeUndefined()
+    await cluster('groups', 'restore', group, '--backup', file('backup'), '--to', node, '--yes')
+    expect((await serving()).members).toHaveLength(3)
+    await using restored = await open('admin')
+    expect(await restored.kv('people').get('ada')).toBe(1)
+  },
+  600_000,
+)

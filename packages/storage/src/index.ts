@@ -60,7 +60,14 @@ export {
   type LoggedErasures,
 } from './trail/logged-erasures.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
-export { beginFileTrail, beginTrail, fetchFileTrail, openMendedTrail, type KnownTree } from './trail/fetch-trail.ts'
+export {
+  beginFileTrail,
+  findCheckpoint,
+  beginTrail,
+  fetchFileTrail,
+  openMendedTrail,
+  type KnownTree,
+} from './trail/fetch-trail.ts'
 export { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
 export { diskSource } from './trail/fill/copies.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'

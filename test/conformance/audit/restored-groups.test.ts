@@ -188,6 +188,7 @@ test('a restored group holds nothing that was erased since, even if that needs s
       copy,
       tables: memoryTables,
       trustPolicy: policy,
+      registry: root.ledger.registry,
       peerId: idOf('r1'),
       isBackup: false,
       findErasures,

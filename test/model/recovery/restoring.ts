@@ -106,8 +106,7 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
   const [all, backup] = [await cluster.nodes(), shelf.backups.at(-1)]
   if (all.length < 3 || !history.hasGroups || backup?.history.restores !== history.restores) return skipped
   const before = await serving(scene)
-  const groupOf = (namespace: string) =>
-    before.findLast(({ from }) => Buffer.from(`${namespace}\0`).compare(from) >= 0)!
+  const groupOf = (namespace: string) => groupIn(before, namespace)
   const { group, members } = groupOf(step.namespace)
   const [lost, survivor] = await keepOnly(scene, group, members, step.hasSurvivor === true ? 2 : 1)
   const lostId = await peerIdOf(lost!)
@@ -153,7 +152,18 @@ export async function recoverGroup(scene: Scene, step: GroupRestore): Taken {
   shelf.count('restores of a group')
   shelf.count("restores of a group after a cluster's", shelf.reached['restores of the cluster'] !== undefined)
   await continueAfter(scene, output, missing, unknown)
+  await addNewMember(scene, step.namespace, lost!.number)
 }
+
+/** The groups of the model need only one member, so no restore adds any. The new node must fetch all of the lost group's history. */
+async function addNewMember(scene: Scene, namespace: string, node: number): Promise<void> {
+  const { group, members } = groupIn(await serving(scene), namespace)
+  const peerId = await peerIdOf((await scene.cluster.nodes()).find(({ number }) => number === node)!)
+  if (!members.includes(peerId)) await scene.cluster.command('cluster', 'groups', 'move', group, '--to', String(node))
+}
+
+const groupIn = (groups: Awaited<ReturnType<typeof serving>>, namespace: string) =>
+  groups.findLast(({ from }) => Buffer.from(`${namespace}\0`).compare(from) >= 0)!
 
 /** The manual lets the operator remove the backup as soon as the running nodes have checked their trails. */
 async function checkRestoredAlone(scene: Scene, backup: string): Promise<void> {

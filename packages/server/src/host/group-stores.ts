@@ -39,7 +39,7 @@ import { openOlderTrail } from './data/older-trails.ts'
 import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
 import { groupRaftSettings, memberOptions, type MemberSource } from './open-member.ts'
 import type { Disposables } from './disposables.ts'
-import { readIfThere, replaceFile } from './data/replace-file.ts'
+import { readIfThere, readMarker, replaceFile } from './data/replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
 
 /** The files that a replica deletes when it has left its group. The signed head and the trail stay. */
@@ -238,6 +238,7 @@ async function awaitAppends({ wal, contents }: NodeDisk, group: Uint8Array): Pro
 function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles {
   const trailOf = (group: Uint8Array): string => join(folderOf(group), 'trail')
   const goneOf = (group: Uint8Array): string => join(folderOf(group), 'trail.gone')
+  const restoredEndOf = (group: Uint8Array): string => join(folderOf(group), 'restored-end')
   return {
     async open(group) {
       await rm(goneOf(group), { recursive: true, force: true })
@@ -245,6 +246,10 @@ function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles
     },
     has: (group) => existsSync(join(trailOf(group), 'tile')),
     begin: (group, tree, source) => beginFileTrail(trailOf(group), tree, source),
+    restoredEnds: {
+      read: (group) => readMarker(restoredEndOf(group)),
+      write: (group, checkpoint) => replaceFile(restoredEndOf(group), checkpoint),
+    },
     async remove(group, signal) {
       const disk = await archivedDisk(trailOf(group))
       const close = (): void => disk.close()

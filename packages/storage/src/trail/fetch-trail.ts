@@ -166,6 +166,20 @@ async function publicationOf(source: TrailSource, disk: Disk, tree: KnownTree): 
   return { checkpoint, size, policyChain: await best('policy-chain') }
 }
 
+/** The first intact checkpoint with exactly `treeSize` leaves that one of the sources has. */
+export function findCheckpoint(
+  sources: readonly TrailSource[],
+  treeSize: number,
+  isIntact: NoteCheck,
+): Promise<Uint8Array | undefined> {
+  return intactNote(
+    'checkpoint',
+    treeSize,
+    sources.map((source) => new Copy(source)),
+    isIntact,
+  )
+}
+
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */
 async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource, takesZeros = false): Promise<TrailStore> {
   await disk.remove('checkpoint')

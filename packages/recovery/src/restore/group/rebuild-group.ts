@@ -15,7 +15,7 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
-import { openPolicyChain, originOfGroup, type PolicyView } from '@cipherlog/registry'
+import { openPolicyChain, originOfGroup, type PolicyView, type Registry } from '@cipherlog/registry'
 import type { Backup, RestoredGroup } from '@cipherlog/server'
 import { checkpointOfTrail } from '../changes-since.ts'
 import { countListed, doubtWarnings, inLists } from '../erasure-list.ts'
@@ -47,6 +47,7 @@ export interface RestorableGroup
 
 /**
  * @param entries - the present directory.
+ * @param options.registry - the present registry. That of the copy may be older than the node.
  * @param peerId - the id of the node that gets the group.
  * @throws CipherlogError `ERR_AUDIT_INVALID` if the copy does not verify, or lacks the group; UsageError if more was erased
  *   since than operators can list, or if a backup is to go to a node that is joining the group.
@@ -59,6 +60,7 @@ export async function rebuildGroup(
     /** They hold the state of the group. */
     readonly tables: Tables
     readonly trustPolicy: TrustPolicy
+    readonly registry: Registry
     readonly peerId: Uint8Array
     /** False: the copy is that of a node, whose logs end at different moments. */
     readonly isBackup: boolean
@@ -134,7 +136,7 @@ export async function rebuildGroup(
     members: [peerId],
     ...(erasures === undefined ? {} : { erasures }),
   }
-  const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))
+  const successor = await takeRootRegistry(found.state, state!, successorBy(begin, options.registry, earlier))
   const started = await Ledger.startSuccessor(found.state, successor, ledgerOptions(machines))
   return {
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],

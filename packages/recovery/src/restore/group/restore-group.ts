@@ -239,6 +239,7 @@ async function rebuildOnNode(
       copy: backup === undefined ? await copyOnNode(data.dataDir, toHex(lost.group)) : await openBackup(backup),
       tables,
       trustPolicy,
+      registry,
       peerId: data.peerId,
       isBackup: backup !== undefined,
       findErasures: (found) =>

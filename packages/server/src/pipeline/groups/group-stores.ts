@@ -86,6 +86,11 @@ export interface KeptTrailFiles {
   has(group: Uint8Array): boolean
   /** Begins the trail of an ended log with its last leaves, which `source` has. @throws as `beginFileTrail` */
   begin(group: Uint8Array, tree: KnownTree, source: TrailSource): Promise<TrailStore>
+  /** The checkpoint from which a lost group was restored, if the trail here is longer. Default: it is not stored. */
+  readonly restoredEnds?: {
+    read(group: Uint8Array): Promise<Uint8Array | undefined>
+    write(group: Uint8Array, checkpoint: Uint8Array): Promise<void>
+  }
   /** Also removes its files in an archive. @throws `ERR_UNAVAILABLE` if that fails or is aborted: the trail then stays. */
   remove(group: Uint8Array, signal: AbortSignal): Promise<void>
 }

@@ -2,8 +2,8 @@
  * The trail of a log that has no replica here: a predecessor of a group that this node has joined, or a group that this
  * node has left. It fetches missing files from other nodes, and serves its own files to them.
  */
-import { errorCode, toHex, type Logger } from '@cipherlog/core'
-import type { KnownTree, TrailStore } from '@cipherlog/storage'
+import { equalBytes, errorCode, toHex, type Logger } from '@cipherlog/core'
+import { findCheckpoint, type KnownTree, type NoteCheck, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { erasable, type ErasableTrail } from '../erase/erasable-trail.ts'
 import type { KeptTrailFiles } from './group-stores.ts'
 import type { GroupAnswer } from './group-questions.ts'
@@ -15,6 +15,12 @@ import { Backfill } from '../repair/backfill.ts'
 
 /** The errors after which another peer is asked. */
 const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
+
+const fileOf = (bytes: Uint8Array): ReturnType<TrailSource['file']> =>
+  Promise.resolve({
+    size: bytes.length,
+    read: (start, length) => Promise.resolve(bytes.subarray(start, start + length)),
+  })
 
 export interface KeptTrailOptions extends Pick<TrailHolders, 'judge' | 'isQuorum' | 'seed' | 'claimRoom'> {
   readonly group: Uint8Array
@@ -38,6 +44,8 @@ export class KeptTrail implements GroupEndpoint {
   /** The shorter trail that is being replaced. Those who still hold {@link trail} find it closed, and try again later. */
   #closed: TrailStore | undefined
   #beginning: Promise<void> | undefined
+  /** The checkpoint that peers get, if it is not that of the trail. */
+  #restoredEnd: Uint8Array | undefined
   #hadFiles = false
   #stopped = false
   /** Missing leaves are fetched as they are read. */
@@ -52,7 +60,15 @@ export class KeptTrail implements GroupEndpoint {
       send,
       isReceiving: options.isReceiving,
       logger,
-      trail: (older) => (older === undefined ? this.#store : undefined),
+      trail: (older) => {
+        const store = older === undefined ? this.#store : undefined
+        return (
+          store && {
+            storedFile: (path) =>
+              path === 'checkpoint' && this.#restoredEnd ? fileOf(this.#restoredEnd) : store.storedFile(path),
+          }
+        )
+      },
     })
     const holders = (this.holders = {
       peers: () => [...answers().keys()],
@@ -137,6 +153,36 @@ export class KeptTrail implements GroupEndpoint {
         logger.info({ err: error, group: toHex(group), peer }, 'a node could not give the trail of an earlier log')
       }
     }
+  }
+
+  /**
+   * A restore can end a lost group before the end of the trail here. A peer that lacks the trail needs the checkpoint of exactly
+   * that end, which may be only in the backup, or on a node that is replaced later. So every node with a longer trail keeps a copy.
+   * @returns whether the trail still lacks it.
+   */
+  lacksRestoredEnd(treeSize: number, isIntactNote: NoteCheck): boolean {
+    if (this.size <= treeSize || this.#restoredEnd !== undefined || this.#stopped) return false
+    this.#beginning ??= this.#keepEnd(treeSize, isIntactNote)
+      .catch(this.#options.onFatal)
+      .finally(() => (this.#beginning = undefined))
+    return true
+  }
+
+  async #keepEnd(treeSize: number, isIntactNote: NoteCheck): Promise<void> {
+    const { group, files, answers, seed, logger } = this.#options
+    const stored = await files.restoredEnds?.read(group)
+    const own: TrailSource = { file: async () => stored && fileOf(stored) }
+    const peers = [...answers().keys()].map((peer) => this.#exchange.source(peer))
+    const found = (this.#restoredEnd = await findCheckpoint(
+      [own, ...(seed?.() ?? []), ...peers],
+      treeSize,
+      isIntactNote,
+    ))
+    if (found === undefined || (stored !== undefined && equalBytes(found, stored))) return
+    // A full disk must not stop the node, which tries again after its next start.
+    await files.restoredEnds?.write(group, found).catch((error: unknown) => {
+      logger.warn({ err: error, group: toHex(group) }, 'the checkpoint of a restored group could not be stored')
+    })
   }
 
   tick(): void {

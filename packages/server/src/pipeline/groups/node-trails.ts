@@ -17,6 +17,7 @@ import type { SweepProgress } from '../erase/sweep-progress.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { GroupQuestions } from './group-questions.ts'
 import type { GroupRouter } from './group-router.ts'
+import { isLostGroup } from '../repair/restored-lineage.ts'
 import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
@@ -425,9 +426,11 @@ export class NodeTrails {
       if (needed.has(name)) {
         const kept = this.#keptOf(group)
         this.#copyCheck.forget(kept.store)
-        if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue
+        const isIntactNote = this.#notes.ofGroup(entry)
+        const lacksEnd = isLostGroup(entry) && kept.lacksRestoredEnd(recorded.treeSize, isIntactNote)
+        if (kept.size >= recorded.treeSize && kept.trailFrom === 0 && !lacksEnd) continue
         questions.ask(group, nodes())
-        kept.reach({ ...recorded, isIntactNote: this.#notes.ofGroup(entry) })
+        kept.reach({ ...recorded, isIntactNote })
       } else if (clock.monotonic() >= this.#removeAt && this.#isElsewhere(entry)) {
         this.#removing ??= this.#remove(group).finally(() => (this.#removing = undefined))
       }
