@@ -145,7 +145,7 @@ test.each([
     await cluster('groups', 'restore', group, '--backup', file('backup'), '--to', node, '--yes')
     expect((await serving()).members).toHaveLength(3)
     await using restored = await open('admin')
-    expect(await restored.kv('people').get('ada')).toBe(1)
+    expect(await restored.kv('people').get('ada')).toMatchObject({ value: 1 })
   },
   600_000,
 )
