@@ -47,7 +47,6 @@ export interface RestorableGroup
 
 /**
  * @param entries - the present directory.
- * @param options.registry - the present registry. That of the copy may be older than the node.
  * @param peerId - the id of the node that gets the group.
  * @throws CipherlogError `ERR_AUDIT_INVALID` if the copy does not verify, or lacks the group; UsageError if more was erased
  *   since than operators can list, or if a backup is to go to a node that is joining the group.
@@ -60,6 +59,7 @@ export async function rebuildGroup(
     /** They hold the state of the group. */
     readonly tables: Tables
     readonly trustPolicy: TrustPolicy
+    /** The present one, because that of the copy may not list the node yet. */
     readonly registry: Registry
     readonly peerId: Uint8Array
     /** False: the copy is that of a node, whose logs end at different moments. */
