@@ -117,6 +117,7 @@ export const wearMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'wear',
+    firstSeed: 3,
     seeds: 5,
     says: /A trail stays damaged/,
   },
