@@ -272,8 +272,9 @@ function stepBack(cluster: ClusterReplay, sizes: Map<RebuiltLog, number>, until:
     }
     for (const part of recent) {
       const log = groups.get(part.group)!
+      // A group that has ended before the bases is not replayed, and keeps all its leaves.
       const isBeyond = (group: string): boolean =>
-        (transactions.preparedAt(part.id, group) ?? -1) >= (sizes.get(groups.get(group)!) ?? 0)
+        groups.has(group) && (transactions.preparedAt(part.id, group) ?? -1) >= (sizes.get(groups.get(group)!) ?? 0)
       if (
         part.leaf >= sizes.get(log)! ||
         !(part.groups.some(isBeyond) || transactions.lacking(part, groups).length > 0)
