@@ -133,7 +133,12 @@ test('the snapshots of all replicas are equal, although one of them has dropped 
       return false
     }
   }
-  await until(() => logs().every(({ ownSnapshots }) => ownSnapshots.statements.length > 1), 'all have a later snapshot')
+  // A request may be lost in an election, and a busy replica skips a snapshot that a newer one replaces.
+  await soon(async () => {
+    const isTaken = logs().every(({ ownSnapshots }) => ownSnapshots.statements.length > 1)
+    if (!isTaken) await first.groups.root.ownSnapshots.request(true)
+    return isTaken
+  }).toBe(true)
   await expect
     .poll(() => {
       for (const { ownSnapshots, ledger, snapshotIndex: index } of logs())
