@@ -3,7 +3,8 @@
  * only the newest value of each name, and whether a write costs more at the end of the year. The baseline is the same
  * replica with the same writes and a namespace that keeps everything.
  */
-import { sleep, systemClock } from '@cipherlog/core'
+import { sleep } from '@cipherlog/core'
+import { clock, startScheduler, stopScheduler } from '@cipherlog/testkit/scheduled'
 import { TestCluster, Writer } from '../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, MemoryNode } from '../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
 import { inTurns, type Bench, type BenchContext } from './bench.ts'
@@ -42,6 +43,7 @@ export const year: Bench = {
 }
 
 async function live({ quick, scope, say }: BenchContext, forgets: boolean): Promise<Month[]> {
+  startScheduler()
   const cluster = await TestCluster.build(['r1'], 'values', 3)
   const node = new MemoryNode(cluster, 'r1', new Map())
   node.logBytesMax = logBytesMax
@@ -66,7 +68,7 @@ async function live({ quick, scope, say }: BenchContext, forgets: boolean): Prom
       node.laterMs += Math.ceil(monthMs / writes)
       node.recordsLaterMs += Math.ceil(monthMs / writes)
       // Lets background work run between writes, so that it is done before the next month.
-      if (i % 25 === 0) await sleep(systemClock, 5)
+      if (i % 25 === 0) await sleep(clock, 5)
     }
     const { user, system } = process.cpuUsage(before)
     let trailBytes = 0
@@ -78,6 +80,7 @@ async function live({ quick, scope, say }: BenchContext, forgets: boolean): Prom
   }
   if (node.faults.length > 0) throw node.faults[0]
   await node.stop()
+  stopScheduler()
   return result
 }
 

@@ -10,8 +10,8 @@ import {
   walRecordKinds,
   walSegmentHeaderBytes,
 } from '@cipherlog/format/wal-record'
+import { until } from '@cipherlog/testkit/eventually'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { until } from '../../packages/server/src/pipeline/replica.fixture.ts'
 import type { NodeConfig } from '../../packages/server/src/host/config/config.ts'
 import { NodeCluster, type NodePlace } from '../../packages/server/src/host/cluster.fixture.ts'
 

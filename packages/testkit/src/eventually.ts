@@ -19,3 +19,12 @@ export async function eventually<T>(check: () => T | Promise<T>, { intervalMs = 
     await setTimeout(intervalMs)
   }
 }
+
+/** Waits until `condition` holds. */
+export async function until(condition: () => boolean, what: string, msMax = patienceMs): Promise<void> {
+  const deadline = performance.now() + msMax
+  while (!condition()) {
+    if (performance.now() > deadline) throw new Error(`timed out: ${what}`)
+    await setTimeout(2)
+  }
+}

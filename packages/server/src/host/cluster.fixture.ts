@@ -20,8 +20,8 @@ import {
   signKeyEvent,
   type ChainPosition,
 } from '@cipherlog/registry'
+import { until } from '@cipherlog/testkit/eventually'
 import { appliedOf } from '../pipeline/fixtures/cluster.fixture.ts'
-import { until } from '../pipeline/replica.fixture.ts'
 import { connectCluster, type ClusterClient } from './admin/cluster-client.ts'
 import type { NodeConfig } from './config/config.ts'
 import { freePorts } from './net/listen.ts'

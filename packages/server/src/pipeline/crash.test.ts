@@ -1,10 +1,12 @@
 /** A replica loses power at random points of its disk's work, again and again, while a client keeps retrying. */
 import type { Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { Comparison, CrashingReplica, Machine, published, Witnessed } from './fixtures/power-loss.fixture.ts'
-import { until } from './replica.fixture.ts'
+
+useScheduler()
 
 describe('a replica that loses power at random', () => {
   let cluster: TestCluster

@@ -1,16 +1,18 @@
-import { systemClock, toHex } from '@cipherlog/core'
+import { every, toHex } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import type { Proposal } from '@cipherlog/machine'
 import { createMemoryDisk, createMemoryWal } from '@cipherlog/storage'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { describe, expect, it } from 'vitest'
 import { toPeerHeader } from './consensus/peer-messages.ts'
-import { createdAt, idOf, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
+import { idOf, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import type { GroupHeader } from './groups/group-router.ts'
 import { createMemberDisk, openMemoryMember } from './fixtures/member.fixture.ts'
 import { groupRole } from './member-role.ts'
-import { until } from './replica.fixture.ts'
 import type { RootLog } from './root/root-log.ts'
+
+useScheduler()
 
 /** A replica on disks in memory that outlive it. Its messages are dropped. */
 class LoneMember {
@@ -56,9 +58,9 @@ class LoneMember {
         disk: this.#disk,
         readOnly,
         clock: {
-          ...systemClock,
-          now: () => createdAt + Math.floor(performance.now()),
-          monotonic: () => performance.now() + this.laterMs,
+          ...clock,
+          now: () => clock.now(),
+          monotonic: () => clock.monotonic() + this.laterMs,
         },
         send: (_to, header) => {
           this.sent.push(header)
@@ -67,13 +69,13 @@ class LoneMember {
       },
       root && groupRole(root),
     )
-    const ticks = ticking ? setInterval(() => member.tick(), 5) : undefined
+    const stopTicks = ticking ? every(clock, 5, () => member.tick()) : undefined
     member.start()
     return {
       member,
       contents,
       async stop() {
-        clearInterval(ticks)
+        stopTicks?.()
         await member.stop()
         await wal.close()
       },

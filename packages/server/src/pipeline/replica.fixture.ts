@@ -15,7 +15,7 @@ import {
   type StateMemory,
   type TrailStore,
 } from '@cipherlog/storage'
-import { patienceMs } from '@cipherlog/testkit/eventually'
+import { clock } from '@cipherlog/testkit/scheduled'
 import type { Replicator } from '../replicator.ts'
 import type { Admitted } from './propose/admission.ts'
 import { createdAt, ledgerOptions, nodeKeysOf, type TestCluster } from './fixtures/cluster.fixture.ts'
@@ -56,7 +56,7 @@ export interface ReplicaBench<R extends Replicator> {
   stop(): Promise<void>
 }
 
-/** Delivers the messages about checkpoints between replicas, at a later tick of the event loop. */
+/** Delivers the messages about checkpoints between replicas, in a later event of the scheduler. */
 export class CosigningNetwork {
   readonly #replicas = new Map<string, Replica>()
   /** Replicas whose messages are dropped in both directions. */
@@ -75,7 +75,7 @@ export class CosigningNetwork {
   }
 
   deliver(from: string, to: string, call: (replica: Replica) => void): void {
-    setImmediate(() => {
+    clock.after(0, () => {
       const replica = this.#replicas.get(to)
       if (replica !== undefined && from !== to && !this.cut.has(from) && !this.cut.has(to)) call(replica)
     })
@@ -117,6 +117,7 @@ export async function startReplica<R extends Replicator & { stop(): void }>(opti
       trail,
       trailWriter: trail,
       state,
+      clock,
       logger: silentLogger,
       observer: {
         refused: ignore,
@@ -189,7 +190,7 @@ export async function startAlone(
   return bench
 }
 
-/** Only the first request for a mark gets one. These intervals outlast the limit of any test, so a slow machine adds no mark. */
+/** Only the first request for a mark gets one. These intervals outlast any test. */
 export const rarely = { idleMarkMs: 3_600_000, batchIntervalMs: 3_600_000 } as const
 
 /** The admission of a faulty leader: it appends every proposal. */
@@ -198,12 +199,3 @@ export const admitAnything = (
   _verifier: unknown,
   { signed, body }: Omit<Proposal, 'receipt'>,
 ): Promise<Admitted> => Promise.resolve({ outcome: 'admitted', payload: encode(logEntry, [signed, body]) })
-
-/** Waits until `condition` holds. */
-export async function until(condition: () => boolean, what: string, msMax = patienceMs): Promise<void> {
-  const deadline = performance.now() + msMax
-  while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`timed out: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, 2))
-  }
-}

@@ -1,10 +1,11 @@
-import { decode, equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
+import { decode, equalBytes, errorCode, every, InvariantViolation } from '@cipherlog/core'
 import { confirmation, group0, policyChain, signedConfirmation, verdicts, type TrustPolicy } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { keyEvent } from '@cipherlog/testkit/paper-cluster'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { appliedOf, ledgerOptions, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { RaftCluster, type RaftNode } from './consensus/raft-cluster.fixture.ts'
@@ -13,10 +14,11 @@ import {
   CosigningNetwork,
   createReplicaDisk,
   startReplica,
-  until,
   type ReplicaBench,
   type ReplicaDisk,
 } from './replica.fixture.ts'
+
+useScheduler()
 
 type Bench = ReplicaBench<RaftReplicator>
 
@@ -27,7 +29,7 @@ describe('three replicas on Raft', () => {
   let network: CosigningNetwork
   let disks: Map<string, ReplicaDisk>
   let benches: Map<string, Bench>
-  let beat: ReturnType<typeof setInterval>
+  let stopBeat: () => void
   let trustPolicy: TrustPolicy
 
   beforeEach(async () => {
@@ -40,12 +42,12 @@ describe('three replicas on Raft', () => {
     for (const name of names) await startOn(raft.nodes.get(name)!)
     await raft.elect()
     // Only the leader gets ticks. Without ticks the others start no election.
-    beat = setInterval(() => {
+    stopBeat = every(clock, 5, () => {
       for (const { replicator } of raft.nodes.values()) if (replicator.leadingSince() !== undefined) replicator.tick()
-    }, 5)
+    })
   })
   afterEach(async () => {
-    clearInterval(beat)
+    stopBeat()
     for (const bench of benches.values()) await bench.stop()
     await raft.stop()
   })

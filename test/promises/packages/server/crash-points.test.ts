@@ -7,10 +7,11 @@
  * test:long` has a larger workload, and takes one operation of many: only there tiles are filled, so only there a full
  * tile is noticed that is not truncated after a crash.
  */
-import { errorCode } from '@cipherlog/core'
+import { errorCode, every } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { byForm } from '@cipherlog/testkit/long-form'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, describe, expect, it } from 'vitest'
 import { TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
@@ -27,9 +28,10 @@ import type { RaftReplicator } from '../../../../packages/server/src/pipeline/co
 import {
   CosigningNetwork,
   startReplica,
-  until,
   type ReplicaBench,
 } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+
+useScheduler()
 
 /** Bundles after the setup. With 260 the trail fills tiles. */
 const bundles = Number(process.env['CIPHERLOG_CRASH_BUNDLES'] ?? 4)
@@ -212,7 +214,7 @@ async function loseOneOfThree(role: 'leader' | 'follower', operation: number, un
     }
   }
   // Only the leader gets ticks. Without ticks the others start no election.
-  const beat = setInterval(() => leader()?.replicator.tick(), 5)
+  const stopBeat = every(clock, 5, () => leader()?.replicator.tick())
   const proposals = proposalsFor(trioCluster)
   try {
     for (const name of names) await whileDark(() => start(name))
@@ -262,7 +264,7 @@ async function loseOneOfThree(role: 'leader' | 'follower', operation: number, un
       await trioComparison.expectUninterrupted({ entries, machine: machines.get(name)!, witnessed, proposals })
     }
   } finally {
-    clearInterval(beat)
+    stopBeat()
     await raft.stop()
   }
   return machine

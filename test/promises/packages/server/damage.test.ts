@@ -3,10 +3,10 @@ import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, writeFi
 import { join } from 'node:path'
 import { errorCode, toHex, utf8 } from '@cipherlog/core'
 import { fsck, loggedChanges } from '@cipherlog/storage'
+import { until } from '@cipherlog/testkit/eventually'
 import { afterEach, expect, test } from 'vitest'
 import { NodeCluster, type NodePlace } from '../../../../packages/server/src/host/cluster.fixture.ts'
 import type { RunningNode } from '../../../../packages/server/src/host/node.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 
 let cluster: NodeCluster
 afterEach(() => cluster.stop())

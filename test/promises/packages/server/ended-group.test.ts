@@ -1,5 +1,6 @@
-import { toHex } from '@cipherlog/core'
+import { sleep, toHex } from '@cipherlog/core'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it } from 'vitest'
 import { keepEndedMs } from '../../../../packages/server/src/pipeline/groups/ended-group.ts'
 import {
@@ -8,7 +9,8 @@ import {
   ManyLogs,
   type MemoryNode,
 } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+
+useScheduler()
 
 let many: ManyLogs
 afterEach(() => many.stop())
@@ -36,7 +38,7 @@ it('a node deletes the state of an ended group once every member has reached its
   await until(() => many.up.every((node) => node.groups.members.length === 4), 'two nodes have both halves')
   await wait()
   // The third could not begin the halves without them.
-  await new Promise((resolve) => setTimeout(resolve, 2_500))
+  await sleep(clock, 2_500)
   expect([first, second].map((node) => node.left.size)).toEqual([0, 0])
 
   await third.start()

@@ -1,6 +1,7 @@
-import { CipherlogError, decode, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, sleep, toHex } from '@cipherlog/core'
 import { erasureStatement, signedErasureStatement } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
+import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it } from 'vitest'
 import { appliedOf, idOf, opaque } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { keepEndedMs } from '../../../../packages/server/src/pipeline/groups/ended-group.ts'
@@ -11,7 +12,8 @@ import {
   ManyLogs,
   type MemoryNode,
 } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+
+useScheduler()
 
 let many: ManyLogs
 afterEach(() => many.stop())
@@ -81,7 +83,7 @@ it.each([
     const [members, fourth] = [many.nodes.slice(0, 3), many.nodes[3]!]
     await many.write(await many.writer(), 'own')
     await letErase('dpo')
-    await expect.poll(async () => (await placesOf('own')).some((place) => place.startsWith('r4 trail'))).toBe(true)
+    await poll(async () => (await placesOf('own')).some((place) => place.startsWith('r4 trail'))).toBe(true)
     await fourth.stop()
     let leaf = 0
     if (when === 'before') {
@@ -104,9 +106,9 @@ it.each([
       step: name === 'own' ? 'other nodes' : 'earlier logs',
       holders: [fourth.id],
     }
-    for (const node of members) await expect.poll(() => node.group?.erasures()).toMatchObject(waiting)
+    for (const node of members) await poll(() => node.group?.erasures()).toMatchObject(waiting)
     const finding = () => members[0]!.groups.problems().find(({ code }) => code === 'erasure-waits')
-    await expect.poll(() => finding()?.says).toContain(fourth.id)
+    await poll(() => finding()?.says).toContain(fourth.id)
 
     if (state !== 'kept') {
       // It learns of the move in one run, so that it does not try to join the group in the next.
@@ -147,7 +149,7 @@ it('the halves of a split group apply its erasures and their own, also to the fi
       ({ ledger }) => ledger.range && rangeContains(ledger.range, routingKeyOf('orders', keyOf(name))),
     )
   const leaf = await erase(halfOf('name 1'), 'name 1')
-  await new Promise((resolve) => setTimeout(resolve, 2_000))
+  await sleep(clock, 2_000)
   // The replicas of the ended group still have their logs.
   expect(many.nodes.some((node) => isDone(halfOf('name 1')(node), leaf))).toBe(false)
 
@@ -203,7 +205,7 @@ it('a replaced value is dropped from the last pack of an ended log, which never 
   const isInTrail = async (value: string) => (await placesOf(value)).some((place) => place.includes('trail'))
   expect(await isInTrail('replaced')).toBe(true)
   await many.toRoot(many.cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }))
-  await expect.poll(() => isInTrail('replaced')).toBe(false)
+  await poll(() => isInTrail('replaced')).toBe(false)
   expect(await isInTrail('newest')).toBe(true)
   expect(many.faults).toEqual([])
 })
@@ -227,7 +229,7 @@ it('values from before a split are dropped from a namespace that keeps the newes
   }
   expect(await kept(many.nodes[0]!)).toBeGreaterThan(300)
   await many.toRoot(many.cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }))
-  await expect.poll(() => Promise.all(many.nodes.map(kept))).toEqual([1, 1, 1])
+  await poll(() => Promise.all(many.nodes.map(kept))).toEqual([1, 1, 1])
   expect((await placesOf('rare')).length).toBeGreaterThan(2)
   expect(many.faults).toEqual([])
 })

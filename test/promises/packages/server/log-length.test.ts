@@ -1,11 +1,13 @@
-import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
+import { CipherlogError, sleep } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
 import { byForm } from '@cipherlog/testkit/long-form'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs, MemoryNode } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import type { Replica } from '../../../../packages/server/src/pipeline/replica.ts'
+
+useScheduler()
 
 /** Everything here has a 256th of its usual size: the default limit is 256 MB. */
 const logBytesMax = 1024 * 1024
@@ -28,7 +30,7 @@ async function write(node: MemoryNode, replica: Replica, bundle: Proposal): Prom
   const ms = Math.ceil((bundle.body.length / logBytesMax) * 25_600)
   node.laterMs += ms
   node.recordsLaterMs += ms
-  if (ms > 50 || node.laterMs % 50 < ms) await sleep(systemClock, 5)
+  if (ms > 50 || node.laterMs % 50 < ms) await sleep(clock, 5)
 }
 
 describe('the write-ahead log', () => {

@@ -1,6 +1,7 @@
-import { NotLeaderError, sleep, systemClock, toHex } from '@cipherlog/core'
+import { NotLeaderError, sleep, toHex } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
+import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it } from 'vitest'
 import { idOf, type Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import type { GroupMember } from '../../../../packages/server/src/pipeline/group-member.ts'
@@ -11,7 +12,8 @@ import {
   ManyLogs,
   type MemoryNode,
 } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+
+useScheduler()
 
 let many: ManyLogs | undefined
 afterEach(async () => {
@@ -37,7 +39,7 @@ async function ordered(give: (leader: MemoryNode) => Promise<number>): Promise<M
       },
     )
     if (isGiven) return leader
-    await sleep(systemClock, 20)
+    await sleep(clock, 20)
   }
 }
 
@@ -306,7 +308,7 @@ describe('a move behind a slow line', () => {
       line.delivers = sent + 1
       await until(() => line.sentByLeader > sent, 'the fourth asks for a further chunk')
       pass(9)
-      await sleep(systemClock, 600)
+      await sleep(clock, 600)
     }
     line.delivers = Infinity
     await until(() => entry().order === undefined, 'the group has answered')
@@ -341,7 +343,7 @@ describe('a move behind a slow line', () => {
     // The requests for its first few chunks still count as progress.
     while (leader.move!.state?.stage === 'copying') {
       pass(11)
-      await sleep(systemClock, 600)
+      await sleep(clock, 600)
     }
     await until(() => entry().order === undefined, 'the group has answered')
     expect(membersOf(entry())).not.toContain(fourth.id)
@@ -361,5 +363,5 @@ it('a node that has lost the record of its earlier part in a group says why the 
   await third.start()
   await ordered(({ groups }) => groups.move(group, { comes: idOf('r3') }))
   const advice = () => third.groups.problems().find(({ code }) => code === 'move-slow')?.action
-  await expect.poll(advice).toContain(`groups cancel ${toHex(group)}`)
+  await poll(advice).toContain(`groups cancel ${toHex(group)}`)
 })

@@ -2,6 +2,7 @@ import { compareBytes, decode, emptyBytes, encode, errorCode, toHex } from '@cip
 import { group0, groupEntry, verdicts, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
 import { machineOf } from '@cipherlog/machine'
 import { machineCall, routingKeyOf, toJson, verifyReceipt } from '@cipherlog/registry'
+import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { appliedOf, idOf, opaque } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import type { GroupMember } from '../../../../packages/server/src/pipeline/group-member.ts'
@@ -15,7 +16,8 @@ import {
   type MemoryNode,
 } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
 import type { Replica } from '../../../../packages/server/src/pipeline/replica.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+
+useScheduler()
 
 describe('a node in a cluster with many logs', () => {
   let many: ManyLogs | undefined
@@ -169,7 +171,7 @@ describe('a node in a cluster with many logs', () => {
     expect(root.ledger.directory!.entries[1]!.successors).toHaveLength(2)
 
     const [node] = nodes as [MemoryNode]
-    await expect.poll(() => strayKeysOf(node)).toBe(0)
+    await poll(() => strayKeysOf(node)).toBe(0)
     await node.stop()
     await node.start()
     // What was deleted is durable, and nothing else is gone.

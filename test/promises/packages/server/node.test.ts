@@ -17,10 +17,9 @@ import {
   signKeyEvent,
 } from '@cipherlog/registry'
 import { openDataDirectory } from '@cipherlog/storage'
-import { eventually } from '@cipherlog/testkit/eventually'
+import { eventually, until } from '@cipherlog/testkit/eventually'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { signLines } from '../../../../packages/server/src/pipeline/publish/cosignatures.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import { appliedOf, opaque } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import type { NodeConfig } from '../../../../packages/server/src/host/config/config.ts'
 import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from '../../../../packages/server/src/host/config/keys.ts'

@@ -1,5 +1,5 @@
+import { until } from '@cipherlog/testkit/eventually'
 import { afterEach, expect, it, vi } from 'vitest'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import { NodeCluster } from '../../../../packages/server/src/host/cluster.fixture.ts'
 
 /** Pings of a second, between three nodes, are fewer; heartbeats of 50 ticks are many times more. */

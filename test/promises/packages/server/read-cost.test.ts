@@ -1,3 +1,4 @@
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, test } from 'vitest'
 import {
   appliedOf,
@@ -13,6 +14,8 @@ import {
 } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import type { MemoryReplicator } from '../../../../packages/server/src/pipeline/consensus/memory-replicator.fixture.ts'
 import { countingDisk, MemoryRecords } from '../../../../packages/server/src/pipeline/trail-index/trail.fixture.ts'
+
+useScheduler()
 
 /** The bytes of trail and index that each call reads on a replica that has just started. */
 async function bytesRead(otherPacks: number): Promise<Record<string, number>> {

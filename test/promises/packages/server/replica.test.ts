@@ -6,7 +6,7 @@ import {
   errorCode,
   InvariantViolation,
   RefusedError,
-  systemClock,
+  sleep,
   toHex,
   utf8,
 } from '@cipherlog/core'
@@ -31,6 +31,7 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion }
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { StorageClosedError } from '@cipherlog/storage'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import {
   appliedOf,
@@ -50,12 +51,13 @@ import {
   rarely,
   startAlone,
   startReplica,
-  until,
   type ReplicaBench,
   type ReplicaDisk,
 } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import { admit } from '../../../../packages/server/src/pipeline/propose/admission.ts'
 import type { ReplicaOptions } from '../../../../packages/server/src/pipeline/replica.ts'
+
+useScheduler()
 
 let cluster: TestCluster
 let trustPolicy: TrustPolicy
@@ -263,7 +265,7 @@ describe('Replica, writing', () => {
     await propose(alice.open())
     bench.replicator.hold()
     const last = [propose(alice.bundle(alice.put('d'))), propose(bob.bundle(bob.add('e', 4n)))]
-    await new Promise((resolve) => setTimeout(resolve, 5))
+    await sleep(clock, 5)
     bench.replicator.release()
     for (const answer of last) expect(appliedOf(await answer).verdicts).toHaveLength(1)
   })
@@ -288,8 +290,8 @@ describe('Replica, writing', () => {
     let startMs = 0
     const ready = async (): Promise<void> => void (startMs = 3000)
     const verify: ProofVerifier['verify'] = (checks) => ready().then(() => checks.map(() => false))
-    const clock = { ...systemClock, monotonic: () => systemClock.monotonic() + startMs }
-    await start({ verifier: { ready, verify, close: () => Promise.resolve() }, clock })
+    const shifted = { ...clock, monotonic: () => clock.monotonic() + startMs }
+    await start({ verifier: { ready, verify, close: () => Promise.resolve() }, clock: shifted })
     const writer = await setUp()
     const bad = writer.bundle(writer.add('a', 1n))
     expect([await codeOf(propose(bad)), await codeOf(propose(bad))]).toEqual(['ERR_PROOF', 'ERR_PROOF'])
@@ -631,7 +633,7 @@ describe('Replica, its disk', () => {
     expect(bench.faults.map(errorCode)).toEqual(['ERR_STORAGE_FAILED'])
     const state = new Map(disk.state)
     disk.trail.fault = () => undefined
-    await new Promise((resolve) => setTimeout(resolve, 100))
+    await sleep(clock, 100)
     expect(disk.state).toEqual(state)
   })
 

@@ -1,10 +1,12 @@
-import { sleep, systemClock } from '@cipherlog/core'
+import { sleep } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
 import { bodyPath } from '@cipherlog/merkle/verify'
+import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it, vi } from 'vitest'
 import { TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, keyOf, MemoryNode } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+
+useScheduler()
 
 let node: MemoryNode | undefined
 afterEach(async () => {
@@ -39,17 +41,15 @@ it('keeps the newest value of each name and drops the others, also after a resta
   await write(rare, 'rare')
   for (let i = 0; i < 1_200; i++) {
     await write(`${i % 5}`, `${i}`)
-    if (i % 50 === 0) await sleep(systemClock, 5)
+    if (i % 50 === 0) await sleep(clock, 5)
   }
   const { trail, ledger, replica } = node.groups.root
   // A sweep that meets a pack while its last values are live returns after a day.
   await until(() => replica.publishedSize === ledger.treeSize, 'all leaves are published')
-  await expect
-    .poll(async () => {
-      node!.laterMs += 3_600_000
-      return (await bodiesIn(node!)).length
-    })
-    .toBe(6)
+  await poll(async () => {
+    node!.laterMs += 3_600_000
+    return (await bodiesIn(node!)).length
+  }).toBe(6)
   const valueOf = (name: string) =>
     node!.groups.root.replica.value({ namespace: 'orders', key: keyOf(name), linearizable: false })
   expect((await valueOf(rare)).value).toBeDefined()
@@ -93,9 +93,9 @@ it('drops log records after their retention, even if little is written', async (
   for (let hours = 0; hours < 40; hours += 4) {
     node.laterMs += 4 * 3_600_000
     for (let i = 0; i < 30; i++) await replica.propose({ ...append(), receipt: false })
-    await sleep(systemClock, 150)
+    await sleep(clock, 150)
   }
-  await expect.poll(async () => (await bodiesIn(node!)).filter((leaf) => leaf < 256)).toEqual([])
+  await poll(async () => (await bodiesIn(node!)).filter((leaf) => leaf < 256)).toEqual([])
   expect((await bodiesIn(node)).length).toBeGreaterThan(100)
   expect(node.faults).toEqual([])
 })
@@ -114,10 +114,10 @@ it('drops old values of a namespace whose retention is set later than that of an
   const read = vi.spyOn(trail, 'readEntry')
   for (let i = 0; i < 1_100; i++) await send(alice.bundle(alice.put(`${i % 5}`, `${i}`)))
   // The first two packs were looked at, and had nothing that could expire.
-  await expect.poll(() => read.mock.calls.some(([leaf]) => leaf === 511)).toBe(true)
+  await poll(() => read.mock.calls.some(([leaf]) => leaf === 511)).toBe(true)
   const erase = vi.spyOn(trail, 'erase')
   await forget('orders', 0)
-  await expect.poll(async () => (await bodiesIn(node!)).filter((leaf) => leaf < 512)).toEqual([])
+  await poll(async () => (await bodiesIn(node!)).filter((leaf) => leaf < 512)).toEqual([])
   expect(erase.mock.calls.map(([[first]]) => first!.leaf >> 8).filter((pack) => pack < 2)).toEqual([1, 0])
   expect(node.faults).toEqual([])
 })

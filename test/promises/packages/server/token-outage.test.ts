@@ -1,8 +1,8 @@
 import { CipherlogError } from '@cipherlog/core'
 import { publicKeyOf, sign, useExternalKey } from '@cipherlog/crypto/signature'
 import { rm } from 'node:fs/promises'
+import { until } from '@cipherlog/testkit/eventually'
 import { expect, onTestFinished, test } from 'vitest'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import { NodeCluster } from '../../../../packages/server/src/host/cluster.fixture.ts'
 import { writeNodeKeys } from '../../../../packages/server/src/host/config/keys.ts'
 

@@ -3,13 +3,15 @@ import { encode, silentLogger } from '@cipherlog/core'
 import { commandArguments, group0 } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import type { Command } from '@cipherlog/testkit/paper-cluster'
+import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { appliedOf, TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs, MemoryNode } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
 import { LogProgress } from '../../../../packages/server/src/pipeline/erase/sweep-progress.ts'
 import { DiskReserve } from '../../../../packages/server/src/pipeline/space/disk-reserve.ts'
 import { ValueSweep } from '../../../../packages/server/src/pipeline/erase/value-sweep.ts'
+
+useScheduler()
 
 const dayMs = 86_400_000
 let node: MemoryNode
@@ -107,11 +109,11 @@ test('a running node drops a replaced value only when its retention has passed s
   node.laterMs = 5 * dayMs
   await put('late')
   for (let i = 0; i < 1_100; i++) await replica.propose({ ...alice.bundle(alice.put('filler')), receipt: false })
-  await expect.poll(() => isThere(early)).toBe(false)
+  await poll(() => isThere(early)).toBe(false)
   expect(await isThere(late)).toBe(true)
   node.laterMs += 1.1 * dayMs
   await put('filler')
-  await expect.poll(() => isThere(late)).toBe(false)
+  await poll(() => isThere(late)).toBe(false)
   expect(node.faults).toEqual([])
 })
 
@@ -138,7 +140,7 @@ test('a value in the trail of a predecessor stays for its retention after a grou
   await new ValueSweep(group, { ...ofNewSweep(), olderTrails: () => new Map([[0, trail]]), onFatal }).tick()
   expect(await hasValue()).toBe(true)
   await writeOn(38, 'clock')
-  await expect.poll(hasValue).toBe(false)
+  await poll(hasValue).toBe(false)
   expect(node.faults).toEqual([])
 })
 

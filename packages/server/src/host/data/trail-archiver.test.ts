@@ -6,6 +6,7 @@ import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { routingKeyOf } from '@cipherlog/registry'
 import { openFileTrail, type TrailStore } from '@cipherlog/storage'
+import { poll, startScheduler, stopScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { erasable } from '../../pipeline/erase/erasable-trail.ts'
 import { keyOf, ManyLogs } from '../../pipeline/fixtures/many-logs.fixture.ts'
@@ -39,13 +40,15 @@ afterEach(async () => {
 })
 
 it('takes an ended group under its own name, and counts the leaves of its successors among those that stay', async () => {
+  startScheduler()
+  onTestFinished(stopScheduler)
   const many = await ManyLogs.start(['r1'])
   const { groups } = many.nodes[0]!
   onTestFinished(() => many.stop())
   const ended = (await many.group()).ledger.group
   await many.write(await many.writer(), 'a')
   await groups.split(ended, routingKeyOf('orders', keyOf('a').subarray(0, 8)))
-  await expect.poll(() => groups.members.length).toBe(4)
+  await poll(() => groups.members.length).toBe(4)
   const found = archivedTrails(groups)
   expect(found.map(({ folder }) => folder)).toEqual(groups.members.map(({ ledger }) => toHex(ledger.group)))
   const largest = Math.max(...groups.members.slice(2).map(({ ledger }) => ledger.treeSize))

@@ -1,9 +1,9 @@
 /** Clocks of replicas, first with messages by hand, then in a cluster of real nodes, one of which lives in another hour. */
 import { afterAll, describe, expect, test } from 'vitest'
 import { systemClock, type Clock } from '@cipherlog/core'
+import { until } from '@cipherlog/testkit/eventually'
 import { sentenceOf } from '../../problem.ts'
 import { ClusterTime } from '../../pipeline/cluster-time.ts'
-import { until } from '../../pipeline/replica.fixture.ts'
 import { steadyTimeOf } from '../../pipeline/steady-clock.ts'
 import { NodeCluster } from '../cluster.fixture.ts'
 import { createMetrics } from '../telemetry/metrics.ts'

@@ -1,8 +1,8 @@
 /** A node that gets its groups after a snapshot of the root log. */
 import type { KeyOperation } from '@cipherlog/format'
+import { until } from '@cipherlog/testkit/eventually'
 import { afterEach, expect, vi, it } from 'vitest'
 import type { GroupMember } from '../../pipeline/group-member.ts'
-import { until } from '../../pipeline/replica.fixture.ts'
 import { NodeCluster } from '../cluster.fixture.ts'
 import type { RunningNode } from '../node.ts'
 

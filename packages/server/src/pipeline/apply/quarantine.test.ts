@@ -2,12 +2,15 @@ import { decode, encode, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, leafKinds, leafRecord, logEntry, suites, unsignedLeaf, verdicts } from '@cipherlog/format'
 import { builtInMachines, type Proposal, type StateMachine } from '@cipherlog/machine'
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { stopsMax, type ApplyMarker } from './apply-guard.ts'
 import { appliedOf, createdAt, ledgerOptions, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from '../consensus/memory-replicator.fixture.ts'
-import { createReplicaDisk, startReplica, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
+import { createReplicaDisk, startReplica, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
 import { inMemoryMarker } from '../marker.ts'
+
+useScheduler()
 
 /** An application's machine with a fault: one key makes it throw. */
 const faulty: StateMachine = {

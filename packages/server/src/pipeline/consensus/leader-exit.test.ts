@@ -1,6 +1,9 @@
 /** A group of three whose leaders stop on purpose. No test depends on which member leads. */
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
+
+useScheduler()
 
 let many: ManyLogs
 let leader: MemoryNode, second: MemoryNode, third: MemoryNode

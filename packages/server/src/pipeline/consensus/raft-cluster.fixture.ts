@@ -3,7 +3,7 @@
  * Without ticks there are no elections, so a test decides who leads and when. A recovering node asks the others first,
  * as a replica does.
  */
-import { systemClock, concatBytes, toHex, silentLogger, type TimedClock } from '@cipherlog/core'
+import { concatBytes, toHex, silentLogger, type TimedClock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { confStateOf, type ConfState, type Message, type RaftConfig } from '@cipherlog/raft'
 import {
@@ -15,6 +15,7 @@ import {
   type WalOptions,
 } from '@cipherlog/storage'
 import { Prng } from '@cipherlog/testkit'
+import { clock } from '@cipherlog/testkit/scheduled'
 import { createdAt, idOf } from '../fixtures/cluster.fixture.ts'
 import { RaftReplicator } from './raft-replicator.ts'
 import { readRaftState, type RaftState } from './raft-state.ts'
@@ -22,10 +23,10 @@ import { Recovery, type RecoveryOptions } from '../repair/recovery.ts'
 
 const cluster = new Uint8Array(32)
 
-/** A clock that a test moves. */
+/** A clock that a test moves. Its timers are those of the scheduler. */
 export class ManualClock implements TimedClock {
   ms = createdAt
-  readonly after = systemClock.after
+  readonly after = clock.after
   now(): number {
     return this.ms
   }

@@ -1,12 +1,15 @@
-import { errorCode, utf8, utf8ToString } from '@cipherlog/core'
+import { errorCode, every, utf8, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Message } from '@cipherlog/raft'
+import { clock, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { Leadership, Replicator } from '../../replicator.ts'
 import { createdAt } from '../fixtures/cluster.fixture.ts'
 import { MemoryReplicator, type MemoryLog } from './memory-replicator.fixture.ts'
 import { RaftCluster, type RaftNode } from './raft-cluster.fixture.ts'
 import { replicatorContract } from './replicator.contract.fixture.ts'
+
+useScheduler()
 
 replicatorContract('one node in memory', () => {
   const log: MemoryLog = { entries: [], term: 0 }
@@ -22,12 +25,12 @@ for (const names of [['r1'], ['r1', 'r2', 'r3']]) {
     const followers = [...raft.nodes.values()].filter((node) => node !== leader).map(({ replicator }) => replicator)
     await raft.settle()
     // Followers learn the last commit index with a heartbeat.
-    const beat = setInterval(() => leader.replicator.tick(), 2)
+    const stopBeat = every(clock, 2, () => leader.replicator.tick())
     return {
       leader: leader.replicator,
       followers,
       stop: async () => {
-        clearInterval(beat)
+        stopBeat()
         await raft.stop()
       },
     }

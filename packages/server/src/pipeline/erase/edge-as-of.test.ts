@@ -1,7 +1,10 @@
 import { concatBytes } from '@cipherlog/core'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
 import { edgeAsOf } from './edge-as-of.ts'
+
+useScheduler()
 
 test('a replaced value whose slot has a wrong length asks for a repair, and is no fault of the node', async () => {
   const many = await ManyLogs.start(['r1'])

@@ -1,4 +1,4 @@
-import { CipherlogError, encode, silentLogger, sleep, systemClock, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, every, silentLogger, sleep, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, group0, suites } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import {
@@ -10,12 +10,14 @@ import {
 } from '@cipherlog/storage'
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
+import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, it } from 'vitest'
 import { idOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { createMemberDisk, openMemoryMember } from '../fixtures/member.fixture.ts'
 import { inMemoryMarker } from '../marker.ts'
-import { until } from '../replica.fixture.ts'
 import { Eraser, type EraserOptions } from './eraser.ts'
+
+useScheduler()
 
 const head = { namespace: 'orders', op: 'erase', keyset: idOf('records'), suite: suites.hpkeXwing }
 
@@ -34,14 +36,14 @@ class Disks {
     const contents = await wal.open()
     const options = { cluster: this.#cluster, group: group0, wal, contents, disk: this.member }
     const member = await openMemoryMember(options)
-    const ticks = setInterval(() => member.tick(), 5)
+    const stopTicks = every(clock, 5, () => member.tick())
     member.start()
     await until(() => member.replicator.leadingSince() !== undefined, 'it leads')
     return {
       member,
       propose: (proposal: Proposal) => member.replica.propose({ ...proposal, receipt: true }),
       async stop() {
-        clearInterval(ticks)
+        stopTicks()
         await member.stop()
         await wal.close()
       },
@@ -84,10 +86,10 @@ it("no byte of an erased body or wrap stays on a replica's disk, and everything 
   // Enough for a snapshot that has them too.
   for (let i = 0; i < 6; i++) await first.propose(alice.bundle([put(`${i}`, opaque(`${i}`, 80))]))
   const { ciphertext: wrap } = { ciphertext: opaque('wrap 2', 48) }
-  while ((await disks.holding(wrap)).length < 3) await sleep(systemClock, 5)
+  while ((await disks.holding(wrap)).length < 3) await sleep(clock, 5)
   for (const body of Object.values(bodies)) {
     // The trail follows the log.
-    while (!(await disks.holding(body)).includes('trail')) await sleep(systemClock, 5)
+    while (!(await disks.holding(body)).includes('trail')) await sleep(clock, 5)
     expect(await disks.holding(body)).toContain('log')
   }
 
@@ -153,7 +155,7 @@ it('a snapshot that proves damaged when a peer asks for it is taken again', asyn
   disks.member.snapshots.damage(path, (bytes) => bytes.with(9, bytes[9]! ^ 1))
   running.member.ownSnapshots.receive(toHex(idOf('r2')), { type: 'chunkRequest', group: group0, digest, chunk: 0 })
   // The log is idle, so the new snapshot equals the old one.
-  await expect.poll(() => disks.member.snapshots.readFile(path)).toEqual(intact)
+  await poll(() => disks.member.snapshots.readFile(path)).toEqual(intact)
   await running.stop()
 })
 
@@ -181,7 +183,7 @@ it('a backfill that a lost leaf holds up still takes the older leaves, and an er
 
   const second = await disks.start()
   await second.propose(dpo.bundle([dpo.command({ ...head, key: opaque('key a', 33) }, {})]))
-  await expect.poll(() => disks.holding(body), { timeout: 30_000 }).not.toContain('trail')
+  await poll(() => disks.holding(body)).not.toContain('trail')
   expect([second.member.trail.trailFrom, second.member.erasures().step]).toEqual([512, 'trail'])
   await second.stop()
 })

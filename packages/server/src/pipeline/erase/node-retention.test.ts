@@ -4,10 +4,12 @@ import { bodyVerdicts, commandArguments } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import { rulesVersionMax } from '@cipherlog/registry'
 import type { Command } from '@cipherlog/testkit/paper-cluster'
+import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test, vi } from 'vitest'
 import { idOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, manyLogs, MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
+
+useScheduler()
 
 const dayMs = 86_400_000
 let nodes: MemoryNode[]
@@ -73,7 +75,7 @@ async function giveTicks(node = nodes[0]!): Promise<void> {
 
 /** Requests for snapshots are seconds apart, which pass faster here. */
 const soon = <T>(read: () => Promise<T>) =>
-  expect.poll(() => {
+  poll(() => {
     for (const node of nodes) node.laterMs += 1000
     return read()
   })
@@ -133,19 +135,12 @@ test('the snapshots of all replicas are equal, although one of them has dropped 
       return false
     }
   }
-  // A request may be lost in an election, and a busy replica skips a snapshot that a newer one replaces.
-  await soon(async () => {
-    const isTaken = logs().every(({ ownSnapshots }) => ownSnapshots.statements.length > 1)
-    if (!isTaken) await first.groups.root.ownSnapshots.request(true)
-    return isTaken
-  }).toBe(true)
-  await expect
-    .poll(() => {
-      for (const { ownSnapshots, ledger, snapshotIndex: index } of logs())
-        ownSnapshots.receive(first.id, { type: 'snapshotQuery', group: ledger.group, index })
-      return [digests.size, new Set(digests.values()).size]
-    })
-    .toEqual([3, 1])
+  await until(() => logs().every(({ ownSnapshots }) => ownSnapshots.statements.length > 1), 'all have a later snapshot')
+  await poll(() => {
+    for (const { ownSnapshots, ledger, snapshotIndex: index } of logs())
+      ownSnapshots.receive(first.id, { type: 'snapshotQuery', group: ledger.group, index })
+    return [digests.size, new Set(digests.values()).size]
+  }).toEqual([3, 1])
   expect(await stored()).toHaveLength(4)
 })
 

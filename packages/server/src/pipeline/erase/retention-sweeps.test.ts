@@ -3,15 +3,17 @@ import { silentLogger } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import type { Command } from '@cipherlog/testkit/paper-cluster'
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { appliedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, manyLogs, MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { inMemoryMarker } from '../marker.ts'
 import { checkpointIn } from '../publish/notes.ts'
-import { until } from '../replica.fixture.ts'
 import { DiskReserve } from '../space/disk-reserve.ts'
 import { RetentionSweeps } from './retention-sweeps.ts'
 import { SweepProgress, type StoredSweeps } from './sweep-progress.ts'
+
+useScheduler()
 
 const dayMs = 86_400_000
 let node: MemoryNode

@@ -1,8 +1,10 @@
 import { equalBytes, toHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { has, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
+
+useScheduler()
 
 let many: ManyLogs
 afterEach(() => many.stop())

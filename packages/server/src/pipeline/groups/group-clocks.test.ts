@@ -1,8 +1,10 @@
 import { toHex } from '@cipherlog/core'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { createdAt } from '../fixtures/cluster.fixture.ts'
 import { ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
+
+useScheduler()
 
 const day = 86_400_000
 let many: ManyLogs
@@ -12,7 +14,7 @@ const dayOf = (ms: number): number => Math.round((ms - createdAt) / day)
 
 /** The three nodes count as members of five. The two others answer only with their clocks, if `today` is given. */
 function learnClocks(nodes: readonly MemoryNode[], today?: number): void {
-  const now = createdAt + performance.now()
+  const now = clock.now()
   for (const { time, id } of nodes) {
     time.setVoters(id, [...many.nodes.map((node) => node.id), 'd', 'e'])
     for (const peer of many.up) time.record(peer.id, now + peer.laterMs, true)

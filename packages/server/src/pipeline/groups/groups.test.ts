@@ -4,6 +4,8 @@ import { systemClock, silentLogger, toHex, utf8, utf8ToString } from '@cipherlog
 import { splitPayloads } from '@cipherlog/format/peer-frame'
 import { confStateOf } from '@cipherlog/raft'
 import { createMemoryDisk, createMemoryWal } from '@cipherlog/storage'
+import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { createMetrics } from '../../host/telemetry/metrics.ts'
 import { toPeerHeader, toRaftMessage } from '../consensus/peer-messages.ts'
 import { createPeerTransport, type PeerTransport, type TransportMember } from '../../host/peers/peers.ts'
@@ -51,7 +53,7 @@ async function startHost(name: string, members: () => readonly TransportMember[]
           electionTicks: 10,
           heartbeatTicks: 1,
           preVote: true,
-          checkQuorum: true,
+          checkQuorum: false,
           maxInflightMessages: 256,
           maxInflightBytes: 1 << 25,
           maxAppendBytes: 1 << 20,
@@ -59,7 +61,7 @@ async function startHost(name: string, members: () => readonly TransportMember[]
           maxClockErrorMs: 500,
           diskStallTicks: 0,
           initialTimeMs: createdAt,
-          random: Math.random,
+          random: new Prng(seed).float,
         },
         state: await readRaftState({
           group,
@@ -97,7 +99,8 @@ async function startHost(name: string, members: () => readonly TransportMember[]
     },
     onStateChange: (peer, connected) => router.peerStateChanged(peer, connected),
   })
-  const ticks = setInterval(() => replicators.forEach((replicator) => replicator.tick()), 10)
+  // The sockets need real time. Each group ticks on one host only, so no delay can depose its leader.
+  const ticks = setInterval(() => replicators[names.indexOf(name)]!.tick(), 10)
   return {
     id,
     transport,

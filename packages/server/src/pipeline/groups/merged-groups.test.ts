@@ -1,9 +1,11 @@
 import { toHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it } from 'vitest'
 import type { GroupMember } from '../group-member.ts'
 import { keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
+
+useScheduler()
 
 const names = Array.from({ length: 12 }, (_, n) => `name ${n}`)
 

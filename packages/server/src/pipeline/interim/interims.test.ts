@@ -1,7 +1,8 @@
-import { decode, toHex } from '@cipherlog/core'
+import { decode, every, toHex } from '@cipherlog/core'
 import { group0, receipt as receiptCodec } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import { verifyReceipt } from '@cipherlog/registry'
+import { clock, poll, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { RaftCluster } from '../consensus/raft-cluster.fixture.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
@@ -17,6 +18,8 @@ import {
 } from '../replica.fixture.ts'
 import type { InterimMessage } from './interims.ts'
 
+useScheduler()
+
 type Bench = ReplicaBench<RaftReplicator>
 const names = ['r1', 'r2', 'r3']
 const idOf = (name: string) => toHex(nodeKeysOf(name).peerId)
@@ -28,7 +31,7 @@ let disks: Record<string, ReplicaDisk>
 let benches: Bench[]
 let leader: Bench
 let writer: Writer
-let beat: ReturnType<typeof setInterval>
+let stopBeat: () => void
 let alter: (message: InterimMessage) => InterimMessage | undefined
 let sent: InterimMessage['type'][]
 
@@ -88,7 +91,7 @@ beforeEach(async () => {
   sent = []
   benches = await Promise.all(names.map(start))
   await elect()
-  beat = setInterval(() => leader.replicator.leadingSince() !== undefined && leader.replicator.tick(), 5)
+  stopBeat = every(clock, 5, () => leader.replicator.leadingSince() !== undefined && leader.replicator.tick())
   for (const event of cluster.setup) await propose(event)
   writer = new Writer(cluster)
   await propose(writer.open())
@@ -98,7 +101,7 @@ beforeEach(async () => {
 
 afterEach(async () => {
   vi.restoreAllMocks()
-  clearInterval(beat)
+  stopBeat()
   for (const bench of benches) await bench.stop()
   await raft.stop()
 })
@@ -151,7 +154,7 @@ test('no replica signs before its head is durable', async () => {
   const before = vi.fn<() => Promise<void>>(() => disk.promise)
   for (const name of names) disks[name]!.interimHead.before = before
   const answer = ask(leader, await put())
-  await expect.poll(() => before.mock.calls.length).toBe(3)
+  await poll(() => before.mock.calls.length).toBe(3)
   const early = [...sent]
   disk.resolve()
   expect(early).not.toContain('interimSignature')
@@ -214,7 +217,7 @@ test('a replica stops if its replay finds another root than it has signed', asyn
   const leaf = await put()
   await crashAll(() => disks['r3']!.interimHead.write(leaf + 1, new Uint8Array(32)))
   await elect()
-  await expect.poll(() => String(benches[2]!.faults[0])).toContain('signed another root')
+  await poll(() => String(benches[2]!.faults[0])).toContain('signed another root')
 })
 
 test('a replica signs no new batch while its replay is short of the tree that it has signed', async () => {

@@ -1,10 +1,13 @@
 import { silentLogger, toHex, utf8 } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { idOf } from '../fixtures/cluster.fixture.ts'
 import { RaftCluster, type RaftNode } from '../consensus/raft-cluster.fixture.ts'
 import type { PeerFetch } from '../snapshots/peer-fetches.ts'
 import { GroupMove, type GroupMoveOptions, type MoveOrder } from './group-move.ts'
+
+useScheduler()
 
 const peer = (name: string): string => toHex(idOf(name))
 const peers = (...names: string[]): string[] => names.map(peer).sort()

@@ -1,10 +1,13 @@
 import { batchLeavesMax } from '@cipherlog/registry'
 import { patienceMs } from '@cipherlog/testkit/eventually'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { MemoryLog, MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
-import { createReplicaDisk, startAlone, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
+import { createReplicaDisk, startAlone, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
 import type { ReplicaOptions } from '../replica.ts'
+
+useScheduler()
 
 describe('a batch that closes because it is full', () => {
   let cluster: TestCluster
@@ -19,14 +22,7 @@ describe('a batch that closes because it is full', () => {
   /** No idle marks, and timers of half a second only if `ticks` is set. */
   const withoutMarks = (ticks: boolean): Partial<ReplicaOptions> => ({
     idleMarkMs: 1_000_000,
-    clock: {
-      now: () => Date.now(),
-      monotonic: () => performance.now(),
-      after(ms, run) {
-        const timer = setTimeout(run, ms === 500 && !ticks ? 1_000_000 : ms)
-        return () => clearTimeout(timer)
-      },
-    },
+    clock: { ...clock, after: (ms, run) => clock.after(ms === 500 && !ticks ? 1_000_000 : ms, run) },
   })
 
   async function start(ticks = false): Promise<void> {
@@ -102,7 +98,9 @@ describe('a batch that closes because it is full', () => {
     await put(batchLeavesMax + 1)
     await bench.stop()
     bench = await startAlone(cluster, log, disk, withoutMarks(false))
-    await until(() => bench.replica.status().publishedSize === first + batchLeavesMax + 1, 'the batch is published')
+    const size = first + batchLeavesMax + 1
+    await until(() => bench.replica.status().publishedSize >= size, 'the batch is published')
+    expect(signed[0]).toBe(size)
     expect(bench.faults).toEqual([])
   })
 })

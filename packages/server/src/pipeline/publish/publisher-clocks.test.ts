@@ -1,7 +1,10 @@
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { describe, expect, it } from 'vitest'
 import { ManualClock } from '../consensus/raft-cluster.fixture.ts'
 import { cosignerSetOf } from '../fixtures/cluster.fixture.ts'
 import { Bench, converse, opened, turns } from './publisher.fixture.ts'
+
+useScheduler()
 
 const hourMs = 3_600_000
 const alone = () => [cosignerSetOf(['r1'])]

@@ -1,8 +1,11 @@
 import { CipherlogError } from '@cipherlog/core'
 import { publicKeyOf, sign, useExternalKey } from '@cipherlog/crypto/signature'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, test } from 'vitest'
 import { nodeKeysOf } from '../fixtures/cluster.fixture.ts'
 import { Bench, turns } from './publisher.fixture.ts'
+
+useScheduler()
 
 function withToken() {
   const token = { isAway: false, asked: 0 }

@@ -1,11 +1,14 @@
 import { type InvariantViolation, toHex } from '@cipherlog/core'
 import type { CosignerSet } from '@cipherlog/format'
 import { cosignerName, parseNote } from '@cipherlog/merkle/verify'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { describe, expect, it } from 'vitest'
 import { cosignerSetOf, idOf } from '../fixtures/cluster.fixture.ts'
 import { noteOf } from './cosignatures.ts'
 
 import { names, rootOf, three, turns, Bench, converse, opened } from './publisher.fixture.ts'
+
+useScheduler()
 
 describe('Publisher, transition of cosigner sets', () => {
   const old = cosignerSetOf(['r1', 'r2', 'r3'])

@@ -1,10 +1,13 @@
 import { InvariantViolation, toHex } from '@cipherlog/core'
 import { cosignerName, parseNote } from '@cipherlog/merkle/verify'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { describe, expect, it } from 'vitest'
 import { cosignerSetOf, idOf, nodeKeysOf } from '../fixtures/cluster.fixture.ts'
 import { Cosignatures, noteOf, signLines, sizesPerPeerMax, type SignatureLines } from './cosignatures.ts'
 
 import { names, rootOf, three, turns, Bench, opened } from './publisher.fixture.ts'
+
+useScheduler()
 
 describe('Publisher, signing', () => {
   it('records a tree head on disk before it sends the signature', async () => {

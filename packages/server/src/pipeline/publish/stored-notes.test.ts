@@ -1,7 +1,9 @@
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Problem } from '../../problem.ts'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
+
+useScheduler()
 
 test('a replica whose checkpoint has rotted while it lagged installs a snapshot, and reports no fault', async () => {
   const many = await ManyLogs.start(['r1', 'r2', 'r3'], [2], 4)

@@ -11,6 +11,7 @@ import {
 } from '@cipherlog/merkle/verify'
 import { noteKeysOf } from '@cipherlog/registry'
 import { fixtureTree } from '@cipherlog/testkit/paper-tree'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import type { Problem } from '../../problem.ts'
 import { nodeKeysOf, seedOf } from '../fixtures/cluster.fixture.ts'
@@ -20,6 +21,8 @@ import { signLines } from './cosignatures.ts'
 import { names, three, turns } from './publisher.fixture.ts'
 import { WitnessedCheckpoint } from './witnessed-checkpoint.ts'
 import { WitnessClient, type WitnessSettings } from './witness-client.ts'
+
+useScheduler()
 
 const tree = fixtureTree(700)
 const clock = new ManualClock()

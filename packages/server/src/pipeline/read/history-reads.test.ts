@@ -1,17 +1,20 @@
 import type { CommandPosition, KeyHistory } from '@cipherlog/api'
-import { systemClock, toHex } from '@cipherlog/core'
+import { toHex } from '@cipherlog/core'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
-import { createReplicaDisk, rarely, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
+import { createReplicaDisk, rarely, startAlone, type ReplicaBench } from '../replica.fixture.ts'
 import { MemoryRecords } from '../trail-index/trail.fixture.ts'
+
+useScheduler(beforeAll)
 
 const keyOf = (name: string): Uint8Array => opaque(`key ${name}`, 33)
 
 /** A search ends its page when its time is up, so time passes only where a test says so. */
 const time = { ms: 0, stepMs: 0 }
-const clock = { ...systemClock, monotonic: () => (time.ms += time.stepMs) }
+const steppingClock = { ...clock, monotonic: () => (time.ms += time.stepMs) }
 
 let bench: ReplicaBench<MemoryReplicator>
 /** Places of the commands that wrote `a`, the newest first, with what they wrote. */
@@ -21,7 +24,11 @@ const written: (readonly [leaf: number, command: number, value: string])[] = []
 beforeAll(async () => {
   const cluster = await TestCluster.build(['r1'])
   const trailIndex = new MemoryRecords().openIndex()
-  bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), { ...rarely, trailIndex, clock })
+  bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), {
+    ...rarely,
+    trailIndex,
+    clock: steppingClock,
+  })
   const writer = new Writer(cluster)
   for (const event of [...cluster.setup, writer.open(), writer.bundle(writer.envelope())]) {
     await bench.replica.propose({ ...event, receipt: false })

@@ -4,11 +4,14 @@ import { labels } from '@cipherlog/crypto/hash'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import { readCalls, readRequest, splitBodies, type CommandBundle } from '@cipherlog/format'
 import { bundleOfLeaf } from '@cipherlog/storage'
+import { clock, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import type { ReadAsked } from './read-permission.ts'
 import { createReplicaDisk, startAlone, type ReplicaBench } from '../replica.fixture.ts'
+
+useScheduler()
 
 const key = opaque('key s', 33)
 const value = { namespace: 'secrets', key, linearizable: false }
@@ -24,7 +27,7 @@ const propose = (proposal: Omit<Proposal, 'receipt'>) => bench.replica.propose({
 
 beforeEach(async () => {
   cluster = await TestCluster.build(['r1'])
-  now = Date.now()
+  now = clock.now()
   bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk())
   for (const event of cluster.setup) await propose(event)
   writer = new Writer(cluster)

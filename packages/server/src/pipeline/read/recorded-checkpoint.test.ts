@@ -1,10 +1,13 @@
 import { encode } from '@cipherlog/core'
 import { groupEntry } from '@cipherlog/format'
 import { formatCheckpoint } from '@cipherlog/merkle/verify'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, test } from 'vitest'
 import { ManualClock } from '../consensus/raft-cluster.fixture.ts'
 import type { RootLog } from '../root/root-log.ts'
 import { RecordedCheckpoint } from './recorded-checkpoint.ts'
+
+useScheduler()
 
 test('all callers that wait for a group share one lookup in the root log', async () => {
   let looks = 0

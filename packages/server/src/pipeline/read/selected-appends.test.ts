@@ -1,9 +1,12 @@
 import { encode } from '@cipherlog/core'
 import { commandArguments } from '@cipherlog/format'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { createReplicaDisk, rarely, startAlone } from '../replica.fixture.ts'
 import { MemoryRecords } from '../trail-index/trail.fixture.ts'
+
+useScheduler()
 
 const partitionOf = (tenant: number): Uint8Array => opaque(`tenant ${tenant}`, 16)
 const [common, rare] = [opaque('common tag', 16), opaque('rare tag', 16)]

@@ -12,11 +12,14 @@ import {
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf } from '@cipherlog/storage'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
-import { createReplicaDisk, rarely, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
+import { createReplicaDisk, rarely, startAlone, type ReplicaBench } from '../replica.fixture.ts'
 import type { ReadAsked } from './read-permission.ts'
+
+useScheduler()
 
 const keyOf = (name: string): Uint8Array => opaque(`key ${name}`, 33)
 const sealedOf = (value: string): Uint8Array => opaque(`value ${value}`, 80)
@@ -118,7 +121,7 @@ test('values of a private namespace are served only for the signed request of a 
   const keys = [keyOf('s'), keyOf('t')]
   const listed = { prefix: nothing, after: nothing, max: 9 }
   const signed = (asked: ReadAsked): SignedReader => {
-    const [client, time] = [idOf('rita'), Date.now()]
+    const [client, time] = [idOf('rita'), clock.now()]
     const bytes = encode(readRequest, { version: 1, cluster: cluster.id, client, time, ...asked })
     return { client, time, signature: signLabelled(seedOf('rita'), labels.readRequest, bytes) }
   }

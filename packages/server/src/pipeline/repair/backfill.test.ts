@@ -2,17 +2,21 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { encode, silentLogger } from '@cipherlog/core'
+import { encode, silentLogger, sleep } from '@cipherlog/core'
 import { group0, groupStart, policyChain, signedGroupStart } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openMemoryTrail, type TrailStore } from '@cipherlog/storage'
+import { eventually } from '@cipherlog/testkit/eventually'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { cosignerMemberOf } from '../../host/config/keys.ts'
 import { openOlderTrails } from '../../host/data/older-trails.ts'
 import { nodeKeysOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { olderTreesOf } from './older-trails.ts'
-import { createReplicaDisk, startAlone, until } from '../replica.fixture.ts'
+import { createReplicaDisk, startAlone } from '../replica.fixture.ts'
 import { TrailExchange, type TrailExchangeOptions } from './trail-exchange.ts'
 import { Backfill } from './backfill.ts'
+
+useScheduler()
 
 let folder: string
 beforeAll(async () => (folder = await mkdtemp(join(tmpdir(), 'cipherlog-older-'))))
@@ -70,7 +74,8 @@ describe('the trail of a generation before a restore', () => {
       logger: silentLogger,
     })
     filling.tick()
-    await until(() => (filling.tick(), olderTrails.get(3)?.trailFrom === 0), 'the older trail is here')
+    // These files are real, and so is the time that they take.
+    await eventually(() => expect((filling.tick(), olderTrails.get(3)?.trailFrom)).toBe(0))
     filling.stop()
     await filling.idle()
     expect(asked.slice(0, 2)).toEqual(['without older/3/checkpoint', 'with older/3/checkpoint'])
@@ -147,7 +152,7 @@ describe('the leaves before a snapshot', () => {
     filling.tick()
     await filling.idle()
     filling.tick()
-    await new Promise((resolve) => setTimeout(resolve, 20))
+    await sleep(clock, 20)
     expect(fetched).toEqual(['first'])
 
     present = trailOf('second')

@@ -6,9 +6,12 @@ import { encodeMembershipChange, entryKinds, group0 } from '@cipherlog/format'
 import { walRecordBytes, walRecordHeaderBytes, walSegmentHeaderBytes } from '@cipherlog/format/wal-record'
 import type { ConfChange, ConfChangeSingle } from '@cipherlog/raft'
 import { createMemoryDisk, createMemoryWal, type MemoryDisk } from '@cipherlog/storage'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it } from 'vitest'
 import { createdAt, idOf } from '../fixtures/cluster.fixture.ts'
 import { RaftCluster } from '../consensus/raft-cluster.fixture.ts'
+
+useScheduler()
 
 interface Event {
   readonly kind: number

@@ -1,11 +1,14 @@
 import { toHex } from '@cipherlog/core'
 import { fromStoredConfState, group0 } from '@cipherlog/format'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it } from 'vitest'
 import type { MembershipChange } from '../../replicator.ts'
 import { idOf } from '../fixtures/cluster.fixture.ts'
 import { answerRecovering } from './recovery-answers.ts'
 import type { RecoveryQuestion } from './log-recovery.ts'
 import { RaftCluster, type RaftNode } from '../consensus/raft-cluster.fixture.ts'
+
+useScheduler()
 
 const question: RecoveryQuestion = { type: 'doubtQuestion', group: group0, nonce: 1, fromIndex: 1, anyLog: true }
 const ids = (...names: readonly string[]) => names.map((name) => toHex(idOf(name))).sort()

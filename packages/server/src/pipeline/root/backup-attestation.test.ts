@@ -1,10 +1,12 @@
 import { backupAnnouncedMsMax } from '@cipherlog/registry'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { appliedOf } from '../fixtures/cluster.fixture.ts'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
 import { rootLogOf } from './root-log.ts'
+
+useScheduler()
 
 let many: ManyLogs | undefined
 afterEach(async () => {

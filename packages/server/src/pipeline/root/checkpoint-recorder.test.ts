@@ -5,9 +5,9 @@ import type { Proposal } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
 import { assembleNote, cosignCheckpoint, signCheckpoint } from '@cipherlog/merkle/tree'
 import { cosignerName, formatCheckpoint, leafHash, origin, verifyInclusion } from '@cipherlog/merkle/verify'
+import { until } from '@cipherlog/testkit/eventually'
 import { expect, test } from 'vitest'
 import type { GroupMember } from '../group-member.ts'
-import { until } from '../replica.fixture.ts'
 import { CheckpointRecorder, type CheckpointFrame } from './checkpoint-recorder.ts'
 
 const group = new Uint8Array(16).fill(1)

@@ -1,10 +1,12 @@
 /** A group of three whose members run out of space. No test depends on which member leads. */
-import { errorCode, fromHex } from '@cipherlog/core'
+import { errorCode, fromHex, sleep } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
+import { clock, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it } from 'vitest'
 import { has, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
 import type { SpaceReport } from './peer-disks.ts'
+
+useScheduler()
 
 let many: ManyLogs
 afterEach(async () => {
@@ -48,7 +50,7 @@ async function send(proposal: Proposal): Promise<void> {
     await (await many.group()).replica.propose({ ...proposal, receipt: false })
   } catch (error) {
     if (!['ERR_BUSY', 'ERR_NOT_LEADER', 'ERR_OUTCOME_UNKNOWN'].includes(errorCode(error) ?? '')) throw error
-    await new Promise((resolve) => setTimeout(resolve, 5))
+    await sleep(clock, 5)
     await send(proposal)
   }
 }

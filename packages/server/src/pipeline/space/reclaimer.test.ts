@@ -1,9 +1,11 @@
 /** A node whose disk is short of space frees what it can, and never stops. */
 import type { Proposal } from '@cipherlog/machine'
+import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
+
+useScheduler()
 
 let nodes: MemoryNode[] = []
 afterEach(async () => {
@@ -53,7 +55,7 @@ it.each([
       for (const node of nodes) node.laterMs += 1_000
       return (await Promise.all(nodes.map((node) => node.holding(new Uint8Array(1000).fill(fill))))).flat()
     }
-    await expect.poll(() => copies(3), { interval: 500 }).toEqual([])
+    await poll(() => copies(3), 500).toEqual([])
     expect((await copies(9)).filter((file) => file.startsWith('trail'))).toHaveLength(names.length)
   },
 )
@@ -70,7 +72,7 @@ it('postpones a snapshot that does not fit, and finishes the erasure once there 
   expect((await node.holding(large(1).subarray(0, 100))).filter((file) => file.startsWith('snapshots'))).toEqual([])
   node.freeBytes = 50e9
   node.laterMs += 5_000
-  await expect.poll(() => node.holding(secret)).toEqual([])
+  await poll(() => node.holding(secret)).toEqual([])
   expect(lacksRoom(node)).toBe(false)
 })
 
@@ -80,7 +82,7 @@ it('needs no room in a snapshot for erased bodies', async () => {
   await send(bob.bundle(bob.put('large', large(1))))
   await send(bob.bundle(bob.erase('large')))
   node.freeBytes = 400_000
-  await expect.poll(() => node.holding(large(1).subarray(0, 100))).toEqual([])
+  await poll(() => node.holding(large(1).subarray(0, 100))).toEqual([])
   expect(node.groups.root.stateBytes).toBeGreaterThan(300_000)
 })
 

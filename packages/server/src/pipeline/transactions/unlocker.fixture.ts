@@ -3,10 +3,10 @@ import { decode } from '@cipherlog/core'
 import { entryKinds, unsignedLeaf, verdicts, type KeyOperation } from '@cipherlog/format'
 import { decisionsLeaf } from '@cipherlog/format/decisions'
 import { transactionMsMax } from '@cipherlog/format/transaction'
+import { until } from '@cipherlog/testkit/scheduled'
 import { expect, onTestFinished, vi } from 'vitest'
 import { appliedOf, idOf } from '../fixtures/cluster.fixture.ts'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
-import { until } from '../replica.fixture.ts'
 import { RootDecisions } from './root-decisions.ts'
 
 /** Locks a key, makes key events that the group's leader learns of together, and waits until the group has synced them. */

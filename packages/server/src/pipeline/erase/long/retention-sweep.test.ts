@@ -1,9 +1,11 @@
 /** Retention under writes that continue for long. */
 import type { Proposal } from '@cipherlog/machine'
+import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it } from 'vitest'
 import { TestCluster, Writer } from '../../fixtures/cluster.fixture.ts'
 import { leaderOf, MemoryNode } from '../../fixtures/many-logs.fixture.ts'
-import { until } from '../../replica.fixture.ts'
+
+useScheduler()
 
 let node: MemoryNode | undefined
 afterEach(async () => {
@@ -50,8 +52,8 @@ it('keeps values and log within a stated size, over restarts, however long write
     await until(() => down.groups.root.trail.trailFrom === 0, 'its trail is whole')
     for (const each of nodes) {
       await until(() => each.groups.root.ledger.treeSize >= nodes[0]!.groups.root.ledger.treeSize - 50, 'it catches up')
-      await expect.poll(async () => (await bodiesIn(each)).length).toBeLessThan(leavesMax)
-      await expect.poll(() => each.logBytes).toBeLessThan(logBytesMax * 1.25)
+      await poll(async () => (await bodiesIn(each)).length).toBeLessThan(leavesMax)
+      await poll(() => each.logBytes).toBeLessThan(logBytesMax * 1.25)
     }
   }
   expect(nodes[0]!.groups.root.trail.size).toBeGreaterThan(2 * leavesMax)

@@ -1,7 +1,10 @@
 /** The announcement of a backup expires. */
 import { backupAnnouncedMsMax } from '@cipherlog/registry'
+import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { ManyLogs } from '../../fixtures/many-logs.fixture.ts'
+
+useScheduler()
 
 let many: ManyLogs | undefined
 afterEach(async () => {
