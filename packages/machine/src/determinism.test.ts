@@ -1,5 +1,6 @@
 import { entryKinds, verdictName } from '@cipherlog/format'
 import { Prng } from '@cipherlog/testkit'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { amount, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
@@ -27,7 +28,7 @@ describe('the state is a function of the log:', () => {
 
     const kinds = ['applied', 'refused', 'duplicate', 'crash', 'grant', 'atomic', 'envelope', 'repeated']
     // A few seeds need more entries to meet every kind.
-    for (let i = 0; i < 500 || (i < 5000 && !kinds.every((name) => outcomes.has(name))); i++) {
+    for (let i = 0; i < byForm(150, 500) || (i < 5000 && !kinds.every((name) => outcomes.has(name))); i++) {
       const logTime = steady.now + (random.chance(0.3) ? random.between(1, 3000) : 0)
       const proposal = random.chance(0.08) ? undefined : log.next(steady)
       const entry: TestEntry =

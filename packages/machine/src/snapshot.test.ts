@@ -12,6 +12,7 @@ import {
 } from '@cipherlog/format'
 import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import { Prng } from '@cipherlog/testkit'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
@@ -122,7 +123,7 @@ describe('a snapshot', () => {
     const [store, other] = [await openMemorySnapshots(), await openMemorySnapshots()]
     let persisted = await copyOf(crashing.state)
 
-    for (let i = 0; i < 450; i++) {
+    for (let i = 0; i < byForm(220, 450); i++) {
       const logTime = steady.now + (random.chance(0.3) ? random.between(1, 3000) : 0)
       const proposal = random.chance(0.08) ? undefined : log.next(steady)
       const entry: TestEntry =

@@ -17,6 +17,7 @@ import {
 import { settleLeaf } from '@cipherlog/format/rescue'
 import type { StateMachine } from '@cipherlog/machine'
 import { machineCall, openPolicyChain, toJson } from '@cipherlog/registry'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { FixtureCluster, keyEvent, namespace, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test, vi } from 'vitest'
@@ -110,7 +111,7 @@ test.each([1, 2, 3, 4, 5])(
   async (rulesVersion) => {
     const cluster = await FixtureCluster.build({ rulesVersion })
     const driver = await LedgerDriver.start(cluster)
-    await driveRandomly(cluster, new Prng(rulesVersion), [driver], 150)
+    await driveRandomly(cluster, new Prng(rulesVersion), [driver], byForm(60, 150))
     expect((await audit(driver)).trail.leavesReplayed).toBe(driver.leaves.length)
   },
 )

@@ -1,4 +1,5 @@
 import { rulesVersionMax } from '@cipherlog/registry'
+import { byForm } from '@cipherlog/testkit/long-form'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { decodeContent, encodeContent, type Value } from '../model/content.ts'
@@ -73,7 +74,7 @@ describe.each(types)('%s', (_name, type, change) => {
         expect(merge(a, empty)).toEqual(a)
         expect(decodeContent(encodeContent('x', a as Value, rulesVersionMax)).value).toEqual(a)
       }),
-      { numRuns: 2_000 },
+      { numRuns: byForm(300, 2_000) },
     )
   })
 })
@@ -142,7 +143,7 @@ describe('a map keeps changes that are concurrent with a removal', () => {
         const kept = copies.flatMap(({ seen }) => [...seen]).filter((each) => !removed.has(each))
         expect(kept.filter((each) => !has(all, each))).toEqual([])
       }),
-      { numRuns: 3_000 },
+      { numRuns: byForm(400, 3_000) },
     )
   }
 
@@ -241,7 +242,7 @@ describe('reusedWriter()', () => {
       }
       return true
     })
-    fc.assert(isCorrect, { seed: 90, numRuns: 400 })
+    fc.assert(isCorrect, { seed: 90, numRuns: byForm(80, 400) })
   })
 
   test('names nobody if a writer replaces an entry by a new state', () => {

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { runInNewContext } from 'node:vm'
 import { CborReader, CborWriter, fromHex, toHex } from '@cipherlog/core'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { encode, Tag } from 'cbor2'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -70,7 +71,7 @@ function expectSameDecoding(bytes: Uint8Array): void {
 }
 
 test('the fast path gives the bytes and the refusals of cbor2, under old and new rules', () => {
-  fc.assert(fc.property(value, fc.constantFrom(2, 5), expectSameEncoding), { seed, numRuns: 3000 })
+  fc.assert(fc.property(value, fc.constantFrom(2, 5), expectSameEncoding), { seed, numRuns: byForm(600, 3000) })
 })
 
 test('neither decoder returns a view of a short content, which the next value overwrites', () => {
@@ -93,7 +94,7 @@ test('the fast path reads what cbor2 reads, also from altered encodings', () => 
       for (const [at, removed, added] of edits)
         expectSameDecoding(Uint8Array.from([...bytes].toSpliced(at % bytes.length, removed, ...added)))
     }),
-    { seed, numRuns: 1500 },
+    { seed, numRuns: byForm(300, 1500) },
   )
 })
 

@@ -1,5 +1,6 @@
 import { DatabaseSync } from 'node:sqlite'
 import { systemClock, toHex, utf8 } from '@cipherlog/core'
+import { byForm } from '@cipherlog/testkit/long-form'
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { FieldFinder } from '../fields/field-finder.ts'
@@ -123,7 +124,7 @@ test('queries on declared columns equal those on a plain table with the same typ
       }
     }
   })
-  fc.assert(property, { seed: 63, numRuns: 40 })
+  fc.assert(property, { seed: 63, numRuns: byForm(8, 40) })
 })
 
 test.each<[ColumnType, Value[]]>([
@@ -463,7 +464,7 @@ test.each(['engine', 'Café', 'Straße', 'Ελλάδα'])(
 
 test('a text without a folded copy has the terms that the copy would have', () => {
   const texts = Array.from({ length: 0xd7ff }, (_, i) => `a${String.fromCharCode(i + 1)}b`).filter(
-    (text) => furtherForm(text) === null,
+    (text, i) => (i < byForm(0x2400, Infinity) || text === 'a車b') && furtherForm(text) === null,
   )
   expect(texts).toEqual(expect.arrayContaining(['a’b', 'aÉb', 'aЯb', 'a車b']))
   // The arrow is no term, but makes the index store the copy.

@@ -1,3 +1,4 @@
+import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -181,7 +182,8 @@ test(`a query with a partition equals that of a view with only this tenant (seed
   }
   for (let i = 0; i < 40; i++) write()
   let answered = 0
-  for (let i = 0; i < 150; i++) {
+  const queries = byForm(40, 150)
+  for (let i = 0; i < queries; i++) {
     const text = query()
     const parameters = [...text.matchAll(/\?/g)].map(() => any<SqlParameter>(new Date(time()), spell.tokyo(time())))
     for (const tenant of tenants) {
@@ -192,5 +194,5 @@ test(`a query with a partition equals that of a view with only this tenant (seed
       answered += Number(Array.isArray(found) && found.length > 0)
     }
   }
-  expect(answered).toBeGreaterThan(225)
+  expect(answered).toBeGreaterThan(1.5 * queries)
 })

@@ -1,3 +1,4 @@
+import { byForm } from '@cipherlog/testkit/long-form'
 import { describe, expect, it } from 'vitest'
 import type { Disk } from '../disk/disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
@@ -85,9 +86,10 @@ describe('a power loss while segment and doublewrite file are both being written
     ['an older version, which ignores the doublewrite file,', true],
   ])('%s finds everything acknowledged, and does not mistake a torn write for damage', async (_, isOlder) => {
     const found = { more: 0, equal: 0 }
+    const seeds = byForm(8, 20)
     for (let at = 1; ; at++) {
       let acknowledged = 0
-      for (let seed = 0; seed < 20; seed++) {
+      for (let seed = 0; seed < seeds; seed++) {
         const disk = createMemoryDisk()
         const how = { ...options, preallocate: seed % 2 === 0, clock: seed % 4 < 2 ? manualClock() : undefined }
         const wal = createWal(failingDuring(disk, at, seededRandom(seed)), how)
@@ -100,7 +102,7 @@ describe('a power loss while segment and doublewrite file are both being written
       }
       if (acknowledged === appends) break
     }
-    expect(Math.min(found.more, found.equal)).toBeGreaterThan(50)
+    expect(Math.min(found.more, found.equal)).toBeGreaterThan(2.5 * seeds)
   })
 })
 

@@ -5,13 +5,14 @@ import { Prng } from '../prng.ts'
 import type { RaftNetworkCounts } from './faults.ts'
 import { runRaftSeed } from './seed.ts'
 
+const seedsUpTo = (last: number): number[] => Array.from({ length: last }, (_, i) => i + 1)
 /** Seed 81 is the first in which taking a snapshot fails. */
-const seeds = byForm(81, 200)
+const seeds = byForm([...seedsUpTo(20), 81], seedsUpTo(200))
 
 describe('a simulated Raft cluster', () => {
-  it(`keeps every guarantee under ${seeds} seeds of faults and membership changes, and recovers`, () => {
+  it(`keeps every guarantee under ${seeds.length} seeds of faults and membership changes, and recovers`, () => {
     const total: RaftNetworkCounts = {}
-    for (let seed = 1; seed <= seeds; seed++) {
+    for (const seed of seeds) {
       for (const [name, count] of Object.entries(runTraced(seed))) total[name] = (total[name] ?? 0) + count
     }
     // A kind of event that never happened was not tested.
@@ -19,7 +20,7 @@ describe('a simulated Raft cluster', () => {
   })
 
   it('keeps them if probes leave out large entries', () => {
-    for (let seed = 1001; seed <= 1020; seed++)
+    for (let seed = 1001; seed <= byForm(1005, 1020); seed++)
       expect(() => runRaftSeed(seed, 'short', { config: { maxProbeBytes: 100 } }), `seed ${seed}`).not.toThrow()
   })
 

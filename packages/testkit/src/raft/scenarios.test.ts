@@ -1,5 +1,6 @@
 // Scenarios of several replicas: the figures of the Raft paper, and failures of other implementations.
 import type { EntryRef } from '@cipherlog/raft'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { describe, expect, it } from 'vitest'
 import type { RaftDisk } from './disk.ts'
 import { RaftNetwork } from './network.ts'
@@ -230,15 +231,16 @@ describe('a crash', () => {
 })
 
 describe('scale', () => {
-  it('101 nodes elect a leader and commit, with a tenth of all messages lost and again when the leader and thirty others are gone', () => {
+  const [nodes, lost] = byForm([31, 9], [101, 30])
+  it(`${nodes} nodes elect a leader and commit, with a tenth of all messages lost and again when the leader and ${lost} others are gone`, () => {
     const faults = { drop: 0.1, messageRoundsMax: 1 }
-    const network = new RaftNetwork({ seed: 101, nodes: 101, config: { electionTicks: 20, diskStallTicks: 0 }, faults })
+    const network = new RaftNetwork({ seed: 101, nodes, config: { electionTicks: 20, diskStallTicks: 0 }, faults })
     network.runUntil(() => network.leaders.length === 1, 300)
     const [leader] = network.leaders
     for (let i = 0; i < 20; i++) network.propose(leader!)
     network.runUntil(() => network.committedTerms.length >= 21, 100)
     const others = network.running.filter((at) => at !== leader)
-    for (const at of [leader!, ...others.slice(0, 30)]) network.crash(at)
+    for (const at of [leader!, ...others.slice(0, lost)]) network.crash(at)
     network.runUntil(() => network.leaders.length === 1, 300)
     network.propose(network.leaders[0]!)
     network.expectConvergence()

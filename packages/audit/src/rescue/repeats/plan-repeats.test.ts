@@ -1,5 +1,6 @@
 import { routingKeyOf } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import { expect, test } from 'vitest'
 import { wholeRange, type CopiedLog } from './copy.ts'
@@ -7,10 +8,12 @@ import type { Erasure } from './erasure.ts'
 import { History } from './histories.fixture.ts'
 import { planRepeats } from './plan-repeats.ts'
 
-test(`planRepeats() erases exactly the values from before an erasure, in 10,000 histories (seed ${seed})`, () => {
+const histories = byForm(2500, 10_000)
+
+test(`planRepeats() erases exactly the values from before an erasure, in ${histories} histories (seed ${seed})`, () => {
   const random = new Prng(seed).float
   const met = new Map<string, number>()
-  for (let i = 0; i < 10_000; i++) {
+  for (let i = 0; i < histories; i++) {
     const history = new History(random)
     try {
       history.run()

@@ -1,5 +1,6 @@
 /** Generated queries run on a view, and on plain SQLite with the same rows, in which every time is a number of milliseconds. */
 import { DatabaseSync } from 'node:sqlite'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -179,7 +180,7 @@ test.each(tables)('with fields in %j and %j, each query gives the rows of plain 
   const { view, pick, add, draw, judge } = tables
   for (let i = 0; i < 7; i++) add()
   const someTime = (): number => pick(times) + pick([0, 0, 0, 1, -1])
-  for (let run = 0; run < 300; run++) {
+  for (let run = 0; run < byForm(40, 300); run++) {
     const drawn = draw('Q').replaceAll('#', () => `#${someTime()}`)
     const text = drawn.replaceAll(/#(\d+)/g, (_, ms) => `'${spell[pick(zoned)](Number(ms))}'`)
     // The second call may get the plan of the first.

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { equalBytes } from '@cipherlog/core'
 import type { BodyVerdict, SnapshotManifest } from '@cipherlog/format'
 import { bodyPath, bundlePath, entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { createMemoryDisk, type MemoryDisk } from '../../disk/memory-disk.ts'
 import { seededRandom } from '../../random.fixture.ts'
 import { codeOf } from '../../wal/compliance.fixture.ts'
@@ -77,7 +78,7 @@ describe('a damaged trail', () => {
     expect(await scrubbed(node)).toEqual(new Map())
     const random = seededRandom(61)
     for (const path of node.disk.paths()) {
-      for (const how of ['bit', 'bit', 'bit', 'cut', 'file']) {
+      for (const how of [...byForm(['bit'], ['bit', 'bit', 'bit']), 'cut', 'file']) {
         const right = (await node.disk.readFile(path))!
         // The table of the growing pack has empty slots, which the next flush writes.
         const at = Math.floor(random() * (/(bundle|body)\/002/.test(path) ? 1500 : right.length))
