@@ -1,0 +1,167 @@
+/** Live queries and tenants, as an application writes them. The model test has them with groups, new keys and restores. */
+import { Keyring, type SqlView, type Warning } from '@cipherlog/client'
+import { CipherlogError, systemClock } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
+import { getEventListeners } from 'node:events'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { bindSchema } from '../../../packages/app/src/handle.ts'
+import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'
+import { Database } from '../../../packages/client/src/sql/database.ts'
+import { Feed } from '../../../packages/client/src/sql/feed.ts'
+import { createWorld, type World } from '../../support/world.ts'
+
+let world: World
+beforeAll(async () => void (world = await createWorld({ nodes: 1 })), 60_000)
+afterAll(() => world?.close())
+
+const [acme, globex] = [{ partition: 'acme' }, { partition: 'globex' }]
+const ended = { done: true, value: undefined }
+
+/** An application with a partitioned namespace of this name. Its clock can be set ahead. */
+async function start(name: string, options: Parameters<World['connect']>[0] = {}) {
+  await world.operator.createNamespace({ name, machine: 'kv', suite: suites.hpkeXwing, keyset: world.keysets.values })
+  const [time, warnings] = [{ aheadMs: 0 }, new Array<string>()]
+  const schema = {
+    namespaces: { [name]: { machine: 'kv', partitioned: true, search: ['plan'] }, orders: { machine: 'kv' } },
+  } as const
+  const log = await world.connect({ ...options, clock: { ...systemClock, now: () => Date.now() + time.aheadMs } })
+  const warn = ({ code }: Warning) => void warnings.push(code)
+  const app = bindSchema(log, { schema: checkSchema(schema), grants: [], warn })
+  onTestFinished(() => app.close())
+  const db = await (app as typeof log).sql([name, 'orders'])
+  return { app: log, db, time, warnings, kv: (tenant: typeof acme) => world.log.kv(name, tenant) }
+}
+
+const namesOf = async (live: ReturnType<SqlView['live']>) =>
+  ((await live.next()).value as { name: string }[]).map(({ name }) => name).join()
+
+test('a live query loses erased and expired values, and keeps tenants apart', async () => {
+  const { db, kv, time } = await start('flags')
+  for (const name of ['a', 'b', 'c']) await kv(acme).put(name, { plan: 'free' }, { subject: `user ${name}` })
+  await kv(acme).put('d', { plan: 'trial' }, { expiresIn: '1h' })
+  await kv(globex).put('a', { plan: 'gold' })
+  const live = db.live('select name from flags order by name', [], acme)
+  const other = db.live('select plan from flags', [], globex)
+  expect([await namesOf(live), (await other.next()).value]).toEqual(['a,b,c,d', [{ plan: 'gold' }]])
+  await kv(acme).erase('a')
+  expect(await namesOf(live)).toBe('b,c,d')
+  await world.log.eraseSubject('user b')
+  expect(await namesOf(live)).toBe('c,d')
+  await world.log.erasePartition('globex', { namespaces: ['flags'] })
+  expect((await other.next()).value).toEqual([])
+  const waiting = namesOf(live)
+  time.aheadMs = 7_200_000
+  expect(await waiting).toBe('c')
+})
+
+test('a slow reader gets only the newest result, and equal rows are not yielded again', async () => {
+  const { db, kv } = await start('scores')
+  const live = db.live("select value->>'n' n, x'00' bytes from scores", [], acme)
+  expect((await live.next()).value).toEqual([])
+  for (const n of [1, 2, 3]) await kv(acme).put('a', { n })
+  await db.query('select 1')
+  expect((await live.next()).value).toMatchObject([{ n: 3 }])
+  const next = live.next()
+  await kv(acme).put('a', { n: 3 })
+  await db.query('select 1')
+  await kv(acme).put('a', { n: 4 })
+  expect((await next).value).toMatchObject([{ n: 4 }])
+})
+
+test('a write to another table or tenant does not run a live query', async () => {
+  const { db, kv } = await start('quiet')
+  const live = db.live('select name from quiet', [], acme)
+  await live.next()
+  const next = namesOf(live)
+  const select = vi.spyOn(Database.prototype, 'select')
+  onTestFinished(() => select.mockRestore())
+  await kv(globex).put('theirs', {})
+  await world.log.kv('orders').put('o-1', {})
+  await db.query('select 1')
+  await kv(acme).put('ours', {})
+  expect(await next).toBe('ours')
+  expect(select.mock.calls.map(([{ text }]) => text)).toEqual(['select 1', 'select name from quiet'])
+})
+
+test('a waiting live query ends quietly by return, by its signal, and when its view or log closes', async () => {
+  const { app, db } = await start('waits')
+  const stop = new AbortController()
+  const waiting = async (view: SqlView, signal?: AbortSignal) => {
+    const live = view.live('select * from waits', [], { ...acme, signal })
+    await live.next()
+    return { live, next: live.next() }
+  }
+  const left = await waiting(db, stop.signal)
+  expect([await left.live.return(), await left.next]).toEqual([ended, ended])
+  expect(getEventListeners(stop.signal, 'abort')).toEqual([])
+  const [aborted, closed] = [await waiting(db, stop.signal), await waiting(db)]
+  const ofLog = await waiting(await app.sql(['waits']))
+  stop.abort()
+  expect([await aborted.next, await db.live('select 1', [], { signal: stop.signal }).next()]).toEqual([ended, ended])
+  await db.close()
+  expect(await closed.next).toEqual(ended)
+  expect(() => db.live('select 1')).toThrow(expect.objectContaining({ code: 'ERR_CLOSED' }))
+  await app.close()
+  expect(await ofLog.next).toEqual(ended)
+})
+
+test('a live query outlasts an outage, and throws what a query would throw', async () => {
+  const keyring = new Keyring(world.keyring.of('nameKey', world.log.cluster))
+  const { db, kv } = await start('outages')
+  const keyless = await world.connect({ keyring })
+  onTestFinished(() => keyless.close())
+  const [live, blind] = [db, await keyless.sql(['outages'])].map((each) =>
+    each.live('select name from outages', [], acme),
+  )
+  await Promise.all([live!.next(), blind!.next()])
+  await kv(acme).put('a', {})
+  await expect(blind!.next()).rejects.toMatchObject({ code: 'ERR_KEY_MISSING', details: { namespace: 'outages' } })
+  const read = vi.spyOn(Feed.prototype, 'read').mockRejectedValueOnce(new CipherlogError('ERR_UNAVAILABLE', 'Down.'))
+  onTestFinished(() => read.mockRestore())
+  expect(await namesOf(live!)).toBe('a')
+  await expect(db.live('select nothing').next()).rejects.toMatchObject({ code: 'ERR_SQL' })
+  expect(() => db.live('select 1', [], { colour: 1 } as never)).toThrow('live() has no option colour')
+})
+
+test('every way of querying takes a partition, and a partitioned table warns once without one', async () => {
+  const { db, kv, warnings } = await start('users')
+  const tenants = ['acme', 'acme" OR "x', '2027-01-15', '2027-01-15T00:00:00Z', '2027-01-15T01:00+01:00', '1', '1.0']
+  for (const partition of tenants) await kv({ partition }).put('ada', { plan: 'gold' })
+  const text = 'select partition from users'
+  for (const partition of tenants) {
+    const visited: unknown[] = []
+    await db.each(text, [], (row) => visited.push(row), { partition })
+    expect([visited, (await db.table(text, [], { partition })).rows]).toEqual([[[partition]], [[partition]]])
+    expect(await db.query(text, [], { partition })).toEqual([{ partition }])
+    expect(await db.search('users', 'gold', { partition })).toMatchObject([{ partition }])
+  }
+  expect(await db.query(text, [], { allPartitions: true })).toHaveLength(tenants.length)
+  expect(await db.search('users', 'gold', { allPartitions: true })).toHaveLength(tenants.length)
+  await db.query('select * from orders')
+  expect(warnings.splice(0)).toEqual([])
+  for (const each of [text, `${text} limit 99`]) expect(await db.query(each)).toHaveLength(tenants.length)
+  expect(warnings.splice(0)).toEqual(['all-partitions'])
+  await world.log.kv('orders').put('o-2', {})
+  for (let run = 0; run < 2; run++) expect(await db.query('select 1 from users, orders', [], acme)).toEqual([])
+  expect(warnings).toEqual(['no-partitions'])
+  await expect(db.query(text, [], { ...acme, allPartitions: true })).rejects.toThrow(TypeError)
+  await expect(db.query(text, [], { partition: '' })).rejects.toThrow(RangeError)
+  await expect(db.query(text, [], { partition: null as never })).rejects.toThrow(TypeError)
+  await expect(db.query(`select * from "search users"('gold')`, [], acme)).rejects.toMatchObject({ code: 'ERR_SQL' })
+})
+
+test('the error for a record that does not fit does not name it to another tenant', async () => {
+  const { kv } = await start('misfits')
+  await kv(globex).put('confidential', { n: 'many' })
+  await using db = await world.log.sql(['misfits'], { columns: { misfits: { n: 'integer' } } })
+  await expect(db.query('select n from misfits')).rejects.toThrow('confidential')
+  await expect(db.query('select n from misfits', [], acme)).rejects.toThrow(
+    /^A record of misfits does not fit its table\./,
+  )
+})
+
+test('a partition that is undefined opens no rows', async () => {
+  const { db } = await start('seats')
+  await expect(db.query('select * from seats', [], { partition: undefined })).rejects.toThrow('is undefined')
+  expect(() => db.live('select * from seats', [], { partition: undefined })).toThrow('is undefined')
+})
