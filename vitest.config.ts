@@ -66,7 +66,7 @@ export default defineConfig({
     projects: [
       // `npm test`. Many unit tests wait for clocks and disks, so they have more workers than there are processors.
       project('integration', ['test/integration/**/*.test.ts'], { ...bundledCommands, ...step(1, 2) }),
-      project('unit', ['{packages/*/src,examples,test/{conformance,model,repo,simulation}}/**/*.test.ts'], {
+      project('unit', ['{packages/*/src,examples,test/{conformance,model,simulation}}/**/*.test.ts'], {
         exclude: ['**/long/**', '**/node_modules/**'],
         ...sharedModules,
         ...step(2, 3),
@@ -76,7 +76,8 @@ export default defineConfig({
       ...promises('system', 'test/promises/*.test.ts', { ...bundledCommands, isolate: true, ...step(3, 2) }),
       ...promises('integration', 'test/promises/integration/*.test.ts', { ...bundledCommands, ...step(3, 2) }),
       ...promises('packages', 'test/promises/packages/**/*.test.ts', { ...sharedModules, ...step(4, 3) }),
-      // `npm run check` runs these two folders, and `.ci/run` begins with it.
+      // `npm run check` runs these three folders, and `.ci/run` begins with it.
+      project('check-repo', ['test/repo/*.test.ts'], { ...sharedModules, ...step(3, 2) }),
       project('check-names', ['test/promises/names/*.test.ts'], { ...bundledCommands, ...step(3, 2) }),
       // These pack the checkout, and meanwhile no other test could import `cipherlog`.
       ...promises('install', 'test/promises/install/*.test.ts', step(5, 1), 'check'),

@@ -1,14 +1,22 @@
-/** A reporter for the test runner. It ends a run with the time of each project and the slowest files, hooks and loading included. */
+/**
+ * A reporter for the test runner. It ends a run with the time of each project, and with the files that take more processor
+ * time than their tier allows. Hooks, loading and child processes count. No time makes a run fail.
+ */
 import { relative } from 'node:path'
 import type { Reporter, TestModule } from 'vitest/node'
 
-const slowestCount = 20
+/** The processor time that one file should take at most. The nightly projects have no budget. */
+function budgetMsOf(project: string): number {
+  if (project === 'unit') return 2000
+  return /^(?:integration|check|promises)/.test(project) ? 30_000 : Infinity
+}
 
 export interface FileTime {
   readonly project: string
   readonly file: string
   readonly startMs: number
   readonly endMs: number
+  readonly cpuMs: number
 }
 
 export default class TestTimes implements Reporter {
@@ -19,10 +27,12 @@ export default class TestTimes implements Reporter {
     this.#started.set(id, performance.now())
   }
 
-  onTestModuleEnd({ id, project, moduleId }: TestModule): void {
+  onTestModuleEnd(module: TestModule): void {
     const endMs = performance.now()
-    const file = relative(process.cwd(), moduleId)
-    this.#times.push({ project: project.name, file, startMs: this.#started.get(id) ?? endMs, endMs })
+    const file = relative(process.cwd(), module.moduleId)
+    const { cpuMs = 0 } = module.meta() as { cpuMs?: number }
+    const time = { project: module.project.name, file, startMs: this.#started.get(module.id) ?? endMs, endMs, cpuMs }
+    this.#times.push(time)
   }
 
   onTestRunEnd(): void {
@@ -31,17 +41,18 @@ export default class TestTimes implements Reporter {
 }
 
 export function describeTimes(times: readonly FileTime[]): string[] {
-  const line = (ms: number, name: string): string => `${String(Math.round(ms / 1000)).padStart(6)} s  ${name}`
-  const msOf = ({ startMs, endMs }: FileTime): number => endMs - startMs
-  const projects = [...Map.groupBy(times, ({ project }) => project)].map(([project, files]) => {
+  const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(8)} s`
+  const line = (files: readonly FileTime[], name: string): string => {
     const spanMs = Math.max(...files.map(({ endMs }) => endMs)) - Math.min(...files.map(({ startMs }) => startMs))
-    return line(spanMs, `${project}, ${files.length} files`)
-  })
-  const slowest = times.toSorted((a, b) => msOf(b) - msOf(a)).slice(0, slowestCount)
+    return `${seconds(files.reduce((sum, { cpuMs }) => sum + cpuMs, 0))}${seconds(spanMs)}  ${name}`
+  }
+  const costly = times.filter(({ project, cpuMs }) => cpuMs > budgetMsOf(project)).sort((a, b) => b.cpuMs - a.cpuMs)
   return [
-    'Projects, from the start of the first file to the end of the last:',
-    ...projects,
-    'The slowest files, of which several run at a time:',
-    ...slowest.map((time) => line(msOf(time), time.file)),
+    'Processor time and elapsed time of each project:',
+    ...[...Map.groupBy(times, ({ project }) => project)].map(([name, files]) =>
+      line(files, `${name}, ${files.length} files`),
+    ),
+    `Files above their budget (docs/internals/testing.md "Budgets"): ${costly.length}`,
+    ...costly.map((time) => line([time], time.file)),
   ]
 }

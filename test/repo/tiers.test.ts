@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { describeTimes } from '../../scripts/test-times.ts'
+import { areas, testFiles } from '../areas.ts'
 import { atNight } from '../promises/at-night.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
 import config from '../../vitest.config.ts'
@@ -24,7 +25,7 @@ const testsOfPromises = read('docs/internals/tests-of-promises.md')
 function filesOfCi(): string[] {
   const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> }
   return read('.ci/run')
-    .match(/(?<=^reported npm (?:run )?)\S+(?= --$)/gm)!
+    .match(/(?<=^stage reported npm (?:run )?)\S+(?= --$)/gm)!
     .flatMap((script) => scripts[script]!.match(/(?<=--project "?)[\w*-]+/g)!)
     .flatMap((pattern) => filesOf(projects.filter(({ test: { name } }) => matchesGlob(name, pattern))))
 }
@@ -88,13 +89,40 @@ test('no file that is left to the night is the last test of a promise or an atta
   expect(untestedWithout(['test/promises/released-upgrade.test.ts'])).toEqual(['upgrade from a release'])
 })
 
-test('the summary of times has the span of each project, and the 20 slowest files in order', () => {
-  const times = Array.from({ length: 22 }, (_, i) => {
-    return { project: i < 2 ? 'a' : 'b', file: `${i}.test.ts`, startMs: 1000 * i, endMs: 2000 * i }
+test('the summary of times has the sums of each project, and the files above the budget of their tier', () => {
+  const costs = [
+    ['unit', 2],
+    ['unit', 3],
+    ['promises-system', 30],
+    ['promises-system', 31],
+    ['long', 99],
+  ] as const
+  const times = costs.map(([project, seconds], i) => {
+    return { project, file: `${i}.test.ts`, startMs: 1000 * i, endMs: 2000 * i, cpuMs: 1000 * seconds }
   })
-  const lines = describeTimes(times).map((line) => line.trim())
-  expect(lines.slice(1, 3)).toEqual(['2 s  a, 2 files', '40 s  b, 20 files'])
-  expect(lines.slice(4)).toEqual(Array.from({ length: 20 }, (_, i) => `${21 - i} s  ${21 - i}.test.ts`))
+  const lines = describeTimes(times).map((line) => line.trim().replaceAll(/ +/g, ' '))
+  expect(lines.slice(1, 3)).toEqual(['5.0 s 2.0 s unit, 2 files', '61.0 s 4.0 s promises-system, 2 files'])
+  expect(lines.slice(5)).toEqual(['31.0 s 3.0 s 3.test.ts', '3.0 s 1.0 s 1.test.ts'])
+})
+
+test('each file that runs only at night belongs to an area', () => {
+  const inCi = filesOfCi()
+  const left = testFiles().filter((file) => !inCi.includes(file))
+  expect(left).toEqual(expect.arrayContaining([...atNight]))
+  expect(left.filter((file) => !Object.values(areas).some((words) => words.test(file)))).toEqual([])
+})
+
+testUnless(needsUnix('the shell'))('.ci/nightly refuses an unknown name, and lists the areas', () => {
+  const { status, stderr } = spawnSync(join(root, '.ci/nightly'), ['recovery', 'recover'], { encoding: 'utf8' })
+  expect([status, stderr]).toEqual([2, expect.stringContaining('no part or area "recover".')])
+  expect(stderr).toContain(`The areas are: ${Object.keys(areas).join(' ')}\n`)
+})
+
+test('a test on the scheduler does not wait for real time', () => {
+  const scheduled = testFiles().filter((file) => /^useScheduler\(/m.test(read(file)))
+  expect(scheduled).toContain('packages/server/src/pipeline/replicas.test.ts')
+  const real = /setTimeout|setInterval|systemClock|expect\s*\.poll|Date\.now|performance\.now|Math\.random/
+  expect(scheduled.filter((file) => real.test(read(file)))).toEqual([])
 })
 
 test('each mutant that a test must notice names a file that exists', () => {

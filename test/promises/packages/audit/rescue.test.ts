@@ -54,11 +54,27 @@ import { describe, expect, test } from 'vitest'
 import { RootLineage } from '../../../../packages/client/src/verify/lineage.ts'
 import { locate } from '../../../../packages/client/src/verify/positions.ts'
 import { checkNothingLost } from '../../../../packages/client/src/verify/restore-losses.ts'
-import { noteOf, opening, record, split, tell, wordOf } from '../../../../packages/machine/src/fixtures/groups.fixture.ts'
+import {
+  noteOf,
+  opening,
+  record,
+  split,
+  tell,
+  wordOf,
+} from '../../../../packages/machine/src/fixtures/groups.fixture.ts'
 import { ledgerOptions, type LedgerDriver } from '../../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { endOf } from '../../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { storedKeyOf, transacting } from '../../../../packages/machine/src/fixtures/transactions.fixture.ts'
-import { verifier, policyOf, all, nodeKeysOf, copyOf, survivor, backup, rescue } from '../../../conformance/audit/rescued-logs.ts'
+import {
+  verifier,
+  policyOf,
+  all,
+  nodeKeysOf,
+  copyOf,
+  survivor,
+  backup,
+  rescue,
+} from '../../../conformance/audit/rescued-logs.ts'
 
 /** Two groups, each with a writer and a name in its range. */
 async function twoGroups() {

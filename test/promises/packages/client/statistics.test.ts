@@ -7,7 +7,12 @@ import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, entryKinds, readPolicies, signedApplied, suites, verdicts, type Grant } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
-import { testGenesis, TestLog, type Call, type Intercept } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
+import {
+  testGenesis,
+  TestLog,
+  type Call,
+  type Intercept,
+} from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'

@@ -4,7 +4,12 @@ import { afterAll, describe, expect, it } from 'vitest'
 import { systemRandom } from '@cipherlog/core'
 import { encryptElgamal, generateElgamalKey } from '@cipherlog/crypto/seal'
 import { circuits, createInlineVerifier, proofBytes } from '@cipherlog/proof'
-import { artifactPaths, createProver, type ProveStage, type SealedAmountWitness } from '../../../../packages/prover/src/index.ts'
+import {
+  artifactPaths,
+  createProver,
+  type ProveStage,
+  type SealedAmountWitness,
+} from '../../../../packages/prover/src/index.ts'
 
 const random = systemRandom
 const { publicKey } = generateElgamalKey(random)

@@ -14,7 +14,16 @@ import { fromConnectError, type CipherlogService, type StoredLeaf } from '@ciphe
 import { utf8 } from '@cipherlog/core'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { browser, closeAll, codeOf, json, pinned, PlainNode, service, start } from '../../../../packages/server/src/host/api/http.fixture.ts'
+import {
+  browser,
+  closeAll,
+  codeOf,
+  json,
+  pinned,
+  PlainNode,
+  service,
+  start,
+} from '../../../../packages/server/src/host/api/http.fixture.ts'
 import { connectionLimit } from '../../../../packages/server/src/host/api/http.ts'
 import { createLogger } from '../../../../packages/server/src/host/telemetry/logging.ts'
 import { peerTlsKey } from '../../../../packages/server/src/host/net/tls.ts'

@@ -2,7 +2,12 @@
 import type { Proposal } from '@cipherlog/machine'
 import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, it } from 'vitest'
-import { appliedOf, opaque, TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
+import {
+  appliedOf,
+  opaque,
+  TestCluster,
+  Writer,
+} from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, MemoryNode } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
 
 useScheduler()

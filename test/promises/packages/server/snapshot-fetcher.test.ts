@@ -5,8 +5,15 @@ import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@c
 import type { Configuration, OfferedSnapshot } from '../../../../packages/server/src/replicator.ts'
 import type { NewSnapshotRequest } from '../../../../packages/server/src/pipeline/snapshots/own-snapshots.ts'
 import { DiskReserve } from '../../../../packages/server/src/pipeline/space/disk-reserve.ts'
-import { SnapshotFetcher, type SnapshotProblem } from '../../../../packages/server/src/pipeline/snapshots/snapshot-fetcher.ts'
-import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from '../../../../packages/server/src/pipeline/snapshots/snapshot-server.ts'
+import {
+  SnapshotFetcher,
+  type SnapshotProblem,
+} from '../../../../packages/server/src/pipeline/snapshots/snapshot-fetcher.ts'
+import {
+  SnapshotServer,
+  type SnapshotReply,
+  type SnapshotRequest,
+} from '../../../../packages/server/src/pipeline/snapshots/snapshot-server.ts'
 
 const cluster = new Uint8Array(32).fill(1)
 const group = new Uint8Array(16)

@@ -13,7 +13,14 @@ import type * as receipts from '../../../../examples/verifier/receipt.ts'
 import type * as trails from '../../../../examples/verifier/trail.ts'
 import { folderWith, optionsOf } from '../../../conformance/verifier/both-verifiers.ts'
 import { writeSwitchable, type Switches } from '../../../conformance/verifier/removed-checks.ts'
-import { bytesOf, exportInputOf, joinParts, publishedExports, readVectors, type ProofVectors } from '../../../conformance/verifier/vectors.ts'
+import {
+  bytesOf,
+  exportInputOf,
+  joinParts,
+  publishedExports,
+  readVectors,
+  type ProofVectors,
+} from '../../../conformance/verifier/vectors.ts'
 
 /** Newer versions of Node refuse points of small order by themselves, which would hide the checks that older ones need. */
 function acceptSmallOrders(): void {
