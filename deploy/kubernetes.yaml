@@ -54,7 +54,7 @@ spec:
       initContainers:
         # Waits until the folder with the keys of this replica was copied here, which is needed once.
         - name: folder
-          image: &image cipherlog:0.6.0
+          image: &image cipherlog:0.7.0
           imagePullPolicy: IfNotPresent
           command: [sh, -c]
           args: ['until [ -e genesis.cbor -a -e node.keys -a -e node.toml ]; do sleep 1; done; sleep 1']
@@ -118,7 +118,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: admin
-          image: cipherlog:0.6.0
+          image: cipherlog:0.7.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           workingDir: /work

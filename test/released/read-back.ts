@@ -2,7 +2,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import type { Expected } from './releases.ts'
-import { toTagged } from './tagged.ts'
+import { toTagged } from './harness/tagged.ts'
 
 type Contents = Pick<Expected, 'values' | 'counters' | 'vectors'>
 type NameOf<T> = T extends readonly (infer Item)[]

@@ -2,11 +2,12 @@
  * What is kept of each release, in a folder beside this file: data that it wrote, what must read back, the
  * names it promised and programs that use them. README.md says how a release gets its folder.
  */
-import { execFileSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { freePorts } from '@cipherlog/server'
-import type { Tagged } from './tagged.ts'
+import type { Tagged } from './harness/tagged.ts'
 
 export interface Release {
   /** Of its folder: a commit or a version. */
@@ -15,18 +16,31 @@ export interface Release {
   readonly version: string
   /** The whole hash of the commit from which its package is built. Without one, its folder has the package. */
   readonly commit?: string
+  /** Its program makes at least so many checks. This number never falls. */
+  readonly checksMin: number
+  /** The parts of its program that each need a fresh copy of the data. Default: one. */
+  readonly lanes?: readonly string[]
 }
 
 /** The oldest first. */
 export const releases: readonly Release[] = [
-  { name: 'ac55792', version: '0.1.0' },
-  { name: '62ad0f7', version: '0.1.0' },
-  { name: '46edb00b', version: '0.1.0' },
-  { name: 'e01aaf8d', version: '0.2.0' },
-  { name: 'a354453f', version: '0.3.0' },
-  { name: '153edda4', version: '0.4.0', commit: '153edda4a073f16a963623c31742dde6ea2dd808' },
-  { name: '88f56cd7', version: '0.5.0', commit: '88f56cd76103f4605290c4210d66b61d4c6c472a' },
+  { name: 'ac55792', version: '0.1.0', checksMin: 139 },
+  {
+    name: '62ad0f7',
+    version: '0.1.0',
+    checksMin: 1297,
+    lanes: ['one-log-stopped', 'one-log-killed', 'sharded-stopped', 'sharded-killed'],
+  },
+  { name: '46edb00b', version: '0.1.0', checksMin: 60 },
+  { name: 'e01aaf8d', version: '0.2.0', checksMin: 75 },
+  { name: 'a354453f', version: '0.3.0', checksMin: 43 },
+  { name: '153edda4', version: '0.4.0', checksMin: 41, commit: '153edda4a073f16a963623c31742dde6ea2dd808' },
+  { name: '88f56cd7', version: '0.5.0', checksMin: 30, commit: '88f56cd76103f4605290c4210d66b61d4c6c472a' },
+  { name: 'd2e87c84', version: '0.6.0', checksMin: 50, commit: 'd2e87c84d8e7f945346c900991d12e155bfd710c' },
 ].map((release) => ({ ...release, directory: join(import.meta.dirname, release.name) }))
+
+/** Programs that follow its manual must keep working, and its nodes run beside those of this checkout. */
+export const newestRelease: Release = releases.at(-1)!
 
 /** It has rules 2 and one log. What follows describes its data; later releases read theirs with programs of their own. */
 export const firstRelease: Release = releases[0]!
@@ -89,9 +103,14 @@ export async function readExpected({ directory }: Release): Promise<Expected> {
   return JSON.parse(await readFile(join(directory, 'expected.json'), 'utf8')) as Expected
 }
 
+/** Unpacks the `data.tar.xz` of a directory as it is. */
+export async function extractData(directory: string, to: string): Promise<void> {
+  await promisify(execFile)('tar', ['-xJf', join(directory, 'data.tar.xz'), '-C', to])
+}
+
 /** Unpacks the data into a folder. Its clusters get free ports, since those of then may be taken. */
 export async function unpackData({ directory }: Release, to: string): Promise<void> {
-  execFileSync('tar', ['-xJf', join(directory, 'data.tar.xz'), '-C', to])
+  await extractData(directory, to)
   const entries = await readdir(to, { recursive: true, withFileTypes: true })
   const files = entries
     .filter(({ name }) => name.endsWith('.toml'))

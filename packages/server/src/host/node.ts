@@ -68,7 +68,7 @@ import { placementChoiceOf } from './placement-choice.ts'
 import { nodeClock } from './clock.ts'
 
 /** The version of this software. */
-export const nodeVersion: string = '0.6.0'
+export const nodeVersion: string = '0.7.0'
 
 /** Verified proofs remembered between admission and apply. */
 const verifiedProofsMax = 4096

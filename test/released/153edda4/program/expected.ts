@@ -1,7 +1,5 @@
 /** What `make.ts` has noted about the data. */
 
-export const passphrase = 'correct horse battery'
-
 /** Stands for the folder of the data in the nodes' settings, which name their seed by its whole path. */
 export const dataFolder = '/DATA'
 

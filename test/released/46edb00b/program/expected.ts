@@ -1,8 +1,5 @@
 /** What `make.ts` has noted about the data. */
 
-export const passphrase = 'correct horse battery'
-export const passphraseOf = (client: string): string => `${client} ${passphrase}`
-
 /** The content of a browser's IndexedDB. Values are bytes, in hex. */
 export interface Database {
   readonly name: string

@@ -1,16 +1,13 @@
-/**
- * An application of this release. Arguments: a folder with the unpacked data, and `expected.json`.
- * Problems go to standard error. Standard output gets one line: the numbers of checks and of problems, and the skipped parts.
- */
+/** Reads the data of 46edb00b, and goes on with each feature where that release had stopped. */
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Cipherlog } from 'cipherlog'
 import { readProfile } from 'cipherlog/cluster'
 import { loadMachine } from 'cipherlog/server'
-import { type Expected } from './expected.ts'
-import { all, codeOf, counts, Folder, has, movePorts, part, same, type Json } from './kit.ts'
+import type { Expected } from './expected.ts'
+import { all, codeOf, finish, Folder, has, movePorts, part, same, type Json } from '../../harness/kit.ts'
 import type Queue from './queue.ts'
-import { findBrowser, findNats, inPage, patiently, withAgent, withNats, withPage } from './tools.ts'
+import { inPage, patiently, withAgent, withNats, withPage } from './tools.ts'
 
 const [data, expectedFile] = process.argv.slice(2) as [string, string]
 const expected = JSON.parse(await readFile(expectedFile, 'utf8')) as Expected
@@ -18,17 +15,25 @@ const me = new Folder(join(data, 'cluster'))
 const files = join(data, 'files')
 process.env['CIPHERLOG_MACHINES_DIR'] = join(files, 'machines')
 const queue = await loadMachine<typeof Queue>(join(files, 'machines/queue.ts'))
-const skipped: string[] = []
 
 type Stock = { inStock: number; sold: number }
 const jobsOf = (log: Cipherlog) => log.machine<typeof Queue, { to: string }>('jobs', queue)
 
 /** What both the killed cluster and the backup hold. */
 async function readBack(log: Cipherlog): Promise<void> {
-  has('the first account', await patiently(() => log.kv('east').get('account')), { value: 70, position: expected.accounts.east })
-  has('the second account', await patiently(() => log.kv('west').get('account')), { value: 30, position: expected.accounts.west })
+  has('the first account', await patiently(() => log.kv('east').get('account')), {
+    value: 70,
+    position: expected.accounts.east,
+  })
+  has('the second account', await patiently(() => log.kv('west').get('account')), {
+    value: 30,
+    position: expected.accounts.west,
+  })
   has('the sum', await log.counter('revenue').read({ cell: 'acme' }), { value: 1499n, count: 2 })
-  has('the amounts', await all(log.counter('revenue').contributions({ cell: 'acme' })), [{ amount: -500n }, { amount: 1999n }])
+  has('the amounts', await all(log.counter('revenue').contributions({ cell: 'acme' })), [
+    { amount: -500n },
+    { amount: 1999n },
+  ])
   has('the value under a rule', await log.kv('stock').get('sku-1'), { value: { inStock: 97, sold: 3 } })
   has('a leased job', await jobsOf(log).get('mail-ada'), { value: { to: 'ada' }, state: { attempts: 1 } })
   same('the jobs', (await all(jobsOf(log).list())).map(({ name }) => name).sort(), ['mail-ada', 'mail-bob'])
@@ -45,7 +50,11 @@ async function write(log: Cipherlog): Promise<void> {
     return from!.value
   })
   same('what a transaction reads', moved.value, 70)
-  same('the accounts after it', [(await east.get('account'))?.value, (await west.get('account', { confirmed: true }))?.value], [60, 40])
+  same(
+    'the accounts after it',
+    [(await east.get('account'))?.value, (await west.get('account', { confirmed: true }))?.value],
+    [60, 40],
+  )
 
   const again = await log.counter('revenue').add(1999n, { cell: 'acme', idempotencyKey: 'sale-1' })
   has('a repeated amount', again, { duplicate: true, position: expected.amountPosition })
@@ -66,14 +75,28 @@ async function polls(): Promise<void> {
   const vote = (name: string) => me.client(name).use((log) => codeOf(log.poll('polls/open').vote(['curry'])))
   same('a second ballot', await vote('ana'), 'ERR_REJECTED_VOTED')
   same('a first ballot', await vote('ben'), 'no error')
-  has('the second share', await me.client('cy').use((log) => log.poll('polls/closed').open()), { ballots: 3, sharesMissing: 0 })
-  const result = { ballots: 3, counts: [{ option: 'pasta', votes: 1 }, { option: 'curry', votes: 2 }] }
+  has('the second share', await me.client('cy').use((log) => log.poll('polls/closed').open()), {
+    ballots: 3,
+    sharesMissing: 0,
+  })
+  const result = {
+    ballots: 3,
+    counts: [
+      { option: 'pasta', votes: 1 },
+      { option: 'curry', votes: 2 },
+    ],
+  }
   has('the result', await me.use((log) => log.poll('polls/closed').result()), result)
 }
 
 async function secret(): Promise<void> {
-  const log = await Cipherlog.fromSecret(expected.secret, { endpoints: (await readProfile(me.path)).endpoints, readMsMax: 60_000 })
-  has('a value under keys that came after the secret', await log.kv('orders').get('order-42'), { value: { total: 1999 } })
+  const log = await Cipherlog.fromSecret(expected.secret, {
+    endpoints: (await readProfile(me.path)).endpoints,
+    readMsMax: 60_000,
+  })
+  has('a value under keys that came after the secret', await log.kv('orders').get('order-42'), {
+    value: { total: 1999 },
+  })
   await log.kv('orders').put('order-43', 500)
   await log.close()
   has('its own put', await me.use((own) => own.kv('orders').get('order-43')), { value: 500 })
@@ -81,16 +104,25 @@ async function secret(): Promise<void> {
 
 const agent = () =>
   withAgent(me, async (call) => {
-    const json = async (...args: Parameters<typeof call>): Promise<Json> => JSON.parse((await call(...args)).body) as Json
+    const json = async (...args: Parameters<typeof call>): Promise<Json> =>
+      JSON.parse((await call(...args)).body) as Json
     const order = '/v1/kv/orders/order-42'
     const read = await call('GET', order)
     same('a read', [read.status, JSON.parse(read.body)], [200, { total: 1999 }])
-    has('a repeated put', await json('PUT', order, { total: 1999 }, { 'Idempotency-Key': 'order-42' }), { duplicate: true, position: expected.agentPosition })
+    has('a repeated put', await json('PUT', order, { total: 1999 }, { 'Idempotency-Key': 'order-42' }), {
+      duplicate: true,
+      position: expected.agentPosition,
+    })
     same('a failed condition', (await call('PUT', order, 1, { 'If-None-Match': '*' })).status, 412)
     same('a condition that holds', (await call('PUT', order, { total: 2000 }, { 'If-Match': read.etag! })).status, 200)
-    has('a list', await json('GET', '/v1/kv/orders?prefix=order-42'), { entries: [{ name: 'order-42', value: { total: 2000 } }] })
+    has('a list', await json('GET', '/v1/kv/orders?prefix=order-42'), {
+      entries: [{ name: 'order-42', value: { total: 2000 } }],
+    })
     const conditions = [{ namespace: 'west', name: 'paid', position: null }]
-    const writes = [{ op: 'put', namespace: 'west', name: 'paid', value: 2000 }, { op: 'delete', namespace: 'orders', name: 'order-42' }]
+    const writes = [
+      { op: 'put', namespace: 'west', name: 'paid', value: 2000 },
+      { op: 'delete', namespace: 'orders', name: 'order-42' },
+    ]
     same('a transaction', (await json('POST', '/v1/transactions', { conditions, writes }))['writes'].length, 2)
     has('a missing value', await json('GET', order), { error: { code: 'ERR_NOT_FOUND' } })
     same('a deletion', (await call('DELETE', '/v1/kv/west/paid')).status, 200)
@@ -119,11 +151,6 @@ const bridge = () =>
     same('each message once', texts, ['one', 'two', 'three', 'four', 'five'])
   })
 
-async function audit(): Promise<void> {
-  await me.cli('down')
-  has('the audit', await me.cli('audit', 'verify', join(me.path, 'nodes/1/data/trail')), { valid: true })
-}
-
 async function restore(): Promise<void> {
   await me.cli('restore', join(files, 'backup'), '--nodes', '1')
   await me.up()
@@ -136,13 +163,10 @@ async function restore(): Promise<void> {
 await movePorts(data)
 if (await part('start', () => me.up())) {
   await part('stored data', () => me.use(readBack))
+  await part('rules', () => me.reachRules5())
   await part('writes', () => me.use(write))
-  for (const [name, check] of Object.entries({ polls, secret, agent })) await part(name, check)
-  for (const [name, check, program] of [['browser', browser, findBrowser()], ['bridge', bridge, findNats()]] as const) {
-    if (program === undefined) skipped.push(name)
-    else await part(name, check)
-  }
-  await part('audit', audit)
+  for (const [name, check] of Object.entries({ polls, secret, agent, browser, bridge })) await part(name, check)
+  await part('audit', () => me.stopAndAudit())
   await part('restore', restore)
 }
-process.stdout.write(`${[counts.checks, counts.problems.length, ...skipped].join(' ')}\n`, () => process.exit(0))
+finish()

@@ -1,7 +1,7 @@
 /** A page of an application. The program calls its functions as `application.NAME`. */
 import { Cipherlog, decodeTrustPolicy, openBrowserStore } from 'cipherlog'
 import { acceptInvitation, requestToJoin } from 'cipherlog/operator'
-import { type Database } from './expected.ts'
+import type { Database } from './expected.ts'
 
 const hex = (bytes: Uint8Array): string => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
 const bytesOf = (text: string): Uint8Array => Uint8Array.from(text.match(/../g) ?? [], (pair) => parseInt(pair, 16))
@@ -35,7 +35,11 @@ const application = {
     const done = await log.kv('notes').put('greeting', note)
     await done.receipt()
     await log.close()
-    return { client: hex(log.identity!.client), before: before && { value: before.value, position: before.position }, position: done.position }
+    return {
+      client: hex(log.identity!.client),
+      before: before && { value: before.value, position: before.position },
+      position: done.position,
+    }
   },
 
   async dump(): Promise<Database[]> {

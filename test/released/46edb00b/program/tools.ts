@@ -9,17 +9,20 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { freePorts } from 'cipherlog/server'
 import { chromium, type Page } from 'playwright-core'
 import { build, type Rolldown } from 'vite'
-import { type Folder } from './kit.ts'
+import type { Folder } from '../../harness/kit.ts'
 import type { Application } from './page.ts'
 
-/** The path of a program, or undefined if it is not installed. */
-export function find(...names: string[]): string | undefined {
-  const found = spawnSync('sh', ['-c', 'for name; do command -v "$name" && exit; done', 'sh', ...names], { encoding: 'utf8' })
-  return found.stdout.trim() || undefined
+/** The path of the first of these programs that is installed. */
+function find(...names: string[]): string {
+  const found = spawnSync('sh', ['-c', 'for name; do command -v "$name" && exit; done', 'sh', ...names], {
+    encoding: 'utf8',
+  })
+  if (found.stdout === '') throw new Error(`This check needs ${names[0]}. Install it.`)
+  return found.stdout.trim()
 }
-export const findBrowser = (): string | undefined =>
+const findBrowser = (): string =>
   process.env['CIPHERLOG_TEST_BROWSER'] ?? find('chromium', 'chromium-browser', 'google-chrome')
-export const findNats = (): string | undefined => find('nats-server', '/usr/sbin/nats-server')
+const findNats = (): string => find('nats-server', '/usr/sbin/nats-server')
 
 /** Repeats `work` for up to two minutes, for as long as it throws. */
 export async function patiently<T>(work: () => Promise<T>): Promise<T> {
@@ -52,10 +55,12 @@ export type Agent = (method: string, path: string, json?: unknown, headers?: Rec
 /** A watch is read up to its event `caught-up`. */
 export function withAgent<T>(folder: Folder, work: (agent: Agent) => Promise<T>): Promise<T> {
   const socketPath = join(folder.path, 'agent.sock')
-  const env = { ...process.env, CIPHERLOG_DIR: folder.path, CIPHERLOG_PASSPHRASE: folder.passphrase }
+  const env = { ...process.env, ...folder.env }
   const agent: Agent = async (method, path, json, more = {}) => {
     const headers = { ...(json === undefined ? {} : { 'Content-Type': 'application/json' }), ...more }
-    const sent = request({ socketPath, method, path, headers }).end(json === undefined ? undefined : JSON.stringify(json))
+    const sent = request({ socketPath, method, path, headers }).end(
+      json === undefined ? undefined : JSON.stringify(json),
+    )
     const [answer] = await once(sent, 'response')
     let body = ''
     if (!path.startsWith('/v1/watch')) body = await text(answer)
@@ -71,10 +76,20 @@ export function withAgent<T>(folder: Folder, work: (agent: Agent) => Promise<T>)
 }
 
 /** Runs a server on the streams in `store`. */
-export async function withNats<T>(store: string, work: (url: string, publish: (data: string) => Promise<unknown>) => Promise<T>): Promise<T> {
-  const [{ connect }, { jetstream, jetstreamManager }] = await Promise.all([import('@nats-io/transport-node'), import('@nats-io/jetstream')])
+export async function withNats<T>(
+  store: string,
+  work: (url: string, publish: (data: string) => Promise<unknown>) => Promise<T>,
+): Promise<T> {
+  const [{ connect }, { jetstream, jetstreamManager }] = await Promise.all([
+    import('@nats-io/transport-node'),
+    import('@nats-io/jetstream'),
+  ])
   const [port] = await freePorts(1)
-  const server = spawn(findNats()!, ['--jetstream', '--store_dir', store, '--addr', '127.0.0.1', '--port', String(port)], { stdio: 'ignore' })
+  const server = spawn(
+    findNats(),
+    ['--jetstream', '--store_dir', store, '--addr', '127.0.0.1', '--port', String(port)],
+    { stdio: 'ignore' },
+  )
   return whileRunning(server, async () => {
     const url = `nats://127.0.0.1:${port}`
     const connection = await patiently(() => connect({ servers: url }))
@@ -96,20 +111,29 @@ export async function withPage<T>(folder: Folder, work: (page: Page) => Promise<
     root: import.meta.dirname,
     // In a checkout, the package `cipherlog` has no build for browsers.
     resolve: { alias: [{ find: /^cipherlog(\/operator)?$/, replacement: '@cipherlog/client$1' }] },
-    build: { write: false, minify: false, modulePreload: false, rolldownOptions: { input: join(import.meta.dirname, 'page.ts'), output: { entryFileNames: 'page.js' } } },
+    build: {
+      write: false,
+      minify: false,
+      modulePreload: false,
+      rolldownOptions: { input: join(import.meta.dirname, 'page.ts'), output: { entryFileNames: 'page.js' } },
+    },
   })) as Rolldown.RolldownOutput
-  const files = new Map(output.map((file) => [`/${file.fileName}`, Buffer.from(file.type === 'chunk' ? file.code : file.source)]))
+  const files = new Map(
+    output.map((file) => [`/${file.fileName}`, Buffer.from(file.type === 'chunk' ? file.code : file.source)]),
+  )
   files.set('/trust-policy.cbor', await readFile(join(folder.path, 'trust-policy.cbor')))
   const server = createServer(({ url }, answer) => {
     answer.setHeader('Content-Type', url === '/' ? 'text/html' : 'text/javascript')
     answer.end(url === '/' ? '<link rel="icon" href="data:,">' : files.get(url!))
   }).listen(0, '127.0.0.1')
   const args = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-gpu']
-  const browser = await chromium.launch({ executablePath: findBrowser()!, args })
+  const browser = await chromium.launch({ executablePath: findBrowser(), args })
   try {
     const page = await browser.newPage({ ignoreHTTPSErrors: true })
     // The page needs the same time of day as the nodes.
-    await page.addInitScript(`{ const now = Date.now; Date.now = () => now() + ${Number(process.env['RELEASED_CLOCK_SHIFT_MS'] ?? 0)} }`)
+    await page.addInitScript(
+      `{ const now = Date.now; Date.now = () => now() + ${Number(process.env['RELEASED_CLOCK_SHIFT_MS'] ?? 0)} }`,
+    )
     await page.goto(`http://127.0.0.1:${(server.address() as { port: number }).port}/`)
     await page.evaluate(`import('/page.js').then(() => undefined)`)
     return await work(page)

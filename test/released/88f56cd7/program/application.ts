@@ -28,9 +28,17 @@ const patience = { readMsMax: 60_000, proposeMsMax: 120_000 }
 export const openShop = (local: string, as?: 'service' | 'reporter') => open(schema, { local, as, ...patience })
 export type Shop = Awaited<ReturnType<typeof openShop>>
 
-export const openNotes = (local: string) => open(defineSchema({ namespaces: { notes: { machine: 'kv' } } }), { local, ...patience })
+export const openNotes = (local: string) =>
+  open(defineSchema({ namespaces: { notes: { machine: 'kv' } } }), { local, ...patience })
 
 export const signUp = (shop: Shop, partition: string) =>
-  shop.log('activity', { partition }).append({ action: 'sign up' }, { tags: { actor: 'ada' }, idempotencyKey: `sign-up-${partition}` })
+  shop
+    .log('activity', { partition })
+    .append({ action: 'sign up' }, { tags: { actor: 'ada' }, idempotencyKey: `sign-up-${partition}` })
 
-export const billOf = (buyer: string, cents: number, note = 'Oil') => ({ buyer, cents, due: '2027-03-01 10:30:00+01', note })
+export const billOf = (buyer: string, cents: number, note = 'Oil') => ({
+  buyer,
+  cents,
+  due: '2027-03-01 10:30:00+01',
+  note,
+})

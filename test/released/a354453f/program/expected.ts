@@ -1,8 +1,5 @@
 /** What `make.ts` has noted about the data. */
 
-export const passphrase = 'correct horse battery'
-export const kitPassphrase = `kit ${passphrase}`
-
 export interface Expected {
   /** The time at which the cluster was stopped. */
   endedAt: number

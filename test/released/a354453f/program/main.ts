@@ -1,15 +1,24 @@
-/**
- * An application of this release. Arguments: a folder with the unpacked data, and `expected.json`.
- * Problems go to standard error. Standard output gets one line: the numbers of checks and of problems.
- */
+/** Reads the data of a354453f, and goes on with each feature where that release had stopped. */
 import { createHash } from 'node:crypto'
 import { cp, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from 'cipherlog'
 import { decodeTrustPolicy, verifyDisclosure } from 'cipherlog/verify'
 import { openHall, scan, schema } from './application.ts'
-import { kitPassphrase, passphrase, type Expected } from './expected.ts'
-import { all, codeOf, counts, Folder, has, movePorts, part, readBytes, same } from './kit.ts'
+import type { Expected } from './expected.ts'
+import {
+  all,
+  codeOf,
+  finish,
+  Folder,
+  has,
+  movePorts,
+  part,
+  passphrase,
+  passphraseOf,
+  readBytes,
+  same,
+} from '../../harness/kit.ts'
 
 const [data, expectedFile] = process.argv.slice(2) as [string, string]
 const expected = JSON.parse(await readFile(expectedFile, 'utf8')) as Expected
@@ -19,7 +28,8 @@ const policyFile = join(me.path, 'trust-policy.cbor')
 const trustPolicy = decodeTrustPolicy(await readBytes(policyFile))
 
 const hashOf = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
-const permissionsOf = async (log: Cipherlog): Promise<string[]> => (await all(log.kv('permissions').list())).map(({ name }) => name).sort()
+const permissionsOf = async (log: Cipherlog): Promise<string[]> =>
+  (await all(log.kv('permissions').list())).map(({ name }) => name).sort()
 
 /** What the cluster and both backups hold. */
 async function readBack(log: Cipherlog): Promise<void> {
@@ -27,13 +37,21 @@ async function readBack(log: Cipherlog): Promise<void> {
   const file = await scans.get('ada/mri')
   has('a file', file, { size: scan.length, meta: { type: 'application/dicom' } })
   same('its content', hashOf(Buffer.concat(await all(file!.stream()))), hashOf(scan))
-  same('the files that are not erased', (await all(scans.list())).map(({ name }) => name), ['ada/mri'])
+  same(
+    'the files that are not erased',
+    (await all(scans.list())).map(({ name }) => name),
+    ['ada/mri'],
+  )
   has('the write in the tail', await log.kv('permissions').get('ada'), { value: { newsletter: true } })
 }
 
 async function changeFiles(log: Cipherlog): Promise<void> {
   const scans = log.files('scans')
-  has('a replaced file', await scans.put('ada/mri', Uint8Array.of(7), { ifPosition: (await scans.get('ada/mri'))!.position }), { size: 1 })
+  has(
+    'a replaced file',
+    await scans.put('ada/mri', Uint8Array.of(7), { ifPosition: (await scans.get('ada/mri'))!.position }),
+    { size: 1 },
+  )
   await scans.erase('ada/mri')
   same('an erased file', await scans.get('ada/mri'), undefined)
 }
@@ -41,8 +59,14 @@ async function changeFiles(log: Cipherlog): Promise<void> {
 async function queryView(log: Cipherlog): Promise<void> {
   const view = await log.sql(['bills'], { schema, file: join(files, 'bills.db') })
   try {
-    const found = await view.query(`select name, value->>'total' total from notes(?) join bills on id = notes.rowid order by name`, ['engine'])
-    same('the rows after a write and an erasure', found, [{ name: 'b-1', total: 1999 }, { name: 'b-3', total: 700 }])
+    const found = await view.query(
+      `select name, value->>'total' total from notes(?) join bills on id = notes.rowid order by name`,
+      ['engine'],
+    )
+    same('the rows after a write and an erasure', found, [
+      { name: 'b-1', total: 1999 },
+      { name: 'b-3', total: 700 },
+    ])
   } finally {
     await view.close()
   }
@@ -52,10 +76,27 @@ async function replicate(log: Cipherlog): Promise<void> {
   const { hall, applied } = await openHall(log)
   try {
     const state = await hall.read(({ seats, refused, opened }) => [[...seats], [...refused], opened])
-    same('the state', state, [[['A1', 0], ['A2', 1], ['A3', 3], ['A4', 4]], [2n], new Date(0)])
-    same('commands of the snapshot that were applied again', applied.filter((order) => order < 4), [])
+    same('the state', state, [
+      [
+        ['A1', 0],
+        ['A2', 1],
+        ['A3', 3],
+        ['A4', 4],
+      ],
+      [2n],
+      new Date(0),
+    ])
+    same(
+      'commands of the snapshot that were applied again',
+      applied.filter((order) => order < 4),
+      [],
+    )
     const book = (seat: string, order: number) => hall.propose({ seat, order }, { idempotencyKey: `order-${order}` })
-    same('the first results of repeated commands', [await book('A1', 0), await book('A1', 2), await book('A4', 4)], ['booked', 'taken', 'booked'])
+    same(
+      'the first results of repeated commands',
+      [await book('A1', 0), await book('A1', 2), await book('A4', 4)],
+      ['booked', 'taken', 'booked'],
+    )
     same('another command with a used key', await codeOf(book('B1', 1)), 'ERR_REJECTED_REPEATED')
     same('new commands', [await book('A2', 5), await book('A5', 6)], ['taken', 'booked'])
   } finally {
@@ -64,9 +105,19 @@ async function replicate(log: Cipherlog): Promise<void> {
 }
 
 async function disclosures(log: Cipherlog): Promise<void> {
-  for (const [which, name] of [['tail', 'ada'], ['later', 'cy']] as const) {
+  for (const [which, name] of [
+    ['tail', 'ada'],
+    ['later', 'cy'],
+  ] as const) {
     const [file, position] = [join(files, `${which}.disclosure`), expected.disclosed[which]]
-    const record = { namespace: 'permissions', name, value: { newsletter: true }, restsOn: 'signature', position, client: Buffer.from(expected.client, 'hex') }
+    const record = {
+      namespace: 'permissions',
+      name,
+      value: { newsletter: true },
+      restsOn: 'signature',
+      position,
+      client: Buffer.from(expected.client, 'hex'),
+    }
     const verify = (disclosure: Uint8Array) => verifyDisclosure({ disclosure, trustPolicy, requireSignature: true })
     has(`the stored disclosure of ${name}`, verify(await readBytes(file)), record)
     has('a new one of the same record', verify(await log.disclose(position)), record)
@@ -79,15 +130,10 @@ async function follow(): Promise<void> {
   await me.cli('backup', join(files, 'continued'), '--follow', '--once')
 }
 
-async function audit(): Promise<void> {
-  await me.cli('down')
-  has('the audit', await me.cli('audit', 'verify', join(me.path, 'nodes/1/data/trail')), { valid: true })
-}
-
 /** Only the kit and one backup are left. */
 async function recover(backup: string, permissions: readonly string[], ...words: string[]): Promise<void> {
   const recovered = new Folder(join(data, `from-${backup}`))
-  const passphrases = { CIPHERLOG_KIT_PASSPHRASE: kitPassphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase }
+  const passphrases = { CIPHERLOG_KIT_PASSPHRASE: passphraseOf('kit'), CIPHERLOG_NEW_PASSPHRASE: passphrase }
   has('the recovery', await recovered.outcome(['kit', 'recover', join(files, 'me.kit')], passphrases), { code: 0 })
   await recovered.cli('restore', join(files, backup), ...words)
   await movePorts(recovered.path)
@@ -96,6 +142,7 @@ async function recover(backup: string, permissions: readonly string[], ...words:
     await readBack(log)
     same('the names', await permissionsOf(log), permissions)
   })
+  await recovered.reachRules5()
   await recovered.cli('down')
 }
 
@@ -109,9 +156,12 @@ if (await part('start', () => me.up())) {
   await part('disclosures', () => me.use(disclosures))
   await part('continued backup', follow)
   await part('files', () => me.use(changeFiles))
-  await part('audit', audit)
+  await part('audit', () => me.stopAndAudit())
   await part('rescued backup', () => recover('rescued', ['ada']))
   await part('followed backup', () => recover('followed', ['ada', 'cy'], '--until', expected.beforeLastWrite))
-  await part('test of the continued backup', async () => void (await me.cli('backup', 'test', join(files, 'continued'))))
+  await part(
+    'test of the continued backup',
+    async () => void (await me.cli('backup', 'test', join(files, 'continued'))),
+  )
 }
-process.stdout.write(`${counts.checks} ${counts.problems.length}\n`, () => process.exit(0))
+finish()

@@ -1,8 +1,5 @@
 /** What `make.ts` has noted about the data. */
 
-export const passphrase = 'correct horse battery'
-export const passphraseOf = (client: string): string => `${client} ${passphrase}`
-
 export interface Expected {
   /** The time at which the cluster was stopped. */
   endedAt: number

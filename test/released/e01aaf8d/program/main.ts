@@ -1,15 +1,24 @@
-/**
- * An application of this release. Arguments: a folder with the unpacked data, and `expected.json`.
- * Problems go to standard error. Standard output gets one line: the numbers of checks and of problems.
- */
+/** Reads the data of e01aaf8d, and goes on with each feature where that release had stopped. */
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from 'cipherlog'
 import { auditExport } from 'cipherlog/audit'
 import { loadMachine } from 'cipherlog/server'
 import { decodeTrustPolicy, verifyDisclosure } from 'cipherlog/verify'
-import { passphrase, passphraseOf, type Expected } from './expected.ts'
-import { all, codeOf, counts, Folder, has, movePorts, part, readBytes, same } from './kit.ts'
+import type { Expected } from './expected.ts'
+import {
+  all,
+  codeOf,
+  finish,
+  Folder,
+  has,
+  movePorts,
+  part,
+  passphrase,
+  passphraseOf,
+  readBytes,
+  same,
+} from '../../harness/kit.ts'
 import type Meter from './meter.ts'
 
 const [data, expectedFile] = process.argv.slice(2) as [string, string]
@@ -25,7 +34,8 @@ const kitPassphrase = { CIPHERLOG_KIT_PASSPHRASE: passphraseOf('kit') }
 
 const metersOf = (log: Cipherlog) => log.machine<typeof Meter, string>('meters', meter)
 const tenantOf = (log: Cipherlog) => log.log<string>('trace', { partition: 'acme' })
-const namesOf = async (found: AsyncIterable<{ name: string }>): Promise<string[]> => (await all(found)).map(({ name }) => name).sort()
+const namesOf = async (found: AsyncIterable<{ name: string }>): Promise<string[]> =>
+  (await all(found)).map(({ name }) => name).sort()
 const eventsOf = async (log: Cipherlog, actor: string): Promise<unknown[]> =>
   (await tenantOf(log).read({ tags: { actor } })).entries.map(({ value }) => value)
 
@@ -33,9 +43,15 @@ async function lookUp(log: Cipherlog): Promise<void> {
   const [accounts, members] = [log.kv('accounts'), log.kv('members')]
   has('an address in another case', await accounts.findOne('email', 'ADA@STRASSE.example'), { name: 'ada' })
   has('an address with a dotless i', await accounts.findOne('email', 'ırıs@MAIL.example'), { name: 'iris' })
-  has('an address from a transaction', await accounts.findOne('email', 'bob@mail.example', { confirmed: true }), { name: 'bob' })
+  has('an address from a transaction', await accounts.findOne('email', 'bob@mail.example', { confirmed: true }), {
+    name: 'bob',
+  })
   same('an unknown address', await accounts.findOne('email', 'nobody@mail.example'), undefined)
-  for (const [name, ...signIn] of [['ada', 'forge', '7'], ['ada', 'chat', '42'], ['iris', 'chat', '9']]) {
+  for (const [name, ...signIn] of [
+    ['ada', 'forge', '7'],
+    ['ada', 'chat', '42'],
+    ['iris', 'chat', '9'],
+  ]) {
     has(`the sign-in ${signIn.join('/')}`, await accounts.findOne('sign-in', signIn), { name })
   }
   same('a rebuilt index', await namesOf(members.find('city', 'Oslo')), ['bob', 'cy'])
@@ -51,7 +67,13 @@ async function readBack(log: Cipherlog): Promise<void> {
   same('the id of a partition', await tenantOf(log).partitionId(), expected.partitionId)
   has('a value under a rotated key', await log.kv('permissions').get('bob'), { value: { newsletter: true } })
   const states = Object.fromEntries((await all(metersOf(log).list())).map(({ name, state }) => [name, state]))
-  same('the states of the machine', states, { stack: 338, steps: 250_000, memory: 10_000_000, formula: 42, base64: 'Af8A' })
+  same('the states of the machine', states, {
+    stack: 338,
+    steps: 250_000,
+    memory: 10_000_000,
+    formula: 42,
+    base64: 'Af8A',
+  })
 }
 
 /** As a client that is no operator. */
@@ -59,11 +81,17 @@ async function writeIndexed(log: Cipherlog): Promise<void> {
   await lookUp(log)
   const [accounts, members] = [log.kv('accounts'), log.kv('members')]
   same('a taken address', await codeOf(accounts.put('eve', { email: 'ada@strasse.example' })), 'ERR_NOT_UNIQUE')
-  same('a taken sign-in', await codeOf(accounts.put('eve', { signIns: [{ provider: 'chat', id: '42' }] })), 'ERR_NOT_UNIQUE')
+  same(
+    'a taken sign-in',
+    await codeOf(accounts.put('eve', { signIns: [{ provider: 'chat', id: '42' }] })),
+    'ERR_NOT_UNIQUE',
+  )
   await accounts.put('ada', { email: 'ada@mail.example', signIns: [{ provider: 'forge', id: '7' }] })
   await accounts.put('eve', { email: 'ada@strasse.example', signIns: [{ provider: 'chat', id: '42' }] })
   has('a sign-in that became free', await accounts.findOne('sign-in', ['chat', '42']), { name: 'eve' })
-  has('a lookup in a transaction', await log.transaction((tx) => tx.findOne(accounts, 'email', 'ADA@mail.example')), { value: { name: 'ada' } })
+  has('a lookup in a transaction', await log.transaction((tx) => tx.findOne(accounts, 'email', 'ADA@mail.example')), {
+    value: { name: 'ada' },
+  })
   await members.put('cy', { city: 'Bergen', number: 2, phone: '556' })
   same('a changed field', await namesOf(members.find('city', 'Oslo')), ['bob'])
 }
@@ -87,38 +115,84 @@ async function write(log: Cipherlog): Promise<void> {
   has('a refused call', await meters.call('stack', 'stack', { value: 'again' }), { refused: 'exists' })
   has('a call', await meters.call('formula', 'formula', { args: '1 + 1', value: 'new' }), { refused: undefined })
   has('its state', await meters.get('formula'), { state: 2, value: 'new' })
-  same('too many steps', await codeOf(meters.call('steps', 'steps', { args: 300_000, value: '' })), 'ERR_REJECTED_COMMAND')
-  same('too much memory', await codeOf(meters.call('memory', 'memory', { args: 12_000_000, value: '' })), 'ERR_REJECTED_COMMAND')
+  same(
+    'too many steps',
+    await codeOf(meters.call('steps', 'steps', { args: 300_000, value: '' })),
+    'ERR_REJECTED_COMMAND',
+  )
+  same(
+    'too much memory',
+    await codeOf(meters.call('memory', 'memory', { args: 12_000_000, value: '' })),
+    'ERR_REJECTED_COMMAND',
+  )
 }
 
 async function disclosures(log: Cipherlog): Promise<void> {
   const file = join(files, 'consent.disclosure')
   const { position, client } = expected.consent
-  const record = { namespace: 'permissions', op: 'put', name: 'ada', value: { newsletter: true }, binding: 'committed', position, client: Buffer.from(client, 'hex') }
+  const record = {
+    namespace: 'permissions',
+    op: 'put',
+    name: 'ada',
+    value: { newsletter: true },
+    binding: 'committed',
+    position,
+    client: Buffer.from(client, 'hex'),
+  }
   has('the stored disclosure', verifyDisclosure({ disclosure: await readBytes(file), trustPolicy }), record)
-  has('a new one of the same record', verifyDisclosure({ disclosure: await log.disclose(position), trustPolicy }), record)
+  has(
+    'a new one of the same record',
+    verifyDisclosure({ disclosure: await log.disclose(position), trustPolicy }),
+    record,
+  )
   await me.cli('receipt', 'verify', file, '--policy', policyFile)
   await writeFile(join(files, 'later.jsonl'), tenantOf(log).exportWithProof())
 }
 
 async function audit(): Promise<void> {
   await me.cli('down')
-  has('the audit', await me.cli('audit', 'verify', trail, '--earlier', join(files, 'consent.disclosure')), { valid: true })
+  has('the audit', await me.cli('audit', 'verify', trail, '--earlier', join(files, 'consent.disclosure')), {
+    valid: true,
+  })
   const { partitionId } = expected
-  await me.cli('audit', 'export', join(files, 'acme.jsonl'), join(files, 'backup'), '--policy', policyFile, '--partition-id', partitionId)
-  for (const [file, records] of [['acme.jsonl', 3], ['later.jsonl', 4]] as const) {
-    has(`the export ${file}`, await auditExport(join(files, file), trail, { trustPolicy, partitionId, machines: [meter] }), { records, erased: 1 })
+  await me.cli(
+    'audit',
+    'export',
+    join(files, 'acme.jsonl'),
+    join(files, 'backup'),
+    '--policy',
+    policyFile,
+    '--partition-id',
+    partitionId,
+  )
+  for (const [file, records] of [
+    ['acme.jsonl', 3],
+    ['later.jsonl', 4],
+  ] as const) {
+    has(
+      `the export ${file}`,
+      await auditExport(join(files, file), trail, { trustPolicy, partitionId, machines: [meter] }),
+      { records, erased: 1 },
+    )
   }
 }
 
 /** Only the kit and the backup are left. */
 async function recover(): Promise<void> {
   const recovered = new Folder(join(data, 'recovered'))
-  has('the recovery', await recovered.outcome(['kit', 'recover', join(files, 'me.kit')], { ...kitPassphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase }), { code: 0 })
+  has(
+    'the recovery',
+    await recovered.outcome(['kit', 'recover', join(files, 'me.kit')], {
+      ...kitPassphrase,
+      CIPHERLOG_NEW_PASSPHRASE: passphrase,
+    }),
+    { code: 0 },
+  )
   await recovered.cli('restore', join(files, 'backup'))
   await movePorts(recovered.path)
   await recovered.up()
   await recovered.use(readBack)
+  await recovered.reachRules5()
   await recovered.cli('down')
 }
 
@@ -126,7 +200,9 @@ await movePorts(data)
 if (await part('start', () => me.up())) {
   await part('rules', async () => has('the rules', await me.cli('cluster', 'rules'), { rulesVersion: 5 }))
   await part('stored data', () => me.use(readBack))
-  await part('kit', async () => has('the check', await me.outcome(['kit', 'check', join(files, 'me.kit')], kitPassphrase), { code: 0 }))
+  await part('kit', async () =>
+    has('the check', await me.outcome(['kit', 'check', join(files, 'me.kit')], kitPassphrase), { code: 0 }),
+  )
   await part('indexed writes', () => me.client('ana').use(writeIndexed))
   await part('indexes', manageIndexes)
   await part('writes', () => me.use(write))
@@ -134,4 +210,4 @@ if (await part('start', () => me.up())) {
   await part('audit', audit)
   await part('recovery', recover)
 }
-process.stdout.write(`${counts.checks} ${counts.problems.length}\n`, () => process.exit(0))
+finish()
