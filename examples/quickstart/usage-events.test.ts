@@ -143,7 +143,7 @@ describe('readUsageEvents() says what is wrong, and where', () => {
       table().replace('latency_ms', 'latency_ms,Units'),
       /^own\.csv:1: the column units appears twice/,
     ],
-    ['a file in Windows-1252', Buffer.from(table(), 'latin1'), /^own\.csv is not text in UTF-8 \(line 2, column 23\)/],
+    ['a file in Windows-1252', Buffer.from(table(), 'latin1'), /^own\.csv is not text in UTF-8; save it as UTF-8/],
     ['an empty file', '', /^own\.csv is empty/],
     ['a header alone', `${names.join()}\n`, 'own.csv holds no events'],
   ])('%s', async (_problem, content, says) => {

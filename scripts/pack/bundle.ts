@@ -19,6 +19,7 @@ const bundledLibraries = [
   '@bufbuild/protobuf',
   '@connectrpc/connect',
   '@connectrpc/connect-node',
+  '@exodus/bytes',
   '@hpke/core',
   '@hpke/hybridkem-x-wing',
   '@noble/curves',

@@ -74,7 +74,7 @@ test('a script is decoded as an import is', async () => {
   expect(refused).toEqual({
     code: 78,
     out: '',
-    err: expect.stringContaining('line 1: it is not text in UTF-8') as string,
+    err: expect.stringContaining('line 1: this is not UTF-8 text') as string,
   })
 })
 

@@ -5,7 +5,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readText, readTrustPolicy, replaceContent, unlessMissing } from '@cipherlog/common/files'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, decodeAsciiFile } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse, stringify } from 'smol-toml'
 import { parsePolicyLines } from './policy-lines.ts'
@@ -56,7 +56,7 @@ export function linesForHosts({ witnesses, witnesses_required: required }: Witne
 /** The witnesses of the cluster in a folder, for the `node.toml` of a new node; nothing if there are none. */
 export async function witnessesIn(directory: string): Promise<Partial<WitnessSettings>> {
   const file = join(directory, fileName)
-  const text = await unlessMissing(readFile(file, 'utf8'))
+  const text = await unlessMissing(readFile(file).then(decodeAsciiFile))
   return text === undefined ? {} : parseWitnesses(text, file)
 }
 

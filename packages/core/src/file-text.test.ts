@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { concatBytes, decodeFileText, lineAndColumnOf, utf8 } from './index.ts'
+import { concatBytes, decodeAsciiFile, decodeFileText, lineAndColumnOf, utf8 } from './index.ts'
 
 const utf16 = (text: string, littleEndian: boolean): Uint8Array => {
   const view = new DataView(new ArrayBuffer(2 * text.length))
@@ -24,18 +24,22 @@ test('decodeFileText() strips only the first byte order mark', () => {
 })
 
 test.each([
-  ['a letter of Windows-1252', concatBytes(utf8('name\r\nJos'), Uint8Array.of(0xe9), utf8(' Ruiz')), 'UTF-8', 2, 4],
-  ['a character that is cut off', utf8('🦊🦊').subarray(0, 6), 'UTF-8', 1, 2],
-  ['half a unit of UTF-16', utf16('\ufeffab', true).subarray(0, 5), 'UTF-16', 1, 2],
-  ['half a pair of UTF-16', utf16('\ufeffa\n\ud83ex', false), 'UTF-16', 2, 1],
-])('decodeFileText() rejects %s and reports the position', (_name, bytes, encoding, line, column) => {
+  ['a letter of Windows-1252', concatBytes(utf8('name\r\nJos'), Uint8Array.of(0xe9), utf8(' Ruiz')), 'UTF-8'],
+  ['a character that is cut off', utf8('🦊🦊').subarray(0, 6), 'UTF-8'],
+  ['half a unit of UTF-16', utf16('\ufeffab', true).subarray(0, 5), 'UTF-16'],
+  ['half a pair of UTF-16', utf16('\ufeffa\n\ud83ex', false), 'UTF-16'],
+])('decodeFileText() rejects %s', (_name, bytes, encoding) => {
   expect(() => decodeFileText(bytes)).toThrow(
     expect.objectContaining({
       code: 'ERR_DECODE_VALUE',
-      message: `is not text in ${encoding} (line ${line}, column ${column}); save it as UTF-8.`,
-      details: { line, column },
+      message: `is not text in ${encoding}; save it as UTF-8.`,
     }) as Error,
   )
+})
+
+test('decodeAsciiFile() reads UTF-16, and a file whose comment is in Windows-1252', () => {
+  expect(decodeAsciiFile(utf16('\ufeffkey = 1', true))).toBe('key = 1')
+  expect(decodeAsciiFile(Buffer.from('# José\nkey = 1', 'latin1'))).toBe('# Jos\ufffd\nkey = 1')
 })
 
 test('lineAndColumnOf() counts lines of every system, and characters instead of UTF-16 units', () => {

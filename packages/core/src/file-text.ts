@@ -1,9 +1,8 @@
 /**
  * The text of a file that a person saved. Editors, Excel and PowerShell write UTF-8 with or without a byte order mark,
- * and UTF-16 with one. Everything else is refused with line and column: a guessed code page would change names
- * silently.
+ * and UTF-16 with one. Everything else is refused, because a guessed code page would change names silently.
  */
-import { plainBytes } from './bytes.ts'
+import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js'
 import { CipherlogError } from './errors.ts'
 
 export interface FileText {
@@ -14,35 +13,34 @@ export interface FileText {
   readonly marked: boolean
 }
 
-const marks = [
-  { encoding: 'utf-8', mark: [0xef, 0xbb, 0xbf] },
-  { encoding: 'utf-16le', mark: [0xff, 0xfe] },
-  { encoding: 'utf-16be', mark: [0xfe, 0xff] },
-] as const
+/**
+ * The decoder for a person's file. It drops the byte order mark.
+ * @param begin - the file, or at least its first two bytes.
+ * @param fatal - whether bytes of another encoding throw a TypeError. Otherwise they become U+FFFD.
+ */
+export function fileTextDecoder(begin: Uint8Array, fatal = true): InstanceType<typeof TextDecoder> {
+  return new TextDecoder(getBOMEncoding(begin) ?? 'utf-8', { fatal })
+}
 
 /**
  * @returns the text, decoded as its byte order mark says, or as UTF-8 without one.
- * @throws {@link CipherlogError} `ERR_DECODE_VALUE`, with line and column, on bytes that are not of that encoding. The
- * message has no subject: the caller puts the name of the file before it.
+ * @throws {@link CipherlogError} `ERR_DECODE_VALUE` on bytes that are not of that encoding. The message has no subject:
+ * the caller puts the name of the file before it.
  */
 export function decodeFileText(bytes: Uint8Array): FileText {
-  const marked = marks.find(({ mark }) => mark.every((byte, i) => bytes[i] === byte))
-  const encoding = marked?.encoding ?? 'utf-8'
-  const content = plainBytes(bytes).subarray(marked?.mark.length ?? 0)
+  const decoder = fileTextDecoder(bytes)
+  const encoding = decoder.encoding as FileText['encoding']
   try {
-    const text = new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(content)
-    return { text, encoding, marked: marked !== undefined }
+    return { text: decoder.decode(bytes), encoding, marked: getBOMEncoding(bytes) !== null }
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause
-    const { line, column } = lineAndColumnOf(textBeforeFault(content, encoding))
-    const name = encoding.toUpperCase().replace(/[LB]E$/, '')
-    throw new CipherlogError(
-      'ERR_DECODE_VALUE',
-      `is not text in ${name} (line ${line}, column ${column}); save it as UTF-8.`,
-      { cause, details: { line, column } },
-    )
+    const name = encoding === 'utf-8' ? 'UTF-8' : 'UTF-16'
+    throw new CipherlogError('ERR_DECODE_VALUE', `is not text in ${name}; save it as UTF-8.`, { cause })
   }
 }
+
+/** The text of a file in which only ASCII has a meaning, such as PEM. Its comments may be in any code page. */
+export const decodeAsciiFile = (bytes: Uint8Array): string => fileTextDecoder(bytes, false).decode(bytes)
 
 /** A lenient decoder, such as Node's, puts U+FFFD in the place of bytes that are not UTF-8. */
 export const hasLostBytes = (text: string): boolean => text.includes('\ufffd')
@@ -72,26 +70,3 @@ export function tomlProblem(
   const hint = copied ? '; the line holds a no-break space, copied perhaps: type a plain one' : ''
   return `is not valid TOML here: ${reason}${hint}`
 }
-
-/** The longest part that decodes. A streaming decoder tolerates a character that is cut off at the end. */
-function textBeforeFault(content: Uint8Array, encoding: string): string {
-  const decoded = (length: number): string | undefined => {
-    try {
-      return new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(content.subarray(0, length), {
-        stream: true,
-      })
-    } catch {
-      return undefined // It holds the fault.
-    }
-  }
-  let [good, bad] = [0, content.length + 1]
-  while (bad - good > 1) {
-    const middle = Math.floor((good + bad) / 2)
-    if (decoded(middle) === undefined) bad = middle
-    else good = middle
-  }
-  return decoded(good)!
-}
-
-/** @deprecated Use {@link lineAndColumnOf}. */
-export const placeOf = lineAndColumnOf

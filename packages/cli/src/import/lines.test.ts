@@ -32,7 +32,7 @@ test('readLines() yields the valid lines, and then reports the line that is not 
   }
   await expect(read()).rejects.toMatchObject({
     code: 'ERR_FILE',
-    message: expect.stringMatching(/^x\.log, line 3: it is not text in UTF-8/) as string,
+    message: expect.stringMatching(/^x\.log, line 3: this is not UTF-8 text/) as string,
   })
   expect(seen).toEqual([1, 2])
 })

@@ -1,7 +1,7 @@
 /** `cipherlog.toml`: the addresses of a cluster and the client's identity. It holds no secret. */
 import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
-import { CipherlogError, decodeFileText, fromHex, tomlProblem, toHex } from '@cipherlog/core'
+import { CipherlogError, decodeAsciiFile, decodeFileText, fromHex, toHex, tomlProblem } from '@cipherlog/core'
 import { parse, stringify, TomlError } from 'smol-toml'
 import { z } from 'zod'
 import type { TlsTrust } from './http2-session.ts'
@@ -52,7 +52,7 @@ export async function tlsOf({ ca: file }: Pick<Profile, 'ca'>): Promise<TlsTrust
   if (file === undefined) return { kind: 'pinned' }
   if (file === systemCas) return { kind: 'ca' }
   const advice = `correct \`ca\` in ${profileFile}`
-  const ca = await readFile(file, 'utf8').catch((cause: unknown) => {
+  const ca = await readFile(file).then(decodeAsciiFile, (cause: unknown) => {
     throw new CipherlogError('ERR_FILE', `${file} cannot be read; ${advice}.`, { cause })
   })
   if (!ca.includes('CERTIFICATE-----'))

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { unlessMissing } from '@cipherlog/common/files'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, decodeFileText } from '@cipherlog/core'
 import { z } from 'zod'
 import { clusterFiles } from '../layout.ts'
 
@@ -30,10 +30,10 @@ export function ordinalAt(release: Release, address: string): number | undefined
 /** The release of a cluster directory; undefined if it has none. @throws CipherlogError `ERR_DIRECTORY` */
 export async function readRelease(directory: string): Promise<Release | undefined> {
   const file = join(directory, clusterFiles.release)
-  const text = await unlessMissing(readFile(file, 'utf8'))
-  if (text === undefined) return undefined
+  const bytes = await unlessMissing(readFile(file))
+  if (bytes === undefined) return undefined
   try {
-    return releaseSchema.parse(JSON.parse(text))
+    return releaseSchema.parse(JSON.parse(decodeFileText(bytes).text))
   } catch (cause) {
     const message = `${file} must be a JSON object with the context, namespace and name of a Helm release.`
     throw new CipherlogError('ERR_DIRECTORY', message, { cause })

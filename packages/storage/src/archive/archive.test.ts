@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { type Archive, archivePieceBytes, folderArchive } from './archive.ts'
 import { hasMinio, minioSecrets as secrets, startMinio } from './s3/minio.fixture.ts'
-import { signedHeaders } from './s3/signature.ts'
+import { signedHeaders } from './s3/requests.ts'
 import { s3Archive } from './s3/s3-archive.ts'
 import { withoutZeros } from './without-zeros.ts'
 

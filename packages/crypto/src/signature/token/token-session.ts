@@ -6,7 +6,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { CipherlogError, type Clock } from '@cipherlog/core'
+import { CipherlogError, decodeFileText, type Clock } from '@cipherlog/core'
 import { answers, session as sessionKind, type Handle, type Pkcs11 } from './pkcs11.ts'
 import { callToken, isTokenOutage, tokenOutage, useFile } from './token-errors.ts'
 import type { TokenUri } from './token-uri.ts'
@@ -137,13 +137,17 @@ function slotNumber(slot: Handle): string {
 function pinOf({ 'pin-source': source }: TokenUri, env: Environment): string {
   if (source !== undefined) {
     const path = source.startsWith('file:///') ? fileURLToPath(source) : source.replace(/^file:/, '')
-    return useFile(`The file ${path} with the PIN cannot be read`, () => readFileSync(path, 'utf8')).split(
-      /\r?\n/,
-      1,
-    )[0]!
+    return useFile(`The file ${path} with the PIN cannot be read`, () => pinIn(readFileSync(path)))
   }
   const pin = env['CIPHERLOG_PIN']
   if (pin !== undefined && pin !== '') return pin
   const message = 'The token needs a PIN: set CIPHERLOG_PIN, or add pin-source=file:PATH to the token URI.'
   throw new CipherlogError('ERR_TOKEN', message)
+}
+
+/** The first line. A garbled PIN would use up one of the token's attempts, so a file that is no text is refused. */
+function pinIn(file: Uint8Array): string {
+  const { text } = decodeFileText(file)
+  if (text.includes('\0')) throw new Error('has zero bytes, as UTF-16 without a byte order mark has; save it as UTF-8')
+  return text.split(/[\r\n]/, 1)[0]!
 }

@@ -175,9 +175,17 @@ describe('the configuration line for a token', () => {
   it('takes the PIN from a file or the environment, and says if it is wrong or missing', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-pin-'))
     try {
-      await writeFile(join(folder, 'the pin'), '1234\n')
       const uri = `${vault}&pin-source=file:${encodeURI(join(folder, 'the pin'))}`
-      expect(open(uri, 'not this one').hasEd25519).toBe(true)
+      const [marked, utf16] = [Buffer.from('\ufeff1234\r\n'), Buffer.from('\ufeff1234\r\n', 'utf16le')]
+      for (const bytes of [Buffer.from('1234\n'), marked, utf16, Buffer.from(utf16).swap16()]) {
+        await writeFile(join(folder, 'the pin'), bytes)
+        expect(open(uri, 'not this one').hasEd25519).toBe(true)
+      }
+      // The token would call these PINs wrong, and count an attempt.
+      for (const bytes of [Buffer.from('1234\n', 'utf16le'), Buffer.from('1234é\n', 'latin1')]) {
+        await writeFile(join(folder, 'the pin'), bytes)
+        expect(() => open(uri)).toThrow(/with the PIN cannot be read .*save it as UTF-8/)
+      }
     } finally {
       await rm(folder, { recursive: true })
     }

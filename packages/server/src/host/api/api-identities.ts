@@ -1,7 +1,7 @@
 /** Chooses the certificates of the API. The signature algorithms that a client offers decide which one it gets. */
 import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
-import { toHex } from '@cipherlog/core'
+import { decodeAsciiFile, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { ConfigError, hostOf, type NodeConfig } from '../config/config.ts'
 import { browserTlsIdentity, pinnedTlsIdentity, type TlsIdentity } from '../net/tls.ts'
@@ -48,7 +48,7 @@ async function readIdentity({ certFile, keyFile }: NonNullable<NodeConfig['tls']
 
 async function readPem(file: string, setting: string): Promise<string> {
   try {
-    return await readFile(file, 'utf8')
+    return decodeAsciiFile(await readFile(file))
   } catch (cause) {
     throw new ConfigError(file, setting, `cannot be read (${(cause as NodeJS.ErrnoException).code})`, cause)
   }

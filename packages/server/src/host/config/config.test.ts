@@ -173,7 +173,7 @@ describe('loadConfig()', () => {
     await writeFile(file, `\ufeff${minimal.replaceAll('\n', '\r\n')}`, 'utf16le')
     expect((await read()).config).toEqual((await load(minimal)).config)
     await writeFile(file, '# Zürich\n', 'latin1')
-    await expect(read()).rejects.toThrow(/windows\.toml: is not text in UTF-8 \(line 1, column 4\); save it as UTF-8/)
+    await expect(read()).rejects.toThrow(/windows\.toml: is not text in UTF-8; save it as UTF-8/)
   })
 
   it('warns about unknown variables with the prefix, except those of the cipherlog command', async () => {

@@ -5,8 +5,8 @@
 import { hash } from 'node:crypto'
 import { unescape } from 'node:querystring'
 import { setTimeout as sleep } from 'node:timers/promises'
+import aws4 from 'aws4'
 import type { S3Credentials } from './credentials.ts'
-import { signedHeaders, uriEncode } from './signature.ts'
 
 /** Time until an answer must begin, beside the time that the upload takes. */
 const defaultAnswerMsMax = 10_000
@@ -107,6 +107,33 @@ async function sendOnce(options: S3Options, { method, path, query = {}, range, b
     clearTimeout(timer)
   }
 }
+
+/**
+ * The headers to send, with AWS Signature Version 4. The body is not signed unless `x-amz-content-sha256` is given. An upload has a
+ * signed `content-md5` instead.
+ */
+export function signedHeaders(
+  { method, url, headers }: { readonly method: string; readonly url: URL; readonly headers: Record<string, string> },
+  { region, ...credentials }: S3Credentials,
+  now: Date,
+): Record<string, string> {
+  const time = now.toISOString().replace(/[-:]|\.\d+/g, '')
+  const request = {
+    service: 's3',
+    region,
+    method,
+    host: url.host,
+    path: url.pathname + url.search,
+    headers: { 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD', 'x-amz-date': time, ...headers },
+    // By default, aws4 leaves the range unsigned.
+    extraHeadersToInclude: { range: true },
+  }
+  return aws4.sign(request, credentials).headers as Record<string, string>
+}
+
+/** Escapes everything but the unreserved characters of RFC 3986. */
+const uriEncode = (text: string): string =>
+  encodeURIComponent(text).replace(/[!'()*]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`)
 
 async function bodyOf({ body }: Response, bytesMax: number): Promise<Uint8Array> {
   const chunks: Uint8Array[] = []

@@ -9,7 +9,7 @@ import { withoutZeros } from '../without-zeros.ts'
 import { readCredentials } from './credentials.ts'
 import type { S3Options } from './requests.ts'
 import { s3Archive } from './s3-archive.ts'
-import { signedHeaders } from './signature.ts'
+import { signedHeaders } from './requests.ts'
 
 type Answer = (request: IncomingMessage, response: ServerResponse) => unknown
 
@@ -47,7 +47,7 @@ test('the signature matches the "GET Object" example of the S3 documentation', (
     range: 'bytes=0-9',
     'x-amz-content-sha256': 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855',
   }
-  const { authorization } = signedHeaders(
+  const { Authorization: authorization } = signedHeaders(
     { method: 'GET', url: new URL('https://examplebucket.s3.amazonaws.com/test.txt'), headers },
     { region: 'us-east-1', accessKeyId: 'id', secretAccessKey: 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY' },
     new Date('2013-05-24T00:00:00Z'),
