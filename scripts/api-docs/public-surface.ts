@@ -1,6 +1,6 @@
 /**
  * A TypeDoc plugin that reduces the reference to what applications need: the exports of each entry, and every type that
- * these exports use. Exports that are deprecated or machinery are only listed by name.
+ * these exports use. Exports that are machinery are only listed by name.
  */
 import {
   Comment,
@@ -59,7 +59,7 @@ function prune({ project }: Context, exported: ReadonlySet<Reflection>): void {
     return isUnexportedClass ? !classesForApplications.test(reflection.name) : machineryTypes.test(reflection.name)
   }
   function keep(reflection: Reflection): void {
-    if (needed.has(reflection) || isMachinery(reflection) || reflection.isDeprecated()) return
+    if (needed.has(reflection) || isMachinery(reflection)) return
     // Applications cannot construct a class that no entry exports.
     if (reflection.kindOf(ReflectionKind.Constructor) && !exported.has(reflection.parent!)) return
     needed.add(reflection)
@@ -76,10 +76,7 @@ function prune({ project }: Context, exported: ReadonlySet<Reflection>): void {
   }
   for (const entry of project.children!) {
     const omitted = entry.children!.filter((child) => exported.has(child) && !needed.has(child))
-    const deprecated = omitted.filter((child) => child.isDeprecated())
-    const machinery = omitted.filter((child) => !child.isDeprecated())
-    listNames(entry, "Exported for Cipherlog's own tools and tests, and not described here", machinery)
-    listNames(entry, 'Deprecated names, which still work', deprecated)
+    listNames(entry, "Exported for Cipherlog's own tools and tests, and not described here", omitted)
   }
   for (const reflection of Object.values(project.reflections)) {
     const isOptional = isTopLevel(reflection) || reflection.kindOf(ReflectionKind.SomeMember)

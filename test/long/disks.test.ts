@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
+import { logTail, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { seed } from '@cipherlog/testkit/seed'
@@ -62,7 +62,7 @@ describe('a full disk', () => {
         await fill(filler)
       }
       expect(await exited).toBe(70)
-      const words = (await lastWords(cluster.nodes[victim - 1]!)).join('\n')
+      const words = (await logTail(cluster.nodes[victim - 1]!)).join('\n')
       expect(words).toMatch(
         /ERR_STORAGE_FAILED: There is no space left for .+; free some on its disk, then start this node again\./,
       )

@@ -84,7 +84,7 @@ testUnless(needs('root, buildah and debootstrap', canBuild))(
         ...args,
       )
     const [port] = await freePorts(1)
-    await cipherlog('init', '--host', '127.0.0.1', '--base-port', `${port}`)
+    await cipherlog('init', '--hosts', '127.0.0.1', '--base-port', `${port}`)
     const data = join(folder, 'data')
     await run('mv', join(work, '.cipherlog/hosts/1'), data)
     const own = await buildah('from', '--pull-never', 'cipherlog')

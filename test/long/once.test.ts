@@ -228,10 +228,9 @@ test('resume sends a command that got no answer, and look-up only checks its out
 
 test('a new cluster follows the newest rules, and they are not raised twice', async () => {
   const { rulesVersion, rulesVersionMax } = await json<{ rulesVersion: number; rulesVersionMax: number }>(
+    'cluster',
     'rules',
-    'show',
   )
   expect(rulesVersion).toBe(rulesVersionMax)
-  const { code, err } = await cipherlog('rules', 'raise')
-  expect([code, err.split(':')[0]]).toEqual([1, 'ERR_REGISTRY_RULES'])
+  expect(await json('cluster', 'rules', `${rulesVersionMax}`, '--yes')).toMatchObject({ raised: false })
 })

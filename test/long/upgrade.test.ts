@@ -1,5 +1,5 @@
 /** Promise 4 while nodes get newer software in turn, and then the log newer rules, under load. */
-import { lastWords, openAdmin, type NodeFiles } from '@cipherlog/cli/cluster'
+import { logTail, openAdmin, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { seed } from '@cipherlog/testkit/seed'
@@ -48,7 +48,7 @@ async function goesBackAndStops(node: number): Promise<void> {
     () => cluster.exited(node),
     (error: unknown) => expect(errorCode(error)).toBe('ERR_NODE_START'),
   )
-  expect((await lastWords(cluster.nodes[node - 1]!, 20)).join('\n')).toContain(
+  expect((await logTail(cluster.nodes[node - 1]!, 20)).join('\n')).toContain(
     `install a version that knows rules ${rulesVersionMax}`,
   )
   await load!.progress()

@@ -39,7 +39,6 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   ],
   'It is needed only if a restore has more erasures than a group start can list (long/restored-erasures.test.ts).': [
     'LowLevel.eraseBlinded',
-    'LowLevel.eraseHidden',
   ],
   'It only adds a leaf, which no read shows. `cluster add` needs one right after a restore.': ['LowLevel.openSession'],
   'It changes who may sign events, which no read of an application shows (operators.test.ts).': [

@@ -14,6 +14,7 @@ import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { encodeTrustPolicy } from '@cipherlog/registry'
+import { storedDisclosure } from '../../packages/client/src/fixtures/older-files.fixture.ts'
 import { testGenesis } from '../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld } from '../../packages/client/src/fixtures/test-world.fixture.ts'
 import { buildPage } from '../../scripts/pack/page.ts'
@@ -130,11 +131,11 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
   })
 
   test('shows a disclosed record as text, names the damage of a changed one, and asks before it trusts a writer', async () => {
-    const disclose = async (rulesVersion: number, version?: 1) => {
+    const disclose = async (rulesVersion: number) => {
       const world = await testWorld(await testGenesis({ rulesVersion }))
       await using log = await world.connect()
       const { position } = await log.kv('orders').put('<b>plot</b>', '<img src=x onerror="foreign=1">\u202e\nvalid')
-      return [encodeTrustPolicy(log.trustPolicy), await log.disclose(position, { version })] as const
+      return [encodeTrustPolicy(log.trustPolicy), await log.disclose(position)] as const
     }
     await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
     const { page, complaints } = opened
@@ -161,7 +162,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
 
     expect(await shown.textContent()).toMatch(/Its key\s+[0-9a-f]{64}[^]*the signature of that key for the content/)
 
-    await dropInTurn(...(await disclose(5, 1)))
+    await dropInTurn(storedDisclosure.trustPolicy, storedDisclosure.version1)
     await page.locator('.summary.warning').getByText('former replicas could have forged it').waitFor()
 
     // The file ends with an empty list of key changes, after an operator's signature.

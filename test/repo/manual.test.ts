@@ -8,9 +8,6 @@ const root = join(import.meta.dirname, '../..')
 const index = 'docs/README.md'
 const glossary = 'docs/reference/glossary.md'
 
-/** Messages of released versions name these files, so each remains as a pointer to its new pages. */
-const pointers = ['docs/KEYS.md', 'docs/MONITORING.md', 'docs/OPERATIONS.md']
-
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: root }).toSorted()
 
@@ -90,7 +87,7 @@ describe('the manual', () => {
 
   test('links every page from its index', () => {
     const linked = [...read(index).matchAll(/\]\(([^)#]+)/g)].map(([, target]) => join('docs', target!))
-    expect(pages.filter((page) => ![index, ...pointers, ...linked].includes(page))).toEqual([])
+    expect(pages.filter((page) => ![index, ...linked].includes(page))).toEqual([])
   })
 })
 

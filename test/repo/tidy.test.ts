@@ -248,7 +248,7 @@ const ambient: ReadonlySet<string> = new Set([
 const linesMax = 800
 
 // Written in halves, because this file is checked too.
-const forbiddenWords = ['TO|DO', 'FIX|ME', '@ts-|ignore', '@ts-|nocheck', 'lint-|disable'].map((word) =>
+const forbiddenWords = ['TO|DO', 'FIX|ME', '@ts-|ignore', '@ts-|nocheck', 'lint-|disable', '@depre|cated'].map((word) =>
   word.replace('|', ''),
 )
 const focused = /\b(?:describe|test|it|suite|bench)(?:\.\w+)*\.(?:only|skip|todo)\b/

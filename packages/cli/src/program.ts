@@ -34,7 +34,6 @@ import { addDisclose } from './commands/audit/disclose.ts'
 import { addReceipt } from './commands/audit/receipt.ts'
 import { addRestore } from './commands/cluster/restore.ts'
 import { addResume } from './commands/data/resume.ts'
-import { addRulesAliases } from './commands/cluster/rules.ts'
 import { addSql } from './commands/data/sql.ts'
 import { addStatus } from './commands/cluster/status.ts'
 import { addSums } from './commands/data/sums.ts'
@@ -79,22 +78,20 @@ const clusterCommands = [
 ]
 const accessCommands = [addClients, addJoin, addKeys, addKit, addOperators, addCeremony]
 const pollCommands = [addTrustees, addPolls]
-const otherCommands = [addDisclose, addReceipt, addAudit, addWitness, addDemo, addCompletion, addRulesAliases]
+const otherCommands = [addDisclose, addReceipt, addAudit, addWitness, addDemo, addCompletion]
 
 interface ProgramOptions {
-  /** The help also lists the hidden aliases. */
-  readonly listsAliases?: boolean
   /** Receives commander's complaints about the command line. */
   readonly onComplaint?: (text: string) => void
 }
 
 /** Builds the tree of all commands. */
-export function createProgram(io: Io, { listsAliases = false, onComplaint }: ProgramOptions = {}): CliCommand {
+export function createProgram(io: Io, { onComplaint }: ProgramOptions = {}): CliCommand {
   const program = new CliCommand('cipherlog', io)
     .description('a replicated log of encrypted commands: servers order and check what they cannot read')
     .version(version, '-V, --version', 'print the version')
     .helpOption('-h, --help', 'show this help')
-    .configureHelp(helpLayout(listsAliases))
+    .configureHelp(helpLayout)
     .configureOutput({
       writeOut: (text) => io.stdout.write(text),
       writeErr: (text) => io.stderr.write(text),
@@ -112,7 +109,7 @@ export function createProgram(io: Io, { listsAliases = false, onComplaint }: Pro
 export async function run(args: readonly string[], io: Io): Promise<ExitCode> {
   let complaint = ''
   const json = args.includes('--json')
-  const program = createProgram(io, { listsAliases: json, onComplaint: (text) => (complaint += text) })
+  const program = createProgram(io, { onComplaint: (text) => (complaint += text) })
   try {
     await program.parseAsync(args, { from: 'user' })
     return exitCodes.done

@@ -326,11 +326,6 @@ export class Cipherlog {
     return log.#writer.safeguards
   }
 
-  /** @internal Release 0.5.0 has this name, so it stays. */
-  static checkRecords(log: Cipherlog, check: RecordCheck): void {
-    log.#writer.safeguards.checkRecord = check
-  }
-
   /** @internal For the bridge. */
   static contextOf(log: Cipherlog): LogContext {
     return log.#log
@@ -590,7 +585,7 @@ export class Cipherlog {
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
     checkArgument('the name of the consumer', name, 'string')
     checkOptions('consume', options, consumeOptionKinds)
-    const offsets = options.offsets ?? options.places
+    const { offsets } = options
     checkArgument('the option offsets of consume()', offsets, 'string')
     return this.#streams.consumers.consume(this.kv<StoredOffset>(offsets!), name, options)
   }
@@ -612,18 +607,15 @@ export class Cipherlog {
    * Returns a file that shows one record to an outsider, and proves who wrote it and when: see `verifyDisclosure` in
    * `cipherlog/verify`. Anyone with the file can read this record permanently, and no other one.
    * @param position - the `position` of an applied put, delete or append.
-   * @param options.version - 1 writes the file for a verifier of release 0.2.0, without the proof of the writer's key. Default: 2.
    * @throws CipherlogError `ERR_NOT_DISCLOSABLE` for any other command; `ERR_ERASED` if the content was erased or is past
    *   its retention; `ERR_NOT_FOUND`, `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_READ`, `ERR_POLICY_RESTORED`.
    */
   async disclose(
     position: string,
-    options: CallOptions & { readonly version?: 1 | 2 | undefined } = {},
+    options: CallOptions = {},
   ): Promise<Uint8Array> {
     checkArgument('the position', position, 'string')
-    checkOptions('disclose', options, { ...callOptionKinds, version: ['number'] })
-    const { version = 2 } = options
-    if (version !== 1 && version !== 2) throw new RangeError('the version of a disclosure must be 1 or 2')
+    checkOptions('disclose', options, callOptionKinds)
     const context = {
       view: this.view,
       reader: this.#reader,
@@ -631,7 +623,7 @@ export class Cipherlog {
       self: this.identity?.client,
     }
     const { disclose } = await import('./watch/disclose.ts')
-    return readWithDeadline(this.replicas, options, () => disclose(context, position, version))
+    return readWithDeadline(this.replicas, options, () => disclose(context, position))
   }
 
   /**

@@ -68,7 +68,7 @@ export type { WriteOptions } from './write/idempotency-key.ts'
 export type { NameWriteOptions, ValueOptions } from './values/condition.ts'
 export type { ExpiryOptions } from './values/expiry.ts'
 export type { SubjectOptions } from './values/subject.ts'
-export type { BlindedErasures, BlindedName, HiddenErasures, HiddenName } from './values/erasures.ts'
+export type { BlindedErasures, BlindedName } from './values/erasures.ts'
 export type { PartitionCount, PartitionErasureOptions, PartitionScope } from './partitions/erase-partition.ts'
 export type { Erased, ErasureOptions, ErasureStatus, ReplicaErasure } from './values/erasures.ts'
 export {

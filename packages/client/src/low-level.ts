@@ -128,10 +128,6 @@ export class LowLevel {
     return eraseBlinded(this.#options.writer, erasures, options)
   }
 
-  /** @deprecated Use {@link LowLevel.eraseBlinded}. */
-  eraseHidden(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {
-    return this.eraseBlinded(erasures, options)
-  }
 
   #sessionOptions(): SessionOptions {
     if (this.#options.session === undefined) throw identityMissing()

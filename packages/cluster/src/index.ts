@@ -6,7 +6,6 @@ export { readProfile, type Profile } from '@cipherlog/client/profile'
 export { readTrustPolicy } from '@cipherlog/common/files'
 export { clusterFiles, listNodes, nodeFiles, type NodeFiles } from './layout.ts'
 export {
-  lastWords,
   logTail,
   startNodeProcess,
   type NodeProcess,

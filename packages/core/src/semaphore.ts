@@ -21,7 +21,3 @@ export class Semaphore {
   }
 }
 
-/** @deprecated Use {@link Semaphore}. */
-export const Turns = Semaphore
-/** @deprecated Use {@link Semaphore}. */
-export type Turns = Semaphore

@@ -229,19 +229,6 @@ export {
   storedNameOf,
 } from './model/statistics-names.ts'
 export type { RegistryRefusalCode } from './model/refusal.ts'
-export {
-  followRoot,
-  openRootWord,
-  placeOf,
-  servesPlace,
-  splitPlace,
-  type FollowedEvent,
-  type FollowedRoot,
-  type LogPlace,
-  type PlacedKeyEvent,
-  type PlaceRange,
-  type RootWord,
-} from './deprecated.ts'
 export { companionOf, type NamespaceIndexes } from './events/indexes.ts'
 export {
   checkOwnCircuits,

@@ -1,6 +1,6 @@
 /** The two ways to run nodes: in this process on virtual time, or each in a process of its own. */
 import { join } from 'node:path'
-import { lastWords, startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
+import { logTail, startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
 import { createLogger, loadConfig, startNode } from '@cipherlog/server'
 import type { VirtualTime } from './virtual-time.ts'
 
@@ -69,7 +69,7 @@ export async function realHost(): Promise<Host> {
       void node.exited.then(async (how) => {
         pids.delete(node.pid)
         if (!isExpected)
-          onFailure(new Error(`Node ${files.number} ended with ${how}: ${(await lastWords(files, 1)).join()}`))
+          onFailure(new Error(`Node ${files.number} ended with ${how}: ${(await logTail(files, 1)).join()}`))
       })
       return {
         apiUrl: node.apiUrl,

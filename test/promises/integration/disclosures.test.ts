@@ -7,6 +7,7 @@ import { verifyDisclosure } from '@cipherlog/client/verify'
 import { decode, encode } from '@cipherlog/core'
 import { disclosure as codec } from '@cipherlog/format/disclosure'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { storedDisclosure } from '../../../packages/client/src/fixtures/older-files.fixture.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
@@ -66,17 +67,19 @@ test('receipt verify says what a file rests on, and --require-signature refuses 
   const put = await cipherlog('put', 'deeds', 'plot-8', 'Bob', '--receipt', file('receipt'), '--json')
   const { position } = JSON.parse(put) as { position: string }
   await cipherlog('disclose', position, '--out', file('v2'))
-  await cipherlog('disclose', position, '--out', file('v1'), '--file-version', '1')
+  await writeFile(file('v1'), storedDisclosure.version1)
+  await writeFile(file('v1-policy'), storedDisclosure.trustPolicy)
+  const v1 = [file('v1'), '--policy', file('v1-policy')]
   const shown = async (...words: string[]): Promise<unknown> =>
     JSON.parse(await cipherlog('receipt', 'verify', ...words, '--json'))
   expect(await shown(file('v2'), '--require-signature')).toMatchObject({ restsOn: 'signature' })
-  expect(await shown(file('v1'))).toMatchObject({ restsOn: 'quorum', value: 'Bob' })
-  expect(await cipherlog('receipt', 'verify', file('v1'))).toMatch(
+  expect(await shown(...v1)).toMatchObject({ restsOn: 'quorum', value: 'Bob' })
+  expect(await cipherlog('receipt', 'verify', ...v1)).toMatch(
     /\nvalid, if no quorum of present or former replicas has forged it\n$/,
   )
   const refused = { code: 1, out: '', err: expect.stringContaining('ERR_POLICY_SIGNATURE') as string }
-  for (const name of ['v1', 'receipt']) {
-    expect(await attempt(['receipt', 'verify', file(name), '--require-signature'])).toEqual(refused)
+  for (const words of [v1, [file('receipt')]]) {
+    expect(await attempt(['receipt', 'verify', ...words, '--require-signature'])).toEqual(refused)
   }
 })
 

@@ -16,7 +16,8 @@ import {
 } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
 import { matchExportedEvents, verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
-import { errorCode, toHex } from '@cipherlog/core'
+import { decode, encode, errorCode, toHex } from '@cipherlog/core'
+import { disclosure as disclosureV2, disclosureV1 } from '@cipherlog/format/disclosure'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { createInlineVerifier } from '@cipherlog/proof'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -271,8 +272,10 @@ async function record(name: string, backup: string): Promise<void> {
   const { bytes, bundle } = await done.receipt({ published: true })
   await writeFile(at(`${name}.receipt`), bytes)
   await writeFile(at(`${name}.bundle`), bundle)
-  await writeFile(at(`${name}.disclosure`), await log.disclose(done.position))
-  await writeFile(at(`${name}.unsigned`), await log.disclose(done.position, { version: 1 }))
+  const disclosure = await log.disclose(done.position)
+  await writeFile(at(`${name}.disclosure`), disclosure)
+  // Every holder of a disclosure can remove the writer's key, which leaves a file of version 1.
+  await writeFile(at(`${name}.unsigned`), encode(disclosureV1, { ...decode(disclosureV2, disclosure), version: 1 }))
   await writeFile(at(`${name}.jsonl`), log.log('visits').exportWithProof({ allPartitions: true }))
   await writeFile(at(`${name}.signed.jsonl`), log.log('visits').exportWithProof(selfContained))
   await writeFile(at('writer.key'), publicKeyOf(log.identity!.secretKey))

@@ -63,7 +63,7 @@ test('a program reads pages and times, and a consumer continues, although a node
   const seen: unknown[] = []
   cluster.signal(leader, 'SIGSTOP')
   try {
-    for await (const { value } of log.consume('billing', { places: 'places', namespace: 'audit', since })) {
+    for await (const { value } of log.consume('billing', { offsets: 'places', namespace: 'audit', since })) {
       seen.push(value)
       if (seen.length === 12) break
     }

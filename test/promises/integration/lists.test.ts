@@ -81,7 +81,6 @@ test('the command line lists ranges of an ordered namespace, and shows earlier v
   const first = await run('list', 'cities', '--prefix', 'B', '--limit', '1')
   expect(first).toMatchObject({ code: 0, lines: ['Basel = 5'] })
   const [, after] = /cipherlog list cities --prefix B --cursor ([\w.-]+)/.exec(first.err)!
-  expect(await lines('list', 'cities', '--prefix', 'B', '--after', after!)).toEqual(['Bern = 4'])
   expect(await lines('list', 'cities', '--prefix', 'B', '--cursor', after!)).toEqual(['Bern = 4'])
   await cities.put('Bern', 'new')
   expect(await run('list', 'cities', '--to', 'C', '--limit', '2', '--confirmed')).toMatchObject({
@@ -109,7 +108,7 @@ test('the command line lists ranges of an ordered namespace, and shows earlier v
     ['list', 'customers', '--from', 'a'],
     ['get', 'cities', 'Bern', '--confirmed', '--at', short],
     ['get', 'cities', 'Bern', '--confirmed', '--replicas', 'one'],
-    ['list', 'cities', '--after', 'Bern'],
+    ['list', 'cities', '--cursor', 'Bern'],
     ['history', 'cities', 'Bern', '--until', 'yesterday'],
   ]) {
     expect(await run(...args)).toMatchObject({ code: 2, err: expect.stringMatching(/^ERR_USAGE: /) as unknown })

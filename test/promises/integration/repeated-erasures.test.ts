@@ -73,7 +73,6 @@ test('a restore repeats 9,000 erasures, and a receipt then has at most twice its
   await listOthers(9000)
   expect(await restore('@first --erasures @others')).toMatchObject({
     erased: 9002,
-    erasuresLeft: 0,
     receiptGrowthBytes: 0,
     addsTail: true,
     mayHaveReturned: [],

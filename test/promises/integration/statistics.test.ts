@@ -216,7 +216,7 @@ test('plans, grants and commands for keys take and show the declared name', asyn
   expect((await cipherlog('log --namespace flights')).match(/ flights add/g)).toHaveLength(2)
   for (const line of [
     'keys rotate flights --grace 0s',
-    'keys rules flights --rotate-after 30d',
+    'keys rotation-policy flights --rotate-after 30d',
     `apply ${file} --check`,
     'status',
   ])

@@ -119,7 +119,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   restore: [
     {
       refuse: ['--base-port'],
-      without: ['--hosts', '--host'],
+      without: ['--hosts'],
       advice: 'Leave it out, because local nodes keep the ports that clients know.',
     },
   ],
@@ -159,7 +159,6 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       advice: 'Leave it out, because a secret is not encrypted.',
     },
     { warn: ['--new-passphrase-file'], without: ['--out'] },
-    { warn: ['--no-checksum'], without: ['--secret'] },
   ],
   'operators change': [
     {
@@ -193,7 +192,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
 export const draftingCommands =
   `apply, namespaces create, namespaces keep, indexes create, indexes rebuild, indexes drop,
   circuits register, cluster groups on, cluster groups restore, cluster groups pause, cluster groups resume,
-  cluster groups limits, cluster nodes zone, cluster nodes retire, cluster rules, rules raise, clients add, clients grant,
+  cluster groups limits, cluster nodes zone, cluster nodes retire, cluster rules, clients add, clients grant,
   clients change-key, clients revoke, keys create, keys rotate, keys revoke, keys rotate-names, keys destroy,
   keys rotation-policy, keys rotate-due, keys retire, kit create, operators change, operators recover, operators refuse,
   ceremony register, trustees register, polls create`.split(/,\s+/)
@@ -202,6 +201,6 @@ export const draftingCommands =
 export const harmlessCommands =
   `get, list, history, find, sql, read, watch, log, export, status, doctor, disclose, completion,
   namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups,
-  cluster groups explain, cluster nodes, rules show, node fsck, clients list, keys list, kit check, operators list,
+  cluster groups explain, cluster nodes, node fsck, clients list, keys list, kit check, operators list,
   operators key, operators sign, ceremony verify, polls list, polls result, receipt verify, audit verify, audit export,
   audit page, audit policy, audit watch, audit evidence, files get, files list`.split(/,\s+/)

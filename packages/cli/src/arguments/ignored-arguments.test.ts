@@ -118,7 +118,6 @@ const rows: Readonly<Record<string, Row>> = {
     always: '~backup',
     parts: [
       '--hosts 127.0.0.1',
-      '--host 127.0.0.1',
       '--base-port 7000',
       '--nodes 1',
       '--identity ~id',
@@ -133,7 +132,7 @@ const rows: Readonly<Record<string, Row>> = {
       '--force',
       request,
     ],
-    refused: [/--hosts .*--host /, /^--base-port/, /--request/],
+    refused: [/^--base-port/, /--request/],
   },
   'cluster groups restore': {
     always: 'ab',
@@ -252,7 +251,6 @@ test.each([
   ['import staff ~file --key-field id --idempotency-key march', '--idempotency-key'],
   ['namespaces create events --machine log --circuit range-32', '--circuit'],
   ['namespaces create events --machine log --no-isolation', '--no-isolation'],
-  ['clients add --out ~eve --no-checksum', '--no-checksum'],
   ['audit watch --once --every 1s', '--every'],
 ])('%s warns of %s', async (line, flag) => {
   expect(await attempt(line)).toMatchObject({

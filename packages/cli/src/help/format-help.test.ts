@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { createProgram, run } from '../program.ts'
 import { testIo } from '../streams.fixture.ts'
@@ -57,36 +56,16 @@ test('defaults are shown as they are typed', async () => {
 })
 
 test.each([
-  [[], /^ {2}rules /m],
-  [['keys'], /^ {2}\S*\brules /m],
-  [['init'], /^ {2}--host </m],
-  [['restore'], /^ {2}--host </m],
-  [['list'], /^ {2}--after /m],
-])('the help of %j lists %s only with --json', async (words, alias) => {
-  expect(await helpOf(...words)).not.toMatch(alias)
-  expect(await helpOf(...words, '--json')).toMatch(alias)
-})
-
-test.each([
-  ['ac55792', []],
-  ['62ad0f7', ['--json']],
-])('a script finds every command and option of release %s in the help', async (release, flags) => {
-  const found: string[] = []
-  const walk = async (words: readonly string[]): Promise<void> => {
-    const path = ['cipherlog', ...words].join(' ')
-    found.push(path)
-    let section = ''
-    for (const line of (await helpOf(...words, ...flags)).split('\n')) {
-      if (/^\S/.test(line)) section = line
-      const term = /^ {2}(?:-\w, )?(\S+)/.exec(line)?.[1]
-      if (term === undefined || term === 'help') continue
-      if (section === 'Options:') found.push(`${path} ${term}`)
-      if (section === 'Commands:') for (const word of term.split('|')) await walk([...words, word])
-    }
-  }
-  await walk([])
-  const surface = readFileSync(new URL(`../../../../test/released/${release}/surface.txt`, import.meta.url), 'utf8')
-  const released = [...surface.matchAll(/^(?:command|option)\t(cipherlog(?: [^\t]+)?)\t/gm)].map(([, name]) => name!)
-  expect(released.length).toBeGreaterThan(50)
-  expect(released.filter((name) => !found.includes(name))).toEqual([])
+  ['rules show', 'rules'],
+  ['rules raise --to 5', 'rules'],
+  ['keys rules orders', 'rules'],
+  ['init --host a.test', '--host'],
+  ['restore saved --host a.test', '--host'],
+  ['list orders --after cursor', '--after'],
+  ['clients add --secret --no-checksum', '--no-checksum'],
+  ['disclose 1.0 --out file --file-version 1', '--file-version'],
+])('`%s` is refused, and the error names %s', async (words, unknown) => {
+  const io = testIo()
+  expect(await run(['--dir', '/nonexistent', ...words.split(' ')], io)).toBe(2)
+  expect(io.err()).toMatch(new RegExp(`^ERR_USAGE: .*${unknown}\\b`))
 })

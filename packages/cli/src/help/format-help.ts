@@ -71,19 +71,12 @@ export function addExamples(program: Command): void {
   }
 }
 
-/** @param withAliases - also list the older spellings, which are hidden from people but which programs may rely on. */
-export function helpLayout(withAliases: boolean): HelpConfiguration {
-  return {
-    showGlobalOptions: true,
-    formatHelp,
-    optionDescription,
-    commandUsage: (command) => `${pathOf(command)} ${command.usage()}`,
-    subcommandTerm: (command) => [command.name(), ...(withAliases ? command.aliases() : [])].join('|'),
-    ...(withAliases && {
-      visibleCommands: (command) => [...command.commands],
-      visibleOptions: (command) => [...command.options],
-    }),
-  }
+export const helpLayout: HelpConfiguration = {
+  showGlobalOptions: true,
+  formatHelp,
+  optionDescription,
+  commandUsage: (command) => `${pathOf(command)} ${command.usage()}`,
+  subcommandTerm: (command) => command.name(),
 }
 
 type Row = readonly [term: string, description: string]

@@ -74,8 +74,7 @@ const partitionsShownMax = 5
 
 /**
  * @param onNote - receives hints about the types of fields.
- * @param onWarning - is told of columns and options that have no effect, possibly many times.
- * @param onOmission - is told of content that the import skips or replaces.
+ * @param onWarning - is told of columns and options that have no effect, and of content that is skipped or replaced, possibly many times.
  * @throws UsageError, with the line, on the first record that does not fit the plan; else as sourceValues().
  */
 export async function* plannedRecords(
@@ -84,7 +83,6 @@ export async function* plannedRecords(
   plan: ImportPlan,
   onNote: (note: string) => void = () => {},
   onWarning = onNote,
-  onOmission = onNote,
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
   const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
@@ -105,13 +103,13 @@ export async function* plannedRecords(
   let number = 0
   let overridden = 0
   const otherPartitions = new Set<string>()
-  const names = new RepeatedNames(name, onOmission)
+  const names = new RepeatedNames(name, onWarning)
   const sums = new Map<string, bigint>()
   for await (const values of sourceValues(chunks, name, {
     format,
     separator,
     columns,
-    onNote: onOmission,
+    onNote: onWarning,
     nullTexts: plan.null,
   })) {
     const records = values.flatMap(({ value, text, location }): PlannedRecord | [] => {
@@ -122,7 +120,7 @@ export async function* plannedRecords(
       const { partition, tags, expiresAt, subjectId } = attributes
       if (isPartitionOfFiles(partition ?? plan.partition ?? '')) {
         if (plan.skipFiles === true) {
-          onOmission(
+          onWarning(
             'The import leaves out the records of files. Copy files with `cipherlog files get` and `files put`.',
           )
           return []

@@ -3,6 +3,7 @@ import { toHex } from '@cipherlog/core'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Cipherlog } from '../cipherlog.ts'
+import { storedSecret } from '../fixtures/older-files.fixture.ts'
 import { acceptInvitation, requestToJoin } from '../operator/invitation.ts'
 import { Operator } from '../operator/operator.ts'
 import { decodeSecret, encodeSecret } from './client-secret.ts'
@@ -73,7 +74,7 @@ test('a missing or damaged secret is refused with the cause, and no error shows 
   }
 })
 
-test('a secret with any one character changed is refused, and a secret without a checksum stays valid', () => {
+test('a secret with any one character changed is refused', () => {
   const keyring = new Keyring()
   keyring.addNameKey(owner.cluster)
   const parts = { ...decodeSecret(secret), keyring }
@@ -82,7 +83,8 @@ test('a secret with any one character changed is refused, and a secret without a
     const changed = line.slice(0, at) + (line[at] === 'x' ? 'y' : 'x') + line.slice(at + 1)
     expect(() => decodeSecret(changed)).toThrow(expect.objectContaining({ code: 'ERR_SECRET' }))
   }
-  const plain = encodeSecret(parts, { checksum: false })
-  expect(plain.length).toBeLessThan(line.length)
-  expect(decodeSecret(plain).keyring.entries).toEqual(keyring.entries)
+})
+
+test('a secret without a checksum stays valid, and is encoded again with one', () => {
+  expect(encodeSecret(decodeSecret(storedSecret.withoutChecksum))).toBe(storedSecret.withChecksum)
 })

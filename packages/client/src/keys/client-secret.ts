@@ -25,18 +25,14 @@ export interface SecretParts {
   readonly tls?: TlsTrust | undefined
 }
 
-/**
- * Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can.
- * @param options.checksum - false leaves out the checksum, for SDKs before 0.2.0. They cannot detect a changed character.
- */
-export function encodeSecret(parts: SecretParts, options: { readonly checksum?: boolean } = {}): string {
+/** Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can. */
+export function encodeSecret(parts: SecretParts, options: Record<string, never> = {}): string {
   screenUnknownOptions('encodeSecret', parts, { endpoints: true, keyring: true, ...trustOptions })
-  screenUnknownOptions('encodeSecret', options, { checksum: true })
+  screenUnknownOptions('encodeSecret', options, {})
   const { endpoints, trustPolicy, keyring, tls } = parts
-  const { checksum = true } = options
   const ca = tls?.kind === 'ca' ? { ca: [tls.ca ?? []].flat() } : {}
   const secret: ClientSecret = { version: 1, endpoints: [...endpoints], trustPolicy, keys: [...keyring.entries], ...ca }
-  return prefix + toBase64(encode(clientSecret, checksum ? { ...secret, checksum: checksumOf(secret) } : secret))
+  return prefix + toBase64(encode(clientSecret, { ...secret, checksum: checksumOf(secret) }))
 }
 
 const checksumOf = (secret: ClientSecret): Uint8Array => sha256(encode(clientSecret, secret)).slice(0, 8)

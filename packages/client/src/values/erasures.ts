@@ -221,10 +221,6 @@ export interface BlindedErasures {
   readonly partitions?: readonly { readonly namespace: string; readonly partition: Uint8Array }[] | undefined
 }
 
-/** @deprecated Use {@link BlindedName}. */
-export type HiddenName = BlindedName
-/** @deprecated Use {@link BlindedErasures}. */
-export type HiddenErasures = BlindedErasures
 
 /** Erases all values that a name had. */
 export function eraseKey(

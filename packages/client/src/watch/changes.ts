@@ -62,7 +62,6 @@ const {
   waitForNamespace: _wait,
   proven: _proven,
   skipUnreadable: _skip,
-  places: _places,
   ...sharedKinds
 } = consumeOptionKinds
 const optionKinds: OptionKinds<ChangeQuery['options']> = {

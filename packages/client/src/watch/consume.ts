@@ -38,8 +38,6 @@ export interface ConsumeOptions extends WatchOptions {
   readonly finishOnAbort?: boolean | undefined
   /** If true, the consumer passes the values that it cannot open without a warning. `changes` of a handle stops before them. */
   readonly skipUnreadable?: boolean | undefined
-  /** @deprecated Use {@link ConsumeOptions.offsets}. */
-  readonly places?: string | undefined
 }
 
 export const consumeOptionKinds: OptionKinds<ConsumeOptions> = {
@@ -49,7 +47,6 @@ export const consumeOptionKinds: OptionKinds<ConsumeOptions> = {
   takeoverMs: ['number'],
   finishOnAbort: ['boolean'],
   skipUnreadable: ['boolean'],
-  places: ['string'],
 }
 
 /**

@@ -12,8 +12,9 @@ import {
 } from '@cipherlog/format'
 import { disclosure as codec, disclosureBytesMax, disclosureV1 } from '@cipherlog/format/disclosure'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { encodeReceipt } from '@cipherlog/registry'
+import { decodeTrustPolicy, encodeReceipt } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
+import { storedDisclosure } from '../fixtures/older-files.fixture.ts'
 import { bankWorld, endLocksBeforeReads, partAccounts } from '../fixtures/test-bank.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
@@ -142,13 +143,12 @@ describe('a disclosure', () => {
     expect(files.map((file) => verify(file, writer).value)).toEqual([1, 2])
   })
 
-  test('has version 1 on request, and no unknown version', async () => {
-    const { position } = await log.kv('orders').put('for 0.2.0', 1)
-    const file = await log.disclose(position, { version: 1 })
-    expect(decode(disclosureV1, file).version).toBe(1)
-    expect(verify(file)).toEqual({ ...verify(await log.disclose(position)), restsOn: 'quorum', writerKey: undefined })
-    await expect(log.disclose(position, { version: 3 as 2 })).rejects.toThrow(RangeError)
-    expect(() => verify(file.with(2, 3))).toThrow(withCode('ERR_DECODE_VERSION'))
+  test('of version 1 stays valid, and one of an unknown version is refused', () => {
+    const { version1, version2 } = storedDisclosure
+    const trustPolicy = decodeTrustPolicy(storedDisclosure.trustPolicy)
+    const shown = (disclosure: Uint8Array) => verifyDisclosure({ disclosure, trustPolicy })
+    expect(shown(version1)).toEqual({ ...shown(version2), value: 'Bob', restsOn: 'quorum', writerKey: undefined })
+    expect(() => shown(version1.with(2, 3))).toThrow(withCode('ERR_DECODE_VERSION'))
   })
 
   test('opens no other value of the same envelope and bundle', async () => {

@@ -8,7 +8,6 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { readPolicies, splitSentBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
 import {
   disclosure as disclosureCodec,
-  disclosureV1,
   keyChangesMax,
   type ClientKeyProof,
 } from '@cipherlog/format/disclosure'
@@ -34,7 +33,7 @@ interface DiscloseContext {
 }
 
 /** The verified disclosure of the command at a position. */
-export async function disclose(context: DiscloseContext, position: string, version: 1 | 2): Promise<Uint8Array> {
+export async function disclose(context: DiscloseContext, position: string): Promise<Uint8Array> {
   const { view, reader, trustPolicy } = context
   const found = await commandAt(context, position)
   const { receipt, bundle, command } = found
@@ -44,7 +43,7 @@ export async function disclose(context: DiscloseContext, position: string, versi
   const namespace = await view.find(({ registry }) => registry.namespace(head.namespace))
   if (hasRule(namespace)) throw notDisclosable(position, 'belongs to a namespace with a circuit')
   if (namespace?.application !== undefined) throw notDisclosable(position, "belongs to an application's state machine")
-  const writerKey = version === 1 ? undefined : writerKeyOf(view, found)
+  const writerKey = writerKeyOf(view, found)
 
   const disclosure = await view.logs.reading(
     () => routingKeyOf(head.namespace, head.key),
@@ -53,9 +52,7 @@ export async function disclose(context: DiscloseContext, position: string, versi
       if (ciphertext === undefined) throw await whyWithheld(context, position, head)
       const messageKey = await reader.of(log).messageKey(bundle.client, head, ciphertext)
       const proof = { receipt: receipt.bytes, receiptSha256: sha256(receipt.bytes), bundle: receipt.bundle, command }
-      return writerKey === undefined
-        ? encode(disclosureV1, { version: 1, ...proof, ciphertext, messageKey })
-        : encode(disclosureCodec, { version: 2, ...proof, ciphertext, messageKey, writerKey })
+      return encode(disclosureCodec, { version: 2, ...proof, ciphertext, messageKey, writerKey })
     },
   )
   verifyDisclosure({ disclosure, trustPolicy, trustWriter: true })
@@ -66,7 +63,7 @@ function writerKeyOf(view: RegistryView, { receipt: { bundle, position } }: Comm
   const proof = proveKeyOfBundle(view.current.registry, bundle)
   invariant(proof !== undefined, 'the signature of a proven command was verified with the registry')
   if (proof.keyChanges.length <= keyChangesMax) return proof
-  const message = `The writer of ${position} had changed its key more than ${keyChangesMax} times, which no disclosure can prove. Ask for version 1, which rests on the replicas alone.`
+  const message = `The writer of ${position} had changed its key more than ${keyChangesMax} times, which no disclosure can prove. A receipt still proves the command.`
   throw new CipherlogError('ERR_NOT_DISCLOSABLE', message, { details: { position } })
 }
 

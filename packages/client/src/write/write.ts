@@ -24,10 +24,6 @@ export interface WriteTarget {
   readonly subject?: Uint8Array | undefined
   /** Instead of `subject`: looks up the subject of the value that a deletion removes. */
   readonly findSubject?: ((deadline: Deadline | undefined) => Promise<Uint8Array | undefined>) | undefined
-  /** @deprecated Never set or read. It is a released member of `AtomicWrite.place`. */
-  readonly contents?: readonly Uint8Array[]
-  /** @deprecated As `contents`. */
-  readonly limits?: Deadline | undefined
 }
 
 /** The value that a condition names. The contents of the call may have been made from it. */

@@ -120,10 +120,6 @@ function lastLines(text: string, count: number): string[] {
     .slice(-count)
 }
 
-/** @deprecated Use {@link logTail}. */
-export function lastWords(node: NodeFiles, lines?: number): Promise<string[]> {
-  return logTail(node, lines)
-}
 
 /** A node reads its settings from its file, which has none for all native code. It must not get a person's passphrase. */
 function nodeEnvironment(): NodeJS.ProcessEnv {

@@ -73,9 +73,6 @@ export interface Planned
   readonly leaves: number
   /** Number of names, subjects and partitions that were erased after the restored leaves, and stay erased. */
   readonly erased: number
-  /** Both fields are empty, because a restore repeats every erasure or fails. They stay for programs that read them. */
-  readonly erasuresLeft: 0
-  readonly partlyErased: readonly []
   /** The bytes that the listed erasures add to every later receipt and disclosure. */
   readonly receiptGrowthBytes: number
   /** Whether a log gets a tail only to carry erasures. */
@@ -181,7 +178,6 @@ function plannedOf({
     treeSize: old.treeSize,
     leaves,
     erased: new Set([...erasuresInList(listed), ...settled.map(({ erasure }) => erasure)].map(targetOf)).size,
-    erasuresLeft: 0,
     receiptGrowthBytes: receiptGrowthOf(listed),
     addsTail,
     unlistedPartitions,
@@ -192,7 +188,6 @@ function plannedOf({
     holes,
     unappliedIn,
     mayHaveReturned,
-    partlyErased: [],
     searchedUntil,
     laterLeavesHere,
   }

@@ -199,15 +199,11 @@ const disclose = route({
   summary: 'Get a file that shows one record to an outsider, and proves who wrote it and when',
   query: z.strictObject({
     position: z.string().describe('The position of a put, delete or append. Write its `#` as %23.'),
-    version: z
-      .enum(['1', '2'])
-      .optional()
-      .describe("1 is for verifiers of release 0.2.0, and does not prove the writer's signature. Default: 2."),
     ...callQuery,
   }),
   answer: fileAnswer,
-  async handle({ log, query: { position, version, timeoutMs } }) {
-    return { value: await log.disclose(position, { version: version === '1' ? 1 : 2, timeoutMs }), position }
+  async handle({ log, query: { position, timeoutMs } }) {
+    return { value: await log.disclose(position, { timeoutMs }), position }
   },
 })
 

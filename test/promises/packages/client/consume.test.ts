@@ -54,12 +54,6 @@ test('after a crash, entries are redelivered and none is skipped', async () => {
   expect(await consumeTo(3)).toEqual([1, 2, 3])
 })
 
-test('the deprecated option places means the same as offsets', async () => {
-  await log.log('audit').append('first')
-  for await (const _entry of log.consume('old', { namespace: 'audit', places: 'offsets' })) break
-  expect(await log.kv('offsets').get('old')).toBeDefined()
-})
-
 test('a new consumer starts at the given position, and later ones start at the stored offset', async () => {
   await append(1, 2, 3)
   const [, second] = (await log.read({ namespace: 'audit' })).entries

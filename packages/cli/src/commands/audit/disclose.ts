@@ -2,13 +2,11 @@
 import { asUsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable, writeNew } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
-import { integer } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
 import { withLog } from '../../session/session.ts'
 
 interface DiscloseOptions {
   readonly out: string
-  readonly fileVersion?: 1 | 2
 }
 
 export function addDisclose(program: CliCommand): void {
@@ -20,16 +18,11 @@ export function addDisclose(program: CliCommand): void {
     )
     .argument('<position>', 'the position of a put, delete or append, such as 17.0')
     .requiredOption('--out <file>', 'the new file')
-    .option(
-      '--file-version <n>',
-      "1 is for verifiers of release 0.2.0, and does not prove the writer's signature; default: 2",
-      integer(1, 2),
-    )
-    .handle(async (context, given: string, { out, fileVersion: version }: DiscloseOptions) => {
+    .handle(async (context, given: string, { out }: DiscloseOptions) => {
       const { verifyDisclosure } = await import('@cipherlog/client/verify')
       await requireWritable(out)
       const { disclosure, trustPolicy } = await withLog(context, async (log) => ({
-        disclosure: await log.disclose(await longPosition(log, given), { version }),
+        disclosure: await log.disclose(await longPosition(log, given)),
         trustPolicy: log.trustPolicy,
       })).catch((error: unknown) => Promise.reject(asUsageError(error)))
       const { position, namespace, op, binding, restsOn } = verifyDisclosure({

@@ -29,7 +29,6 @@ interface AddOptions {
   readonly grant: readonly Grant[]
   readonly out?: string
   readonly secret?: boolean
-  readonly checksum: boolean
   readonly newPassphraseFile?: string
   readonly publicKey?: string
   readonly possession?: string
@@ -82,7 +81,6 @@ export function addAddClient(clients: CliCommand): void {
     )
     .option('--out <folder>', "create the client's keys and cluster directory in this folder")
     .option('--secret', "create the client's keys and print them as one line, for CIPHERLOG_SECRET; needs --grant")
-    .option('--no-checksum', 'with --secret: print a line that SDKs before 0.2.0 accept')
     .option(
       '--new-passphrase-file <file>',
       'read the passphrase of the new keyring from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt',
@@ -130,7 +128,7 @@ function grantsOf(given: readonly Grant[], reads: boolean): Grant[] {
 async function addClient(
   context: Context,
   request: string | undefined,
-  { out, secret, checksum, grant, publicKey, possession, newPassphraseFile, read }: AddOptions,
+  { out, secret, grant, publicKey, possession, newPassphraseFile, read }: AddOptions,
   registration: Registration,
 ): Promise<AddedClient> {
   if (secret === true) {
@@ -140,7 +138,7 @@ async function addClient(
       )
     }
     if (grant.length === 0) throw new UsageError('Name the rights of the secret, such as --grant orders:put.')
-    return addClientWithSecret(context, registration, checksum)
+    return addClientWithSecret(context, registration)
   }
   if (request !== undefined) {
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
@@ -244,7 +242,6 @@ async function addLocalClient(
 async function addClientWithSecret(
   context: Context,
   registration: Registration,
-  checksum: boolean,
 ): Promise<AddedClient> {
   if (context.requestFile !== undefined) {
     throw new UsageError(
@@ -260,7 +257,7 @@ async function addClientWithSecret(
     const added = await inviteHere(context, operator, log, keyring, registration)
     return {
       ...added,
-      secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }, { checksum }),
+      secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }),
     }
   })
 }

@@ -1,25 +1,16 @@
 /** `cipherlog init`: creates the keys and the genesis of a new cluster. */
 import { isIP } from 'node:net'
-import { hostArgument, parseHosts, requireHosts, type Host } from '@cipherlog/cluster/hosts'
+import { parseHosts, requireHosts, type Host } from '@cipherlog/cluster/hosts'
 import { hostDirectory } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
-import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { initCluster, initDefaults, modeNames, type InitOptions } from '../../session/init-cluster.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { table } from '../../terminal/table.ts'
 
 interface InitArguments extends InitOptions {
-  readonly host?: readonly string[]
   readonly hosts?: string
-}
-
-/** `--host`, once for each replica: the older spelling of `--hosts`. */
-export function hostAlias(): Option {
-  return new Option('--host <address>', 'an older spelling of --hosts, given once for each replica')
-    .argParser((text: string, before: readonly string[] = []) => [...before, hostArgument(text)])
-    .hideHelp()
 }
 
 export function addInit(program: CliCommand): void {
@@ -40,7 +31,6 @@ export function addInit(program: CliCommand): void {
     .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
     .option('--rules <n>', 'start with an older rules version, for older clients; default: the newest', integer(1, 99))
     .option('--token <uri>', 'keep your signing keys in this PKCS #11 token')
-    .addOption(hostAlias())
     .option(
       '--hosts <list>',
       'the hosts of the replicas, separated by commas, instead of --nodes; or @FILE with lines of the form HOST [zone=ZONE] [address=ADDRESS]',
@@ -49,11 +39,9 @@ export function addInit(program: CliCommand): void {
       '--witnesses <file>',
       'require signatures of these outside witnesses: a file with the lines that `cipherlog witness init` prints',
     )
-    .handle(async (context, { host, hosts: list, ...options }: InitArguments, command: CliCommand) => {
-      if (host !== undefined && list !== undefined) throw new UsageError('Give --host or --hosts, not both.')
-      const hosts = list === undefined ? host?.map((name) => ({ name })) : await parseHosts(list)
-      if (hosts !== undefined) {
-        await initOnHosts(context, options, hosts, command.getOptionValueSource('nodes') === 'cli')
+    .handle(async (context, { hosts: list, ...options }: InitArguments, command: CliCommand) => {
+      if (list !== undefined) {
+        await initOnHosts(context, options, await parseHosts(list), command.getOptionValueSource('nodes') === 'cli')
         return
       }
       const profile = await initCluster(context, options)

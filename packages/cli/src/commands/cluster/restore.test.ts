@@ -5,7 +5,6 @@ import { testIo } from '../../streams.fixture.ts'
 
 test.each([
   ['restore saved --request file', '--request'],
-  ['restore saved --hosts a.test --host b.test', '--host'],
   ['restore saved --generation 0', 'number'],
   ['restore saved --generation 1048576', 'number'],
   ['kit recover a.kit --request file', '--request'],

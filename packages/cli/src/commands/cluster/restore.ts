@@ -11,7 +11,6 @@ import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { displayOn } from '../../terminal/recovery-display.ts'
-import { hostAlias } from './init.ts'
 
 export function addRestore(program: CliCommand): void {
   program
@@ -32,7 +31,6 @@ export function addRestore(program: CliCommand): void {
       3,
     )
     .option('--hosts <list>', 'hosts of the new replicas, separated by commas; default: this machine', hostList)
-    .addOption(hostAlias().conflicts('hosts'))
     .option('--base-port <port>', 'with --hosts: the first API port, as for `init`', integer(1, 65_000))
     .option(
       '--erasures <path...>',
@@ -62,7 +60,7 @@ export function addRestore(program: CliCommand): void {
       const isCountGiven = command.getOptionValueSource('nodes') === 'cli'
       const staysAlone = !isCountGiven && isOnDemand(profile)
       const nodes = staysAlone ? 1 : given.nodes
-      const { host, hosts = host } = given
+      const { hosts } = given
       if (hosts !== undefined) {
         const named = hosts.map((name) => ({ name }))
         await requireHosts(named, isCountGiven ? nodes : undefined)
@@ -71,7 +69,7 @@ export function addRestore(program: CliCommand): void {
           `The cluster directory lists ${profile.endpoints.length} nodes, but the restore creates only ${nodes}. Pass --nodes, or run \`cipherlog cluster add\` afterwards.`,
         )
       }
-      await restore(context, profile, paths, { ...given, nodes, hosts })
+      await restore(context, profile, paths, { ...given, nodes })
     })
 }
 
@@ -110,5 +108,4 @@ async function acceptReturning(context: Context, groups: readonly string[], mayA
 }
 
 interface RestoreArguments extends RestoreRequest {
-  readonly host?: readonly string[]
 }

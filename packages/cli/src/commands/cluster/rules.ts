@@ -1,6 +1,5 @@
 /** `cipherlog cluster rules`: shows or raises the version of the rules that the log follows. */
 import type { Cipherlog } from '@cipherlog/client'
-import type { AppliedEvent, Operator } from '@cipherlog/client/operator'
 import { readStatus, requireKnown } from '@cipherlog/cluster/members/replica-rows'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { integer } from '../../arguments/arguments.ts'
@@ -26,13 +25,11 @@ lowered. Clients and auditors that do not know the new rules stop working until
 they are updated.
 `
 
-const rulesNumber = integer(2, 0xffff)
-
 export function addClusterRules(cluster: CliCommand): void {
   cluster
     .command('rules')
     .description('show the version of the rules, or raise it permanently')
-    .argument('[version]', 'the version to raise the rules to; every node must support it', rulesNumber)
+    .argument('[version]', 'the version to raise the rules to; every node must support it', integer(2, 0xffff))
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', aboutRules)
     .onClosedPipe('finish')
@@ -43,27 +40,12 @@ export function addClusterRules(cluster: CliCommand): void {
         const { logTimeOf, widenedByRules } = await import('@cipherlog/client/access')
         for (const warning of widenedByRules(log.view.current.registry, version, logTimeOf(log))) warn(warning)
         await confirmRaise(context, log, version, yes)
-        return raise(operator, version)
+        return operator.submit({ type: 'setRules', rulesVersion: version })
       })
       context.output.result(
         { rulesVersion: version, raised: raised !== undefined, ...raised },
-        raised === undefined ? `The log follows rules ${version} or newer already.` : raisedText(version, raised),
+        raised === undefined ? `The log follows rules ${version} or newer already.` : `The log follows rules ${version} from leaf ${raised.leaf} on.`,
       )
-    })
-}
-
-/** The older spellings `rules show` and `rules raise`. Scripts rely on the latter to raise the rules without a question. */
-export function addRulesAliases(program: CliCommand): void {
-  const rules = program.command('rules', { hidden: true }).description('an older spelling of `cluster rules`')
-  rules.command('show').description('an older spelling of `cluster rules`').onClosedPipe('stop').handle(showRules)
-  rules
-    .command('raise')
-    .description('an older spelling of `cluster rules VERSION --yes`')
-    .option('--to <version>', 'default: the newest that this software supports', rulesNumber)
-    .handle(async (context, { to }: { readonly to?: number }) => {
-      const rulesVersion = to ?? (await import('@cipherlog/registry')).rulesVersionMax
-      const event = await withOperator(context, (operator) => raise(operator, rulesVersion))
-      context.output.result({ rulesVersion, ...event }, raisedText(rulesVersion, event))
     })
 }
 
@@ -88,12 +70,4 @@ async function confirmRaise(context: Context, log: Cipherlog, rulesVersion: numb
   if (!yes && !(await confirm(context, `Raise the rules to ${rulesVersion}?`))) {
     throw new UsageError('The rules stay as they are. To raise them without a question, add --yes.')
   }
-}
-
-function raise(operator: Operator, rulesVersion: number): Promise<AppliedEvent> {
-  return operator.submit({ type: 'setRules', rulesVersion })
-}
-
-function raisedText(rulesVersion: number, { leaf }: AppliedEvent): string {
-  return `The log follows rules ${rulesVersion} from leaf ${leaf} on.`
 }

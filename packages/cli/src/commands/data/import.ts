@@ -109,11 +109,6 @@ export function addImport(program: CliCommand): void {
         notes.add(note)
       }
       const onWarning = warnOnce(output)
-      // Programs of earlier releases look for omissions in `notes`.
-      const onOmission = (note: string): void => {
-        notes.add(note)
-        onWarning(note)
-      }
       const schema =
         options.schema === undefined || machine === 'counter'
           ? undefined
@@ -127,7 +122,7 @@ export function addImport(program: CliCommand): void {
         id: options.idempotencyKey,
         types: [typeOptionsOf(plan), schema && '--schema'].filter(Boolean).join(' ') || undefined,
         async *read(chunks, name) {
-          for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning, onOmission)) {
+          for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
             for (const record of records) schema?.check(record, name)
             yield records

@@ -12,7 +12,6 @@ import type {
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { counted, toHex } from '@cipherlog/core'
-import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
@@ -26,7 +25,6 @@ interface ListOptions extends PartitionOptions {
   readonly to?: string
   readonly limit?: number
   readonly cursor?: string
-  readonly after?: string
   readonly namesOnly?: true
   readonly allPartitions?: true
   readonly confirmed?: true
@@ -80,7 +78,6 @@ export function addLists(program: CliCommand): void {
     )
     .option('--limit <n>', 'print at most this many entries, and a cursor for the rest', count)
     .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
-    .addOption(new Option('--after <cursor>', 'an older spelling of --cursor').conflicts('cursor').hideHelp())
     .onClosedPipe('stop')
     .handle(async (context, namespace: string | undefined, options: ListOptions) => {
       if (namespace === undefined)
@@ -158,7 +155,7 @@ async function* entriesOf(
   { onProblem, onWarning, onPartitions }: Listeners,
 ): AsyncGenerator<Entry> {
   const { prefix, from, to, limit, namesOnly, allPartitions, partition, confirmed } = options
-  const after = options.cursor ?? options.after
+  const after = options.cursor
   const machine = (await log.view.find(({ registry }) => registry.namespace(namespace)))?.machine
   if (machine === 'counter' || machine === 'vector') {
     const wrong = (['partition', 'from', 'to', 'confirmed', 'early'] as const).find(

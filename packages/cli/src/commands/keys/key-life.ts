@@ -64,7 +64,6 @@ export function addKeyLife(keys: CliCommand): void {
   addDestroy(keys)
   keys
     .command('rotation-policy')
-    .alias('rules')
     .description('set when a keyset is due for rotation')
     .argument('<keyset>', keysetHelp)
     .option('--rotate-after <duration>', 'rotate at this age, such as 90d', parseDuration)

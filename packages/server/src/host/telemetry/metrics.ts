@@ -148,10 +148,6 @@ export function createMetrics() {
       'Moves that the placement driver wants and cannot make, by reason.',
       ['wish', 'obstacle'],
     ),
-    placementHindrances: ofPlacement('hindrances', 'Deprecated name of cipherlog_placement_blocked_moves.', [
-      'wish',
-      'obstacle',
-    ]),
     placementSteps: counter('placement_steps_total', 'Orders given to groups, and leaders asked to hand over.', [
       'kind',
     ]),

@@ -162,10 +162,10 @@ export function observeLog(
 /** Reports the view and the orders of the placement driver. Only the leader of the root log has these series. */
 export function placementObserver(metrics: Metrics): PlacementDriverOptions['observer'] {
   const { placementNodeLoad, placementNodeGroups, placementNodeLeads, placementOrdersOpen } = metrics
-  const blocked = [metrics.placementBlockedMoves, metrics.placementHindrances]
+  const blocked = metrics.placementBlockedMoves
   return {
     planned(placement) {
-      for (const gauge of [placementNodeLoad, placementNodeGroups, placementNodeLeads, ...blocked]) gauge.reset()
+      for (const gauge of [placementNodeLoad, placementNodeGroups, placementNodeLeads, blocked]) gauge.reset()
       placementOrdersOpen.set(placement?.view.groups.filter(({ order }) => order !== undefined).length ?? 0)
       if (placement === undefined) return
       for (const [node, { load, groups, leads }] of nodeUses(placement.view)) {
@@ -173,9 +173,7 @@ export function placementObserver(metrics: Metrics): PlacementDriverOptions['obs
         placementNodeGroups.set({ node }, groups)
         placementNodeLeads.set({ node }, leads)
       }
-      for (const { wish, obstacle } of placement.plan.reasons) {
-        for (const gauge of blocked) gauge.inc({ wish, obstacle })
-      }
+      for (const { wish, obstacle } of placement.plan.reasons) blocked.inc({ wish, obstacle })
     },
     ordered: (kind) => metrics.placementSteps.inc({ kind }),
   }

@@ -212,10 +212,6 @@ export class MemoryReplicator implements Replicator {
     this.#configurationListeners.push(listener)
   }
 
-  /** @deprecated Use `configurationAt`. */
-  standingAt(index: number): TermAndConfiguration {
-    return this.configurationAt(index)
-  }
 
   configurationAt(index: number): TermAndConfiguration {
     if (index < this.#compactedIndex || index > this.#appliedIndex) throw new RangeError(`position ${index}`)
