@@ -31,7 +31,7 @@ describe('the page names each native source and cryptographic module', () => {
     'packages/crypto/native/seal-values.c',
     'packages/storage/native/read-cached.c',
     'packages/crypto/src/seal/xwing-node.ts',
-    'packages/storage/src/archive/s3/signature.ts',
+    'packages/storage/src/archive/s3/requests.ts',
     'circuits/lib/sealed-amount.circom',
   ])('and the rule finds that the page links only the folder of %s', (path) => {
     const without = page.replaceAll(`/${path})`, `/${path.replace(/\/[^/]+$/, '')})`)

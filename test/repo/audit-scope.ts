@@ -8,7 +8,8 @@ export type Sources = ReadonlyMap<string, string>
 export const pagePath = 'docs/reference/audit-scope.md'
 
 /** Whatever a source takes from these libraries is a primitive. */
-const libraries = /^(?:@noble\/|@hpke\/|(?:age-encryption|aws4|mcl-wasm|merkletreejs|node-seal|pkcs11js|snarkjs)(?:\/|$))/
+const libraries =
+  /^(?:@noble\/|@hpke\/|(?:age-encryption|aws4|mcl-wasm|merkletreejs|node-seal|pkcs11js|snarkjs)(?:\/|$))/
 
 /** These exports of `node:crypto` take no key. They serve for checksums and random names in many sources. */
 const keyless: ReadonlySet<string> = new Set([
@@ -32,7 +33,8 @@ export function mustBeNamed(path: string, text: string): boolean {
   if (!path.endsWith('.ts')) return true
   if (path.startsWith('packages/crypto/') && !path.endsWith('/index.ts')) return true
   // Parsing all sources would take much longer.
-  if (!/crypto|@noble|@hpke|age-encryption|aws4|mcl-wasm|merkletreejs|node-seal|pkcs11js|snarkjs/.test(text)) return false
+  if (!/crypto|@noble|@hpke|age-encryption|aws4|mcl-wasm|merkletreejs|node-seal|pkcs11js|snarkjs/.test(text))
+    return false
   return (
     /\bcrypto\.subtle\b/.test(text) ||
     valuesImportedBy(path, text).some(

@@ -12,7 +12,7 @@ import {
   encode,
   equalBytes,
   invariant,
-  screenUnknownOptions,
+  refuseUnknownOptions,
   systemClock,
   toHex,
   type OptionsOf,
@@ -129,7 +129,7 @@ export const auditOptions: OptionsOf<AuditOptions> = {
  *   `ERR_INVARIANT` if this software contradicts itself.
  */
 export async function auditTrail(source: TrailSource, options: AuditOptions): Promise<AuditReport> {
-  screenUnknownOptions('auditTrail', options, auditOptions)
+  refuseUnknownOptions('auditTrail', options, auditOptions)
   return auditInto(new ReplayStore(memoryTables), source, options)
 }
 
@@ -181,7 +181,7 @@ export async function rebuildState(
     readonly only?: Uint8Array
   },
 ): Promise<RebuiltState> {
-  screenUnknownOptions('rebuildState', options, { ...auditOptions, wrapsOf: true, only: true } satisfies OptionsOf<
+  refuseUnknownOptions('rebuildState', options, { ...auditOptions, wrapsOf: true, only: true } satisfies OptionsOf<
     typeof options
   >)
   return rebuildInto(new ReplayStore(memoryTables), source, options)

@@ -2,7 +2,7 @@
 import { constants, type Dirent, type Stats } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, sleep, systemClock } from '@cipherlog/core'
 import { TileRuns } from './listing/tile-runs.ts'
 import { packTableBytes, tableUpTo } from './packs.ts'
 import { awaitPendingLeaves } from './running-node/pending-leaves.ts'
@@ -46,7 +46,9 @@ export function trailDirectory(directory: string): TrailSource {
   let held = new Map<string, Uint8Array>()
   const packBytes = new Map<string, number>()
   return {
-    async list({ runs = false } = {}) {
+    async list(options = {}) {
+      refuseUnknownOptions('list', options, { runs: true })
+      const { runs = false } = options
       await awaitPendingLeaves(directory)
       for (let listings = 1; ; listings++) {
         held = new Map()

@@ -8,7 +8,7 @@ import { findTracing } from '@cipherlog/api/tracing'
 import {
   NotLeaderError,
   PolicyError,
-  screenUnknownOptions,
+  refuseUnknownOptions,
   systemClock,
   systemRandom,
   timed,
@@ -92,7 +92,7 @@ import type { CommandOutcome } from './write/bundler.ts'
 import { provenReceipt, type Done } from './write/done.ts'
 import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
-import type { RecordCheck, Safeguards } from './write/safeguards.ts'
+import type { Safeguards } from './write/safeguards.ts'
 import { SentCommands } from './write/sent-commands.ts'
 import type { SessionOptions } from './write/session.ts'
 import { Writer } from './write/writer.ts'
@@ -278,7 +278,7 @@ export class Cipherlog {
   static async connect(options: ConnectOptions): Promise<Cipherlog> {
     checkConnectOptions(options)
     checkOptions('connect', options, connectOptionKinds)
-    screenUnknownOptions('connect', options, { ...connectOptionKinds, ...trustOptions })
+    refuseUnknownOptions('connect', options, { ...connectOptionKinds, ...trustOptions })
     await findTracing()
     const { timeoutMs, signal, ...others } = options
     const { trustPolicy, endpoints, random = systemRandom } = options
@@ -610,10 +610,7 @@ export class Cipherlog {
    * @throws CipherlogError `ERR_NOT_DISCLOSABLE` for any other command; `ERR_ERASED` if the content was erased or is past
    *   its retention; `ERR_NOT_FOUND`, `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_READ`, `ERR_POLICY_RESTORED`.
    */
-  async disclose(
-    position: string,
-    options: CallOptions = {},
-  ): Promise<Uint8Array> {
+  async disclose(position: string, options: CallOptions = {}): Promise<Uint8Array> {
     checkArgument('the position', position, 'string')
     checkOptions('disclose', options, callOptionKinds)
     const context = {

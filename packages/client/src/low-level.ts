@@ -4,7 +4,7 @@
  *
  * It uses sessions of its own, so it does not delay ordinary commands.
  */
-import { screenUnknownOptions } from '@cipherlog/core'
+import { refuseUnknownOptions } from '@cipherlog/core'
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
 import { withBodies } from './keys/seal-command.ts'
 import { checkedName, type Value } from './model/content.ts'
@@ -93,7 +93,7 @@ export class LowLevel {
     commands: readonly SealedCommand[],
     options: { readonly atomic?: boolean } = {},
   ): Promise<SealedBundle> {
-    screenUnknownOptions('sealBundle', options, { atomic: true })
+    refuseUnknownOptions('sealBundle', options, { atomic: true })
     await this.openSession()
     await this.#sessionOptions().view.catchUp()
     const bundle = this.#session!.seal(commands, options)
@@ -124,10 +124,14 @@ export class LowLevel {
    * @throws as `kv.erase` and `log.eraseSubject`.
    */
   async eraseBlinded(erasures: BlindedErasures, options: CallOptions = {}): Promise<Done[]> {
-    screenUnknownOptions('eraseBlinded', options, callOptionKinds)
+    refuseUnknownOptions('eraseBlinded', options, callOptionKinds)
+    refuseUnknownOptions('eraseBlinded', erasures, {
+      names: { namespace: true, key: true },
+      subjects: true,
+      partitions: { namespace: true, partition: true },
+    })
     return eraseBlinded(this.#options.writer, erasures, options)
   }
-
 
   #sessionOptions(): SessionOptions {
     if (this.#options.session === undefined) throw identityMissing()

@@ -13,7 +13,7 @@ import { openProfile } from '@cipherlog/client/cluster-folder'
 import { nodeDial } from '@cipherlog/client/dial'
 import { tlsOf, type Profile } from '@cipherlog/client/profile'
 import { readTrustPolicy } from '@cipherlog/common/files'
-import { screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
+import { refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import { tunnelOf } from './helm/tunnel.ts'
 
 export interface ConnectAsOptions {
@@ -43,7 +43,7 @@ export async function connectAs(
   passphrase: string,
   options: ConnectAsOptions = {},
 ): Promise<Cipherlog> {
-  screenUnknownOptions('connectAs', options, {
+  refuseUnknownOptions('connectAs', options, {
     endpoints: true,
     memory: true,
     readOnly: true,
@@ -81,6 +81,11 @@ export type GuestOptions = Pick<ConnectOptions, 'registryMaxAgeMs' | 'readMsMax'
 
 /** Connects to read public data. It needs no key and keeps no memory. Throws as `Cipherlog.connect`. */
 export async function connectAsGuest(profile: Profile, options: GuestOptions = {}): Promise<Cipherlog> {
+  refuseUnknownOptions('connectAsGuest', options, {
+    registryMaxAgeMs: true,
+    readMsMax: true,
+    withoutWitnesses: true,
+  } satisfies OptionsOf<typeof options>)
   const { withoutWitnesses = false, ...others } = options
   const read = await readTrustPolicy(profile.trustPolicyFile)
   const trustPolicy = withoutWitnesses ? { ...read, witnessesRequired: 0 } : read

@@ -9,7 +9,7 @@ import { createGenesis, readerOf } from '@cipherlog/client/operator'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
 import { createFolder, moveIntoPlace, unlessMissing } from '@cipherlog/common/files'
 import { ignoreInGit, removeLeftGitIgnore } from '@cipherlog/common/git-ignore'
-import { CipherlogError, screenUnknownOptions, systemRandom, toHex, type OptionsOf, type Random } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, systemRandom, toHex, type OptionsOf, type Random } from '@cipherlog/core'
 import { cosignersMax, roles, type modes, type Circuit, type CosignerMember, type NodeKeys } from '@cipherlog/format'
 import { encodeTrustPolicy, possessionOf } from '@cipherlog/registry'
 import { cosignerMemberOf, freePorts, generateNodeKeys, portProblem } from '@cipherlog/server/setup'
@@ -62,7 +62,7 @@ const defaultBasePort = 7101
  * @throws CipherlogError `ERR_DIRECTORY` if it is not empty, `ERR_LISTEN_ADDRESS_IN_USE`; as `createGenesis`.
  */
 export async function createCluster(directory: string, options: NewCluster): Promise<Profile> {
-  screenUnknownOptions('createCluster', options, {
+  refuseUnknownOptions('createCluster', options, {
     name: true,
     nodes: true,
     basePort: true,

@@ -4,7 +4,7 @@
  * never runs on the caller's event loop. Threads start with the first proof, and idle ones keep no process alive.
  */
 import { Worker } from 'node:worker_threads'
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, refuseUnknownOptions, toHex, type OptionsOf } from '@cipherlog/core'
 import { defaultArtifactsDirectory, loadArtifacts, provingKeyOf, type CircuitArtifacts } from './artifacts.ts'
 import type { ThreadAnswer, ThreadJob } from './messages.ts'
 import { brokenRule } from './rules/broken-rule.ts'
@@ -59,6 +59,9 @@ interface Thread {
 }
 
 export function createProver(options: ProverOptions = {}): Prover {
+  refuseUnknownOptions('createProver', options, { artifactsDirectory: true, threads: true } satisfies OptionsOf<
+    typeof options
+  >)
   const { artifactsDirectory = defaultArtifactsDirectory, threads = 1 } = options
   if (!Number.isInteger(threads) || threads < 1 || threads > 16)
     throw new RangeError(`a prover must have 1 to 16 threads, not ${threads}`)
@@ -79,12 +82,20 @@ class SnarkjsProver implements Prover {
   }
 
   async proveSealedAmount(witness: SealedAmountWitness, options: ProveOptions = {}): Promise<Uint8Array> {
+    refuseUnknownOptions('proveSealedAmount', options, {
+      onProgress: true,
+      signal: true,
+      ceremony: true,
+    } satisfies OptionsOf<typeof options>)
     const { circuit, input, statement } = sealedAmountInput(witness)
     const artifacts = await this.#artifactsFor(circuit.id, witness.verificationKey, options.ceremony)
     return this.#prove({ circuit: circuit.id, input, statement }, artifacts, options)
   }
 
   async proveTransition(witness: TransitionWitness, options: TransitionOptions): Promise<Uint8Array> {
+    refuseUnknownOptions('proveTransition', options, { onProgress: true, signal: true, file: true } satisfies OptionsOf<
+      typeof options
+    >)
     const { circuit, verificationKey } = witness
     const artifacts = await this.#remember(`${circuit} ${toHex(verificationKey)}`, async () => {
       const { source, witnessProgram: wasm, provingKey } = await options.file()

@@ -8,7 +8,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pollUntil, screenUnknownOptions, systemClock, systemRandom, toHex, type OptionsOf } from '@cipherlog/core'
+import { pollUntil, refuseUnknownOptions, systemClock, systemRandom, toHex, type OptionsOf } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { group0, modes, type Circuit, type Limits, type TrustPolicy } from '@cipherlog/format'
 import { limits as limitsCodec } from '@cipherlog/format/genesis'
@@ -79,7 +79,7 @@ export interface TestReplica {
 
 /** Starts a cluster and waits until a replica leads and has published its genesis. */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  screenUnknownOptions('startTestCluster', options, {
+  refuseUnknownOptions('startTestCluster', options, {
     nodes: true,
     circuits: true,
     directory: true,

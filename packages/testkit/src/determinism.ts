@@ -1,6 +1,6 @@
 /** Looks for ways in which an application's state machine could decide differently on two replicas. */
 import { isDeepStrictEqual } from 'node:util'
-import { emptyBytes, encode, fromHex } from '@cipherlog/core'
+import { emptyBytes, encode, fromHex, refuseUnknownOptions } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import {
   lossInJson,
@@ -47,6 +47,7 @@ const sources: readonly Source[] = [
  * @throws RangeError if a call names no operation of the machine.
  */
 export function findNondeterminism(definition: MachineDefinition, calls: readonly SampleCall[]): string[] {
+  refuseUnknownOptions('findNondeterminism', calls, { op: true, args: true, client: true, time: true })
   const problems = new Set<string>()
   const none: MachineRecord = [emptyBytes, emptyBytes]
   let record = none

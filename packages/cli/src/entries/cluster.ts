@@ -14,7 +14,6 @@ export {
   listNodes,
   nodeFiles,
   type NodeFiles,
-  lastWords,
   logTail,
   startNodeProcess,
   type NodeProcess,

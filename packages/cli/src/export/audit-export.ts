@@ -6,7 +6,7 @@ import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
 import { matchExportedEvents, type MatchOptions } from '@cipherlog/client/verify/export-events'
 import { openStream } from '@cipherlog/common/files'
-import { CipherlogError, screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
 import { auditTrails, openTrails, type TrailPlaces } from '@cipherlog/recovery/replay/trails'
 
@@ -44,7 +44,7 @@ export interface VerifiedExport extends ProvenExport {
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_AUDIT_MISSING`, `ERR_FILE`, `ERR_UNAVAILABLE`.
  */
 export async function auditExport(file: string, trail: string, options: ExportAuditOptions): Promise<VerifiedExport> {
-  screenUnknownOptions('auditExport', options, {
+  refuseUnknownOptions('auditExport', options, {
     trustPolicy: auditOptions.trustPolicy,
     earlier: auditOptions.earlier,
     partitionId: true,

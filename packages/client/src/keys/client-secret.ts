@@ -3,7 +3,7 @@
  *
  * Invariant: no error repeats any part of the line.
  */
-import { CipherlogError, decode, encode, equalBytes, fromBase64, screenUnknownOptions, toBase64 } from '@cipherlog/core'
+import { CipherlogError, decode, encode, equalBytes, fromBase64, refuseUnknownOptions, toBase64 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { TrustPolicy } from '@cipherlog/format'
 import { clientSecret, type ClientSecret } from '@cipherlog/format/client-secret'
@@ -27,8 +27,8 @@ export interface SecretParts {
 
 /** Returns the line for `Cipherlog.fromSecret`. Its holder can do everything that the keyring can. */
 export function encodeSecret(parts: SecretParts, options: Record<string, never> = {}): string {
-  screenUnknownOptions('encodeSecret', parts, { endpoints: true, keyring: true, ...trustOptions })
-  screenUnknownOptions('encodeSecret', options, {})
+  refuseUnknownOptions('encodeSecret', parts, { endpoints: true, keyring: true, ...trustOptions })
+  refuseUnknownOptions('encodeSecret', options, {})
   const { endpoints, trustPolicy, keyring, tls } = parts
   const ca = tls?.kind === 'ca' ? { ca: [tls.ca ?? []].flat() } : {}
   const secret: ClientSecret = { version: 1, endpoints: [...endpoints], trustPolicy, keys: [...keyring.entries], ...ca }

@@ -10,7 +10,7 @@ import {
   decode,
   encode,
   equalBytes,
-  screenUnknownOptions,
+  refuseUnknownOptions,
   Semaphore,
   systemRandom,
   toHex,
@@ -81,7 +81,7 @@ export class Keyring {
   readonly #reloads = new Semaphore(1)
 
   constructor(entries: readonly KeyringEntry[] = [], options: KeyringOptions = {}) {
-    screenUnknownOptions('new Keyring', options, { label: true, save: true, load: true, token: true, lock: true })
+    refuseUnknownOptions('new Keyring', options, { label: true, save: true, load: true, token: true, lock: true })
     this.label = options.label ?? ''
     this.#save = options.save
     this.#load = options.load

@@ -7,7 +7,7 @@ import {
   CipherlogError,
   emitWarning,
   hasLostBytes,
-  screenUnknownOptions,
+  refuseUnknownOptions,
   systemRandom,
   type OptionsOf,
   type Random,
@@ -49,7 +49,7 @@ export async function createKeyringFile(
   path: string,
   options: KeyringFileOptions & { readonly label?: string },
 ): Promise<Keyring> {
-  screenUnknownOptions('createKeyringFile', options, { ...fileOptions, label: true })
+  refuseUnknownOptions('createKeyringFile', options, { ...fileOptions, label: true })
   const exists = await stat(path).then(
     () => true,
     (error: NodeJS.ErrnoException) => {
@@ -71,7 +71,7 @@ export async function createKeyringFile(
  * @throws CipherlogError `ERR_KEYRING_FILE` if it cannot be read, `ERR_PASSPHRASE`, `ERR_TOKEN`; DecodeError if it is no keyring.
  */
 export async function openKeyringFile(path: string, options: KeyringFileOptions): Promise<Keyring> {
-  screenUnknownOptions('openKeyringFile', options, fileOptions)
+  refuseUnknownOptions('openKeyringFile', options, fileOptions)
   const token = await tokenOf(options)
   const file = new KeyringFile(path, options, token)
   return Keyring.fromBytes(await file.read(), file.save, file.readChanged, token, file.lock)
@@ -86,7 +86,7 @@ export async function changeKeyringPassphrase(
   path: string,
   options: KeyringFileOptions & { readonly newPassphrase: string },
 ): Promise<void> {
-  screenUnknownOptions('changeKeyringPassphrase', options, { ...fileOptions, newPassphrase: true })
+  refuseUnknownOptions('changeKeyringPassphrase', options, { ...fileOptions, newPassphrase: true })
   if (typeof options.newPassphrase !== 'string' || options.newPassphrase === '') {
     throw new TypeError('newPassphrase must be a string that is not empty')
   }

@@ -3,7 +3,7 @@
  *
  * Answer keys stay on their replicas. Each proves possession for exactly this genesis, here or on another machine.
  */
-import { screenUnknownOptions, systemClock, type Clock, type OptionsOf } from '@cipherlog/core'
+import { refuseUnknownOptions, systemClock, type Clock, type OptionsOf } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import {
   formatVersion,
@@ -79,7 +79,7 @@ export interface CreatedGenesis {
  *   refused: keys used twice, a quorum below a majority, a bad proof of possession, a development circuit.
  */
 export async function createGenesis(options: GenesisOptions): Promise<CreatedGenesis> {
-  screenUnknownOptions('createGenesis', options, {
+  refuseUnknownOptions('createGenesis', options, {
     name: true,
     mode: true,
     members: true,

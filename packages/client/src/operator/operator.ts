@@ -4,7 +4,7 @@
  * Operators hold no decryption key. If operators work on different machines, `build` returns the bytes that each signs
  * with `operatorSignature`, and `propose` takes the result of `assembleKeyEvent` (both in `@cipherlog/registry`).
  */
-import { screenUnknownOptions } from '@cipherlog/core'
+import { refuseUnknownOptions } from '@cipherlog/core'
 import {
   keyOperation,
   placementLimits,
@@ -83,7 +83,7 @@ export class Operator {
   constructor(log: Cipherlog, options: OperatorOptions = {}) {
     const { onWarning } = options
     if (onWarning !== undefined) checkArgument('the option onWarning', onWarning, 'function')
-    screenUnknownOptions('new Operator', options, { signers: true, onWarning: true }, onWarning)
+    refuseUnknownOptions('new Operator', options, { signers: true, onWarning: true })
     this.#log = log
     this.#onWarning = onWarning
     this.#events = new EventSender(log, options.signers ?? log.keyring.operators(log.cluster))
@@ -150,7 +150,7 @@ export class Operator {
     return this.#calls.run(['submit', [options, fieldsOf.submit]], options, (_, events) =>
       events.submit(async () => {
         const made = typeof operation === 'function' ? await operation() : operation
-        if (isOfCaller) screenUnknownOptions('submit', made, keyOperation, (each) => events.warn(each))
+        if (isOfCaller) refuseUnknownOptions('submit', made, keyOperation)
         return made
       }, options),
     )

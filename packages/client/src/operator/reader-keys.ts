@@ -3,7 +3,7 @@
  *
  * Secrets enter the readers' keyrings before any public part of them leaves this process.
  */
-import { equalBytes, screenUnknownOptions, type OptionsOf, type Random } from '@cipherlog/core'
+import { equalBytes, refuseUnknownOptions, type OptionsOf, type Random } from '@cipherlog/core'
 import { inspectBfvPublicKey, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { cellNameKeyOf, elgamalPop, generateElgamalKey, generateReaderKey, loadBfvClient } from '@cipherlog/crypto/seal'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
@@ -109,7 +109,7 @@ export async function makeKeyVersion(input: {
   readonly cellNames?: boolean
   readonly random: Random
 }): Promise<KeyVersion> {
-  screenUnknownOptions('makeKeyVersion', input, {
+  refuseUnknownOptions('makeKeyVersion', input, {
     cluster: true,
     keyset: true,
     keyEpoch: true,

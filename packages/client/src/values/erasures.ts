@@ -221,7 +221,6 @@ export interface BlindedErasures {
   readonly partitions?: readonly { readonly namespace: string; readonly partition: Uint8Array }[] | undefined
 }
 
-
 /** Erases all values that a name had. */
 export function eraseKey(
   writer: Writer,

@@ -247,8 +247,8 @@ describe('rollback protection', () => {
 
   test('the starting checkpoint of the trust policy is enforced from the first connection on', async () => {
     const { testLog } = await testWorld()
-    const { history } = (await testLog.connect()).view
-    const { treeSize, rootHash } = history.head!
+    const { trusted } = (await testLog.connect()).view
+    const { treeSize, rootHash } = trusted.head!
     const start = { treeSize, rootHash }
     await expect(testLog.connect({ trustPolicy: { ...testLog.trustPolicy, start } })).resolves.toBeDefined()
     const other = { treeSize: treeSize - 2, rootHash: anyBytes(32) }

@@ -6,11 +6,7 @@
 import { CipherlogError, encode, invariant, PolicyError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { readPolicies, splitSentBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
-import {
-  disclosure as disclosureCodec,
-  keyChangesMax,
-  type ClientKeyProof,
-} from '@cipherlog/format/disclosure'
+import { disclosure as disclosureCodec, keyChangesMax, type ClientKeyProof } from '@cipherlog/format/disclosure'
 import { hasRule, notApplied, routingKeyOf } from '@cipherlog/registry'
 import { proveKeyOfBundle } from '@cipherlog/registry/client-key-proof'
 import type { Reader } from '../read/reader.ts'

@@ -10,7 +10,7 @@ import { parse } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { unlessMissing } from '@cipherlog/common/files'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
 import { replacingInherited } from './inherited-descriptors.ts'
 
@@ -49,7 +49,12 @@ const nodeFlags = ['--max-semi-space-size=32']
  * Starts a node and waits until it serves.
  * @throws CipherlogError `ERR_NODE_START` with the last lines of the node's log
  */
-export function startNodeProcess(node: NodeFiles, options: NodeProcessOptions = {}): Promise<NodeProcess> {
+export async function startNodeProcess(node: NodeFiles, options: NodeProcessOptions = {}): Promise<NodeProcess> {
+  refuseUnknownOptions('startNodeProcess', options, {
+    detached: true,
+    startWith: true,
+    onSpawn: true,
+  } satisfies OptionsOf<typeof options>)
   return spawnNode(node, options, false)
 }
 
@@ -119,7 +124,6 @@ function lastLines(text: string, count: number): string[] {
     .filter((line) => line.trim() !== '')
     .slice(-count)
 }
-
 
 /** A node reads its settings from its file, which has none for all native code. It must not get a person's passphrase. */
 function nodeEnvironment(): NodeJS.ProcessEnv {

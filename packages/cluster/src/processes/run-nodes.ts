@@ -1,5 +1,5 @@
 /** Starts several nodes of a cluster together, and stops them together. */
-import { CipherlogError, screenUnknownOptions, type OptionsOf } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { NodeFiles } from '../layout.ts'
 import { spawnNode, type NodeProcess, type NodeProcessOptions } from './node-process.ts'
 import { forgetEnded, writePid } from './pid-file.ts'
@@ -14,7 +14,7 @@ interface StartOptions extends NodeProcessOptions {
  * @throws CipherlogError `ERR_ALREADY_RUNNING`, `ERR_NODE_START`
  */
 export async function startNodes(nodes: readonly NodeFiles[], options: StartOptions = {}): Promise<NodeProcess[]> {
-  screenUnknownOptions('startNodes', options, {
+  refuseUnknownOptions('startNodes', options, {
     detached: true,
     startWith: true,
     onSpawn: true,

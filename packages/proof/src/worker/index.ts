@@ -3,7 +3,7 @@
  * sends its heartbeats. Node only; browsers use `createInlineVerifier`.
  */
 import { Worker } from 'node:worker_threads'
-import { CipherlogError, DecodeError, InvariantViolation, screenUnknownOptions } from '@cipherlog/core'
+import { CipherlogError, DecodeError, InvariantViolation, refuseUnknownOptions } from '@cipherlog/core'
 import { groupByKey, inOrder } from '../grouping.ts'
 import { batchProofsMax } from '../groth16/engine.ts'
 import { closedError, type ProofVerifier } from '../verifier.ts'
@@ -24,7 +24,7 @@ const batchProofsMin = 8
  * @throws {@link InvariantViolation} if a self-test fails, {@link CipherlogError} `ERR_PROOF_WORKER` if a thread dies.
  */
 export async function createWorkerVerifier(options: WorkerVerifierOptions): Promise<ProofVerifier> {
-  screenUnknownOptions('createWorkerVerifier', options, { threads: true })
+  refuseUnknownOptions('createWorkerVerifier', options, { threads: true })
   const verifier = createLazyVerifier({ threads: options.threads })
   try {
     await verifier.ready()
@@ -47,6 +47,7 @@ export function createLazyVerifier({ threads }: WorkerVerifierOptions): Required
   return {
     ready: () => pool.ready(),
     async verify(checks, options = {}) {
+      refuseUnknownOptions('verify', options, { stopAtFirstFailure: true })
       if (checks.length === 0) return []
       if (checksPending + checks.length > checksPendingMax) {
         throw new CipherlogError(

@@ -12,7 +12,7 @@
 // A program that imports these sources has compiler settings of its own, which do not name the declarations.
 /// <reference path="../snarkjs.d.ts" />
 import { randomBytes } from 'node:crypto'
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, refuseUnknownOptions, toHex, type OptionsOf } from '@cipherlog/core'
 import { verificationKeyFromSnarkjs } from '@cipherlog/proof'
 import type * as Snarkjs from 'snarkjs'
 import {
@@ -39,6 +39,8 @@ export interface CeremonyOptions {
   /** The BLAKE2b-512 hash of finished powers of tau that the caller trusts, besides the well-known ones. */
   readonly trustedPowers?: Uint8Array | undefined
 }
+
+const ceremonyOptions: OptionsOf<CeremonyOptions> = { circuits: true, onProgress: true, trustedPowers: true }
 
 export interface BeginOptions extends CeremonyOptions {
   /** The finished powers of tau of another ceremony, prepared for phase 2 (`.ptau`). Default: new ones are made. */
@@ -96,6 +98,9 @@ export function ceremonyState(file: Uint8Array, circuits: readonly CeremonyCircu
 
 /** The file with which a ceremony of `people` people begins. */
 export async function beginCeremony(people: number, options: BeginOptions): Promise<Uint8Array> {
+  refuseUnknownOptions('beginCeremony', options, { ...ceremonyOptions, powersOfTau: true } satisfies OptionsOf<
+    typeof options
+  >)
   const { circuits, powersOfTau: finished, onProgress = () => {} } = options
   if (!Number.isInteger(people) || people < 2 || people > peopleMax) {
     throw new RangeError(`a ceremony has 2 to ${peopleMax} people, not ${people}`)
@@ -122,6 +127,13 @@ export async function beginCeremony(people: number, options: BeginOptions): Prom
  *   `ownHashes` lacks; `ERR_CEREMONY_TURN` if it is another's turn.
  */
 export async function contribute(file: Uint8Array, options: ContributeOptions): Promise<CeremonyState> {
+  refuseUnknownOptions('contribute', options, {
+    ...ceremonyOptions,
+    name: true,
+    entropy: true,
+    ownHashes: true,
+    save: true,
+  } satisfies OptionsOf<typeof options>)
   const { name, circuits, save, onProgress = () => {} } = options
   if (!namePattern.test(name)) {
     throw new RangeError('a name has 1 to 32 letters, digits, spaces, dots, hyphens or underscores')
@@ -184,10 +196,9 @@ export async function contribute(file: Uint8Array, options: ContributeOptions): 
  * Checks a whole ceremony: every number follows from what the people in it have added, and from the circuits.
  * @throws CipherlogError `ERR_CEREMONY_FILE`; `ERR_CEREMONY_TURN` if somebody has not contributed yet.
  */
-export async function verifyCeremony(
-  file: Uint8Array,
-  { circuits, trustedPowers, onProgress = () => {} }: CeremonyOptions,
-): Promise<CeremonyResult> {
+export async function verifyCeremony(file: Uint8Array, options: CeremonyOptions): Promise<CeremonyResult> {
+  refuseUnknownOptions('verifyCeremony', options, ceremonyOptions)
+  const { circuits, trustedPowers, onProgress = () => {} } = options
   const ceremony = decodeCeremony(file, circuits)
   const state = stateOf(ceremony)
   if (state.finishedPowers !== undefined) checkFinishedPowers(state.finishedPowers, trustedPowers)

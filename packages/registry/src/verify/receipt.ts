@@ -5,7 +5,7 @@
  * A receipt shows the verdict that the replicas cosigned. Only an audit shows whether it was right, because the
  * client's key, grant and proof are on the log and not in the receipt.
  */
-import { decode, encode, equalBytes, PolicyError, screenUnknownOptions, VerificationError } from '@cipherlog/core'
+import { decode, encode, equalBytes, PolicyError, refuseUnknownOptions, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
   bundleBytesMax,
@@ -82,7 +82,7 @@ export function verifyReceipt(parts: {
   readonly command?: number
   readonly requireApplied?: boolean | undefined
 }): VerifiedReceipt {
-  screenUnknownOptions('verifyReceipt', parts, {
+  refuseUnknownOptions('verifyReceipt', parts, {
     receipt: true,
     trustPolicy: trustPolicyCodec,
     bundle: true,

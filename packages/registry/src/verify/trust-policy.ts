@@ -4,7 +4,7 @@
  *
  * Nothing here has a default. An empty list of witnesses is a decision; docs/reference/threat-model.md says what it costs.
  */
-import { CipherlogError, decode, encode, PolicyError, screenUnknownOptions, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, encode, PolicyError, refuseUnknownOptions, toHex } from '@cipherlog/core'
 import { trustPolicy as trustPolicyCodec, type TrustPolicy } from '@cipherlog/format'
 import { cosignatureKeyType, parseVkey, type VerifierKey } from '@cipherlog/merkle/verify'
 
@@ -13,7 +13,7 @@ export const trustPolicyBytesMax = 16_384
 
 /** @throws RangeError or {@link PolicyError} `ERR_POLICY_WITNESSES` on a policy that {@link decodeTrustPolicy} would refuse. */
 export function encodeTrustPolicy(policy: TrustPolicy): Uint8Array {
-  screenUnknownOptions('encodeTrustPolicy', policy, trustPolicyCodec)
+  refuseUnknownOptions('encodeTrustPolicy', policy, trustPolicyCodec)
   witnessKeys(policy)
   return encode(trustPolicyCodec, policy)
 }

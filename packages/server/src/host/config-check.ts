@@ -9,7 +9,7 @@ import { get } from 'node:https'
 import { createServer } from 'node:net'
 import { dirname, isAbsolute, join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { CipherlogError, screenUnknownOptions, toHex, type OptionsOf } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, toHex, type OptionsOf } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { openGenesis } from '@cipherlog/registry'
 import { checkOwner, readIdentity } from '@cipherlog/storage'
@@ -56,7 +56,7 @@ export interface ConfigCheck {
 }
 
 export async function checkConfig(sources: ConfigSources): Promise<ConfigCheck> {
-  screenUnknownOptions('checkConfig', sources, { file: true, env: true, flags: true } satisfies OptionsOf<
+  refuseUnknownOptions('checkConfig', sources, { file: true, env: true, flags: true } satisfies OptionsOf<
     typeof sources
   >)
   const { file } = sources

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { findTracing } from '@cipherlog/api/tracing'
-import { CipherlogError, screenUnknownOptions, toHex, type Clock, type OptionsOf } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, toHex, type Clock, type OptionsOf } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
@@ -43,6 +43,7 @@ import { Findings } from './health/findings.ts'
 import { openData, openDisk, type NodeData, type NodeDisk } from './data/open-data.ts'
 import { memberOptions, raftSettings, type MemberSource } from './open-member.ts'
 import { Disposables } from './disposables.ts'
+import { configFields } from './config/config-fields.ts'
 import { advertisedApi, localOf, localUrl, missingAddresses } from './config/own-addresses.ts'
 import { PeerTraces } from './telemetry/peer-traces.ts'
 import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
@@ -119,7 +120,8 @@ export interface RunningNode {
  * `ERR_TRAIL_*`, `ERR_SIGNED_HEAD`, `ERR_LISTEN_*`, `ERR_RULES_*`; InvariantViolation if the disk contradicts itself.
  */
 export async function startNode(config: NodeConfig, options: NodeOptions = {}): Promise<RunningNode> {
-  screenUnknownOptions('startNode', options, {
+  refuseUnknownOptions('startNode', config, configFields)
+  refuseUnknownOptions('startNode', options, {
     logger: true,
     onFatal: true,
     processMetrics: true,
@@ -440,6 +442,7 @@ async function reload(
     expiries,
   }: { readonly http: ApiServer; readonly network: PeerTransport; readonly expiries: Expiries },
 ): Promise<SettingsChange> {
+  refuseUnknownOptions('reload', next, configFields)
   const change = changedSettings(context.config, next)
   // Steps that can fail come first. The files of a certificate are read again even if their names are unchanged.
   if (next.tls !== undefined || change.applied.some((path) => /^(tls|advertise)\./.test(path))) {

@@ -5,7 +5,7 @@ import { MIMEType } from 'node:util'
 import type { Value } from '@cipherlog/client'
 import { fileBytesMax } from '@cipherlog/client/files/layout'
 import { parseExactJson, syntaxProblem } from '@cipherlog/common/exact-json'
-import { plainBytes } from '@cipherlog/core'
+import { nearest, plainBytes } from '@cipherlog/core'
 import type { z } from 'zod'
 import type { DigestCheck } from './content-digest.ts'
 import { RequestError } from './errors.ts'
@@ -42,8 +42,16 @@ export function queryOf(text: string): Record<string, string> {
 export function checked<T>(schema: z.ZodType<T>, input: unknown, where: string): T {
   const result = schema.safeParse(input)
   if (result.success) return result.data
-  const { path, message } = result.error.issues[0]!
+  const { path, message } = schema.safeParse(input, { error: withNearestKey }).error!.issues[0]!
   throw new RequestError(400, `${where} is not valid${path.length === 0 ? '' : ` at ${path.join('.')}`}: ${message}.`)
+}
+
+function withNearestKey(issue: z.core.$ZodRawIssue): string | undefined {
+  if (issue.code !== 'unrecognized_keys') return undefined
+  const [key, known] = [issue.keys[0]!, Object.keys((issue.inst as z.ZodObject).shape)]
+  const meant = nearest(key, known)
+  const advice = meant === undefined ? `it takes ${known.join(', ') || 'none'}` : `the nearest known one is ${meant}`
+  return `Unrecognized key: ${JSON.stringify(key)}; ${advice}`
 }
 
 /** 0 for a body in chunks. @throws RequestError if it announces too many bytes. */

@@ -239,10 +239,7 @@ async function addLocalClient(
   })
 }
 
-async function addClientWithSecret(
-  context: Context,
-  registration: Registration,
-): Promise<AddedClient> {
+async function addClientWithSecret(context: Context, registration: Registration): Promise<AddedClient> {
   if (context.requestFile !== undefined) {
     throw new UsageError(
       '--secret cannot wait for the signatures of other operators; have the client run `cipherlog join`.',

@@ -107,5 +107,4 @@ async function acceptReturning(context: Context, groups: readonly string[], mayA
   if (!(await confirm(context, 'Restore anyway?'))) throw new UsageError('Nothing was restored.')
 }
 
-interface RestoreArguments extends RestoreRequest {
-}
+interface RestoreArguments extends RestoreRequest {}

@@ -44,7 +44,9 @@ export function addClusterRules(cluster: CliCommand): void {
       })
       context.output.result(
         { rulesVersion: version, raised: raised !== undefined, ...raised },
-        raised === undefined ? `The log follows rules ${version} or newer already.` : `The log follows rules ${version} from leaf ${raised.leaf} on.`,
+        raised === undefined
+          ? `The log follows rules ${version} or newer already.`
+          : `The log follows rules ${version} from leaf ${raised.leaf} on.`,
       )
     })
 }

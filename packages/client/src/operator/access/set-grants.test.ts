@@ -287,9 +287,9 @@ test('an unknown limit at any depth is refused before anything is sent, and a re
     () => operator.revokeClient(client, 'left', extra({ dryRun: true })),
     () => operator.recoverOperators(extra({ treshold: 2 })),
     () => operator.setPlacement(extra({ maxMoves: 1 })),
+    () => operator.setGrants(client, [], extra({ comment: 'x' })),
     () => operator.removeClient(client, 'left', extra({ comment: 'x' })),
   ]
   for (const call of calls) await expect(call()).rejects.toThrow('has no option')
   expect(testLog.ledger.registry.head).toEqual(head)
-  expect(codesOf(await operator.setGrants(client, [], extra({ comment: 'x' })))).toEqual(['unknown-option'])
 })

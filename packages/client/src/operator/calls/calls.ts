@@ -1,5 +1,5 @@
 /** The steps that all calls of an operator share: the search for unknown options, the deadline, and the warnings. */
-import { screenUnknownOptions, type KnownOptions } from '@cipherlog/core'
+import { refuseUnknownOptions, type KnownOptions } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import { hasLimits, type CallOptions } from '../../model/deadline.ts'
 import { Report, type Warned } from '../access/report.ts'
@@ -11,7 +11,7 @@ import type { Operator } from '../operator.ts'
 type Work<T> = (operator: Operator, events: EventSender) => Promise<T>
 
 /** The name of a method, and those of its arguments that may have unknown fields. */
-type Screened = readonly [method: string, ...(readonly [argument: unknown, known: KnownOptions])[]]
+type Checked = readonly [method: string, ...(readonly [argument: unknown, known: KnownOptions])[]]
 
 export class Calls {
   readonly #events: EventSender
@@ -34,17 +34,17 @@ export class Calls {
   }
 
   /** Runs a call. One that is part of another adds to that call's warnings, and keeps its deadline unless it has its own. */
-  async run<T>([method, ...screened]: Screened, options: CallOptions, work: Work<T>): Promise<T> {
+  async run<T>([method, ...checked]: Checked, options: CallOptions, work: Work<T>): Promise<T> {
+    for (const [argument, known] of checked) refuseUnknownOptions(method, argument, known)
     const outer = this.#events.report
     const report = outer ?? new Report(this.#events.log, this.#onWarning)
-    for (const [argument, known] of screened) screenUnknownOptions(method, argument, known, (each) => report.add(each))
     if (outer === undefined) return this.#within(options, report, work).finally(() => report.end())
     return hasLimits(options) ? this.#within(options, report, work) : work(this.#using(this.#events), this.#events)
   }
 
   /** Runs a call whose result carries its warnings. */
-  async warned<T extends object>(screened: Screened, options: CallOptions, work: Work<T>): Promise<T & Warned> {
-    const { result, report } = await this.run(screened, options, async (operator, events) => ({
+  async warned<T extends object>(checked: Checked, options: CallOptions, work: Work<T>): Promise<T & Warned> {
+    const { result, report } = await this.run(checked, options, async (operator, events) => ({
       result: await work(operator, events),
       report: events.report!,
     }))
@@ -54,8 +54,8 @@ export class Calls {
   }
 
   /** Runs a call whose result is a list. Each item carries all warnings, but a long list must not print them each time. */
-  async listed<T extends object>(screened: Screened, options: CallOptions, work: Work<T[]>): Promise<(T & Warned)[]> {
-    const list = await this.warned(screened, options, work)
+  async listed<T extends object>(checked: Checked, options: CallOptions, work: Work<T[]>): Promise<(T & Warned)[]> {
+    const list = await this.warned(checked, options, work)
     return list.map((item) => Object.defineProperty(item, 'warnings', { value: list.warnings }) as T & Warned)
   }
 

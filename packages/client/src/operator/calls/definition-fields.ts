@@ -119,7 +119,7 @@ const wait = { ...limits, published: true, inGroups: true, onGroup: true } as co
 /** The results of `createKeyset` and `rotateKey` can be spread into these options. */
 const version = { ...limits, keyset: true, keyEpoch: true, readers: true, event: true, warnings: true } as const
 
-/** For `screenUnknownOptions`: the arguments, and the objects within arguments, that were released without a check. */
+/** For `refuseUnknownOptions`: the other arguments, and the objects within arguments. */
 export const fieldsOf = {
   limits,
   wait,

@@ -11,7 +11,7 @@ import {
   equalBytes,
   errorCode,
   PolicyError,
-  screenUnknownOptions,
+  refuseUnknownOptions,
   toHex,
   VerificationError,
   type OptionsOf,
@@ -102,7 +102,7 @@ export function verifyDisclosure<T = Value>(parts: {
   readonly writerKey?: Uint8Array | undefined
   readonly policyChain?: Uint8Array | undefined
 }): VerifiedDisclosure<T> {
-  screenUnknownOptions('verifyDisclosure', parts, {
+  refuseUnknownOptions('verifyDisclosure', parts, {
     disclosure: true,
     trustPolicy: trustPolicyCodec,
     trustWriter: true,

@@ -8,7 +8,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { dirname, isAbsolute, resolve } from 'node:path'
-import { decodeFileText, nearest, screenUnknownOptions, tomlProblem, type OptionsOf } from '@cipherlog/core'
+import { decodeFileText, nearest, refuseUnknownOptions, tomlProblem, type OptionsOf } from '@cipherlog/core'
 import type { Command } from 'commander'
 import { parse, TomlError } from 'smol-toml'
 import { z } from 'zod'
@@ -391,7 +391,7 @@ export interface ReadConfig {
  * @throws {@link ConfigError} `ERR_CONFIG`
  */
 export async function loadConfig(sources: ConfigSources): Promise<{ config: NodeConfig; warnings: string[] }> {
-  screenUnknownOptions('loadConfig', sources, { file: true, env: true, flags: true } satisfies OptionsOf<
+  refuseUnknownOptions('loadConfig', sources, { file: true, env: true, flags: true } satisfies OptionsOf<
     typeof sources
   >)
   const { config, problems, warnings } = await readConfig(sources)

@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { stripTypeScriptTypes } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { CipherlogError, equalBytes, screenUnknownOptions, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, refuseUnknownOptions, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { builtInMachines, machineOf, type LoadedMachine } from '@cipherlog/machine'
 import { firstRefusal, type MachineDefinition } from '@cipherlog/registry'
@@ -26,7 +26,7 @@ export async function loadMachine<Definition extends MachineDefinition = Machine
   file: string | URL,
   options: { readonly code?: Uint8Array } = {},
 ): Promise<LoadedMachine<Definition>> {
-  screenUnknownOptions('loadMachine', options, { code: true })
+  refuseUnknownOptions('loadMachine', options, { code: true })
   const path = typeof file === 'string' ? file : fileURLToPath(file)
   const fail = (cause: unknown): never => {
     throw unusable(path, String(cause), cause)

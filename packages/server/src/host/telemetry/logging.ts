@@ -4,7 +4,7 @@
  * Invariant: of a byte string only the length is printed, at any depth. Bodies, keys and seeds are byte strings, so
  * none of them can reach the log. Callers convert ids and digests to hex.
  */
-import { CipherlogError, screenUnknownOptions, type LogFields, type Logger, type OptionsOf } from '@cipherlog/core'
+import { CipherlogError, refuseUnknownOptions, type LogFields, type Logger, type OptionsOf } from '@cipherlog/core'
 import { tracing } from '@cipherlog/api/tracing'
 import { pino } from 'pino'
 import { LogFile } from './log-file.ts'
@@ -33,7 +33,7 @@ export interface LoggerOptions {
 
 /** @throws CipherlogError `ERR_CONFIG` if the log file cannot be written. */
 export function createLogger(options: LoggerOptions): NodeLogger {
-  screenUnknownOptions('createLogger', options, {
+  refuseUnknownOptions('createLogger', options, {
     level: true,
     pretty: true,
     file: true,

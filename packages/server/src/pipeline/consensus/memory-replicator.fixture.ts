@@ -212,7 +212,6 @@ export class MemoryReplicator implements Replicator {
     this.#configurationListeners.push(listener)
   }
 
-
   configurationAt(index: number): TermAndConfiguration {
     if (index < this.#compactedIndex || index > this.#appliedIndex) throw new RangeError(`position ${index}`)
     const { configuration } = this.#configurations.findLast((each) => each.index <= index)!
