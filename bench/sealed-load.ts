@@ -3,7 +3,7 @@
  * (sealed-generator.ts) names a cluster, then one window after another, and gets the figures of each. Every answer
  * is checked.
  */
-import { connectAs, readProfile, readTrustPolicy } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile, readTrustPolicy } from '@cipherlog/cluster'
 import { inMemory, type Done, type Read } from '@cipherlog/client'
 import { systemRandom } from '@cipherlog/core'
 import { closedLoop, type CallFigures } from './closed-loop.ts'

@@ -10,7 +10,7 @@ import {
   type NodeProcess,
   type NodeProcessOptions,
   type Profile,
-} from '@cipherlog/cli/cluster'
+} from '@cipherlog/cluster'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites, type TrustPolicy } from '@cipherlog/format'

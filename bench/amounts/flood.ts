@@ -6,7 +6,7 @@
  */
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { connectAs } from '@cipherlog/cli/cluster'
+import { connectAs } from '@cipherlog/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { tlsOf } from '@cipherlog/client/profile'

@@ -1,7 +1,7 @@
 /** Whether more nodes share the work: the same groups and callers on three nodes and on six. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { addLocal, listNodes, openAdmin, stopRunning } from '@cipherlog/cli/cluster'
+import { addLocal, listNodes, openAdmin, stopRunning } from '@cipherlog/cluster'
 import { Operator } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
 import { inTurns, type BenchContext } from '../bench.ts'

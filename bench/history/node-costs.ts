@@ -1,7 +1,7 @@
 /** Measures the costs of a start, a return and a replacement, with a short and a ten times longer history and equal live data. */
 import { cp, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { NodeFiles, NodeProcess } from '@cipherlog/cli/cluster'
+import type { NodeFiles, NodeProcess } from '@cipherlog/cluster'
 import type { Cipherlog } from '@cipherlog/client'
 import { alone, inTurns, type BenchContext } from '../bench.ts'
 import { measured, ratio, type Measured, type Table } from '../report.ts'

@@ -1,5 +1,5 @@
 /** Measures backups and restores, with a short and a long history. */
-import { nodeFiles } from '@cipherlog/cli/cluster'
+import { nodeFiles } from '@cipherlog/cluster'
 import { alone, type BenchContext } from '../bench.ts'
 import { bytesBelow } from '../folders.ts'
 import { measured, ratio, short, type Table } from '../report.ts'

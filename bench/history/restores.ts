@@ -1,6 +1,6 @@
 /** Restores a backup into a copy of its cluster directory, and checks the values that the new nodes serve. */
 import assert from 'node:assert/strict'
-import { listNodes, startNodes, stopNodes, type NodeProcess, type NodeProcessOptions } from '@cipherlog/cli/cluster'
+import { listNodes, startNodes, stopNodes, type NodeProcess, type NodeProcessOptions } from '@cipherlog/cluster'
 import type { ClusterClient } from '@cipherlog/server'
 import type { BenchContext } from '../bench.ts'
 import { cpuSecondsOf, peakMegabytes } from '../cpu.ts'

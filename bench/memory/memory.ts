@@ -13,7 +13,7 @@ import {
   registerOwnClient,
   startNodes,
   stopNodes,
-} from '@cipherlog/cli/cluster'
+} from '@cipherlog/cluster'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { pollUntil, systemClock } from '@cipherlog/core'

@@ -13,7 +13,7 @@ import {
   type NodeFiles,
   type NodeProcess,
   type Profile,
-} from '@cipherlog/cli/cluster'
+} from '@cipherlog/cluster'
 import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'

@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile } from '@cipherlog/cluster'
 import { freePorts } from '@cipherlog/server'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'

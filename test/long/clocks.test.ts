@@ -1,7 +1,7 @@
 /** Nodes that start with a wrong clock (docs/operating/clocks.md). */
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile } from '@cipherlog/cluster'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { createKv, passphrase, startProcesses } from '../integration/processes.ts'

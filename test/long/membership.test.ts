@@ -10,7 +10,7 @@ import { basename, join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { run } from '@cipherlog/cli'
-import { readProfile } from '@cipherlog/cli/cluster'
+import { readProfile } from '@cipherlog/cluster'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 
 const env = { CIPHERLOG_PASSPHRASE: 'of the tests' }

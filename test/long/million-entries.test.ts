@@ -5,7 +5,7 @@
 import { appendFile } from 'node:fs/promises'
 import { auditTrail } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
-import { readTrustPolicy } from '@cipherlog/cli/cluster'
+import { readTrustPolicy } from '@cipherlog/cluster'
 import { Cipherlog, type Done } from '@cipherlog/client'
 import { expect, onTestFinished, test } from 'vitest'
 import { createKv, startProcesses } from '../integration/processes.ts'

@@ -1,6 +1,6 @@
 /** Promise 4 with real processes: nodes that are killed and nodes that stand still, while clients go on. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { connectAs } from '@cipherlog/cli/cluster'
+import { connectAs } from '@cipherlog/cluster'
 import { type Cipherlog, inMemory } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'

@@ -4,15 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import {
-  connectAs,
-  nodeFiles,
-  openAdmin,
-  peerIdOf,
-  readProfile,
-  replaceLocal,
-  stopRunning,
-} from '@cipherlog/cli/cluster'
+import { connectAs, nodeFiles, openAdmin, peerIdOf, readProfile, replaceLocal, stopRunning } from '@cipherlog/cluster'
 import { inMemory } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { afterEach, expect, test } from 'vitest'

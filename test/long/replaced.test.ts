@@ -1,6 +1,6 @@
 /** Promise 4 while every replica in turn loses its disk and comes back as its next incarnation, under light load. */
 import { rm } from 'node:fs/promises'
-import { openAdmin, peerIdOf, replaceLocal, stopRunning } from '@cipherlog/cli/cluster'
+import { openAdmin, peerIdOf, replaceLocal, stopRunning } from '@cipherlog/cluster'
 import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Load } from '../support/load.ts'

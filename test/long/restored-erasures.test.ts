@@ -2,7 +2,7 @@
 import { glob, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile } from '@cipherlog/cluster'
 import type { Cipherlog } from '@cipherlog/client'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'

@@ -1,5 +1,5 @@
 /** Promise 4 while nodes get newer software in turn, and then the log newer rules, under load. */
-import { logTail, openAdmin, type NodeFiles } from '@cipherlog/cli/cluster'
+import { logTail, openAdmin, type NodeFiles } from '@cipherlog/cluster'
 import { errorCode } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { seed } from '@cipherlog/testkit/seed'

@@ -4,7 +4,7 @@
  */
 import { copyFileSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { clusterFiles } from '@cipherlog/cli/cluster'
+import { clusterFiles } from '@cipherlog/cluster'
 import type { Cluster } from './world/cluster.ts'
 
 export class Safe {

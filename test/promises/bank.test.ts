@@ -1,7 +1,7 @@
 /** Transactions with real processes: examples/bank.ts, and a client that dies between its prepares and its commit. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { openAdmin } from '@cipherlog/cli/cluster'
+import { openAdmin } from '@cipherlog/cluster'
 import { Cipherlog, inMemory, type Connection, type Dial } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'

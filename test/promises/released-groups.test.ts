@@ -5,7 +5,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile } from '@cipherlog/cluster'
 import type { Cipherlog } from '@cipherlog/client'
 import { afterAll, expect, test } from 'vitest'
 import { cipherlog } from '../released/command.ts'

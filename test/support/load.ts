@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { readTrustPolicy } from '@cipherlog/cli/cluster'
+import { readTrustPolicy } from '@cipherlog/cluster'
 import * as present from '@cipherlog/client'
 import type { Cipherlog } from '@cipherlog/client'
 import { suites } from '@cipherlog/format'

@@ -8,7 +8,7 @@
 import { spawnSync } from 'node:child_process'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { NodeFiles } from '@cipherlog/cli/cluster'
+import type { NodeFiles } from '@cipherlog/cluster'
 
 /** The reason why network namespaces cannot be used here; undefined if they can. */
 export function noNamespaces(): string | undefined {

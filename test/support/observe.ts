@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { auditTrail } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
-import { openAdmin, peerIdOf, readTrustPolicy } from '@cipherlog/cli/cluster'
+import { openAdmin, peerIdOf, readTrustPolicy } from '@cipherlog/cluster'
 import type { ReplicaStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { expect } from 'vitest'

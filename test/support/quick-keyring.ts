@@ -1,5 +1,5 @@
 /** Each command derives the key of its keyring from the passphrase, which would be half of the work of a test. */
-import { readProfile } from '@cipherlog/cli/cluster'
+import { readProfile } from '@cipherlog/cluster'
 import { openKeyringFile } from '@cipherlog/client'
 
 /** Gives the keyring of a cluster's folder the lowest cost. The file keeps it. */

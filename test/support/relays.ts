@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net'
-import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
+import { peerIdOf, type NodeFiles } from '@cipherlog/cluster'
 import { parse, stringify } from 'smol-toml'
 
 /** Whether the first bytes of a connection show that this node has made it. */

@@ -1,7 +1,7 @@
 /** Finds and damages entries in the log files of a node that does not run, as a bad disk would. */
 import { open, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { NodeFiles } from '@cipherlog/cli/cluster'
+import type { NodeFiles } from '@cipherlog/cluster'
 import { DecodeError } from '@cipherlog/core'
 import {
   readWalRecordHeader,

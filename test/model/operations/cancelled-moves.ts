@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { peerIdOf } from '@cipherlog/cli/cluster'
+import { peerIdOf } from '@cipherlog/cluster'
 import { toHex } from '@cipherlog/core'
 import { eventually, sleep } from '../world/sleep.ts'
 import { groupsOn, serving } from './cluster.ts'

@@ -1,5 +1,5 @@
 /** Operations on the cluster: groups, restarts, time and calls that fail. */
-import { peerIdOf } from '@cipherlog/cli/cluster'
+import { peerIdOf } from '@cipherlog/cluster'
 import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
-import { peerIdOf } from '@cipherlog/cli/cluster'
+import { peerIdOf } from '@cipherlog/cluster'
 import { Operator } from '@cipherlog/client/operator'
 import { signKeyEvent } from '@cipherlog/registry'
 import type { Done } from '@cipherlog/client'

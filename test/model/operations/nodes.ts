@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { globSync, rmSync } from 'node:fs'
-import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
+import { peerIdOf, type NodeFiles } from '@cipherlog/cluster'
 import { join } from 'node:path'
 import { whileStopped } from '../../../packages/cluster/src/processes/while-stopped.ts'
 import type { Scene } from '../scene.ts'

@@ -1,6 +1,6 @@
 /** Reads of values and sums. */
 import assert from 'node:assert/strict'
-import { readProfile } from '@cipherlog/cli/cluster'
+import { readProfile } from '@cipherlog/cluster'
 import { verifyReceipt, type Cipherlog, type Read } from '@cipherlog/client'
 import { equalBytes } from '@cipherlog/core'
 import { isSameName, type Bounds, type Command, type Contribution, type Target } from '../model.ts'

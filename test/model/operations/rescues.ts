@@ -1,7 +1,7 @@
 /** A rescue loses nothing that a survivor holds, and a restore to a point in time loses exactly the later writes. */
 import { cpSync, globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
+import { peerIdOf, type NodeFiles } from '@cipherlog/cluster'
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
 import { backUp, forceFor, restore, stopAll } from './backups.ts'

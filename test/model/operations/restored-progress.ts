@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { readProfile } from '@cipherlog/cli/cluster'
+import { readProfile } from '@cipherlog/cluster'
 import type { Scene } from '../scene.ts'
 import { backUp, restore, stopAll } from './backups.ts'
 import { oneOf, operation, skipped } from './operation.ts'

@@ -1,7 +1,7 @@
 /** The restores of a history. The model says beforehand what each one loses, and no warning excuses any other loss. */
 import assert from 'node:assert/strict'
 import { renameSync } from 'node:fs'
-import { peerIdOf } from '@cipherlog/cli/cluster'
+import { peerIdOf } from '@cipherlog/cluster'
 import type { Erasure } from '../model.ts'
 import { eraseAgain, forgetGeneration, loseAllNodes, stopAll } from '../operations/backups.ts'
 import { untilHistoryIsWhole } from '../operations/bases.ts'

@@ -1,6 +1,6 @@
 /** The two ways to run nodes: in this process on virtual time, or each in a process of its own. */
 import { join } from 'node:path'
-import { logTail, startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
+import { logTail, startNodeProcess, type NodeFiles } from '@cipherlog/cluster'
 import { createLogger, loadConfig, startNode } from '@cipherlog/server'
 import type { VirtualTime } from './virtual-time.ts'
 

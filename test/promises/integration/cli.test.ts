@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { run } from '@cipherlog/cli'
-import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile } from '@cipherlog/cluster'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
-import { connectAs, readProfile } from '@cipherlog/cli/cluster'
+import { connectAs, readProfile } from '@cipherlog/cluster'
 import {
   Cipherlog,
   createKeyringFile,

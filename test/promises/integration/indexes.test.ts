@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { connectAs } from '@cipherlog/cli/cluster'
+import { connectAs } from '@cipherlog/cluster'
 import { Cipherlog, type Kv, type LookupValue } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'

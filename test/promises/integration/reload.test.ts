@@ -3,14 +3,7 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
-import {
-  createCluster,
-  listNodes,
-  startNodes,
-  stopNodes,
-  type NodeFiles,
-  type NodeProcess,
-} from '@cipherlog/cli/cluster'
+import { createCluster, listNodes, startNodes, stopNodes, type NodeFiles, type NodeProcess } from '@cipherlog/cluster'
 import { afterAll, beforeAll, expect } from 'vitest'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { browserTlsIdentity } from '../../../packages/server/src/host/net/tls.ts'

@@ -2,7 +2,7 @@
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createCluster } from '@cipherlog/cli/cluster'
+import { createCluster } from '@cipherlog/cluster'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { ClusterReplay } from '../../../packages/audit/src/rescue/cluster-replay.ts'
 import { command, connect, passphrase } from '../../support/damaged-backups/commands.ts'

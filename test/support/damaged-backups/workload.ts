@@ -4,7 +4,7 @@
  */
 import { cp, mkdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createCluster, openAdmin } from '@cipherlog/cli/cluster'
+import { createCluster, openAdmin } from '@cipherlog/cluster'
 import type { Cipherlog } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { generateIdentity, identityToRecipient } from 'age-encryption'

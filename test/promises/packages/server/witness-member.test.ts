@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { createWitness, runWitness, vkeyOf, type RunningWitness } from '@cipherlog/cli/witness'
+import { createWitness, runWitness, vkeyOf, type RunningWitness } from '@cipherlog/services/witness'
 import { Cipherlog } from '@cipherlog/client'
 import { errorCode, systemClock, systemRandom } from '@cipherlog/core'
 import { group0, type TrustPolicy } from '@cipherlog/format'
