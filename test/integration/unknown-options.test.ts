@@ -166,7 +166,9 @@ test('the tables have every method of an operator, and every documented function
   const withOptions = publicEntries.flatMap(({ name }) => {
     const page = readFileSync(join(root, `docs/reference/api/cipherlog${name.slice(1).replace('/', '.')}.md`), 'utf8')
     const signatures = page.matchAll(/^function (\w+)([^`]*)/gm)
-    return [...signatures].filter(([, , rest]) => /options\??:|\((?:parts|input): /.test(rest!)).map(([, found]) => found!)
+    return [...signatures]
+      .filter(([, , rest]) => /options\??:|\((?:parts|input): /.test(rest!))
+      .map(([, found]) => found!)
   })
   expect(withOptions.length).toBeGreaterThan(20)
   expect(withOptions.filter((name) => !(name in functions))).toEqual([])

@@ -55,7 +55,7 @@ export function addRestore(program: CliCommand): void {
       integer(1, generationMax),
     )
     .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
-    .handle(async (context, paths: string[], given: RestoreArguments, command: CliCommand) => {
+    .handle(async (context, paths: string[], given: RestoreRequest, command: CliCommand) => {
       const profile = await readProfile(context.directory)
       const isCountGiven = command.getOptionValueSource('nodes') === 'cli'
       const staysAlone = !isCountGiven && isOnDemand(profile)
@@ -106,5 +106,3 @@ async function acceptReturning(context: Context, groups: readonly string[], mayA
   if (!mayAsk || context.output.json || context.stdin.isTTY !== true) return
   if (!(await confirm(context, 'Restore anyway?'))) throw new UsageError('Nothing was restored.')
 }
-
-interface RestoreArguments extends RestoreRequest {}
