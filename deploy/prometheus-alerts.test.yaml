@@ -110,27 +110,6 @@ tests:
           # Two replicas have seen it, and it is one alert.
           - { labels: '{alertname="CipherlogOtherRoot", severity="critical"}', value: 1 }
 
-  - name: what can be seen of a node of the first version, while others run a newer one
-    interval: 15s
-    input_series:
-      - { series: 'cipherlog_node_info{job="cipherlog",instance="a",peer="aa"}', values: '1x80' }
-      - { series: 'cipherlog_tree_size{job="cipherlog",instance="a"}', values: '100+50x80' }
-      - { series: 'cipherlog_published_size{job="cipherlog",instance="a"}', values: '100+50x80' }
-      - { series: 'up{job="cipherlog",instance="old"}', values: '1x80' }
-      - { series: 'cipherlog_tree_size{job="cipherlog",instance="old"}', values: '100+50x20 1100x60' }
-      - { series: 'cipherlog_published_size{job="cipherlog",instance="old"}', values: '100x80' }
-      - { series: 'cipherlog_log_damaged_entries{job="cipherlog",instance="old"}', values: '2x80' }
-      - { series: 'cipherlog_wal_append_duration_seconds_sum{job="cipherlog",instance="old"}', values: '0+10x80' }
-      - { series: 'cipherlog_wal_append_duration_seconds_count{job="cipherlog",instance="old"}', values: '0+50x80' }
-    promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 15m
-        exp_samples:
-          - { labels: '{alertname="CipherlogSlowDisk", instance="old"}', value: 1 }
-          - { labels: '{alertname="CipherlogFollowerBehind", instance="old"}', value: 1 }
-          - { labels: '{alertname="CipherlogDamagedFile", instance="old"}', value: 1 }
-          - { labels: '{alertname="CipherlogPublishingStalled", instance="old"}', value: 1 }
-
   - name: backups have stopped
     interval: 15s
     input_series:

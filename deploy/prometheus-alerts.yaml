@@ -1,6 +1,5 @@
 # Alert rules for Prometheus. Name the scrape job of the nodes `cipherlog`.
-# docs/operating/monitoring.md explains them, and the findings (`cipherlog_finding`) that some of them use. Nodes of the first release
-# have neither findings nor `cipherlog_node_info`, so during an upgrade the rules fall back on other series.
+# docs/operating/monitoring.md explains them, and the findings (`cipherlog_finding`) that some of them use.
 groups:
   - name: cipherlog
     rules:
@@ -68,11 +67,7 @@ groups:
           action: 'Start the replicas that are down, or repair the network between them. `cipherlog cluster status` shows which replicas answer.'
 
       - alert: CipherlogSlowDisk
-        expr: |
-          cipherlog_finding{code="disk-slow"} or (
-            rate(cipherlog_wal_append_duration_seconds_sum[2m]) / rate(cipherlog_wal_append_duration_seconds_count[2m]) > 0.1
-            unless on (job, instance) cipherlog_node_info
-          )
+        expr: cipherlog_finding{code="disk-slow"}
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -105,11 +100,7 @@ groups:
           action: 'Check the network and firewalls between them, and the `address` of the peer in node.toml.'
 
       - alert: CipherlogFollowerBehind
-        expr: |
-          cipherlog_log_applied_index < on (job) group_left max by (job) (cipherlog_log_commit_index offset 1m) or (
-            cipherlog_tree_size < on (job) group_left max by (job) (cipherlog_tree_size offset 1m)
-            unless on (job, instance) cipherlog_node_info
-          )
+        expr: cipherlog_log_applied_index < on (job) group_left max by (job) (cipherlog_log_commit_index offset 1m)
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -117,10 +108,7 @@ groups:
           action: 'Check its disk, its CPU load and its network connection.'
 
       - alert: CipherlogDamagedFile
-        expr: |
-          cipherlog_finding{code=~"log-damaged|trail-damaged|values-lost|backups-cut|disk-decays"} or (
-            cipherlog_log_damaged_entries > 0 unless on (job, instance) cipherlog_node_info
-          )
+        expr: cipherlog_finding{code=~"log-damaged|trail-damaged|values-lost|backups-cut|disk-decays"}
         labels: { severity: warning }
         annotations:
           summary: 'A file of {{ $labels.instance }} is damaged.'
@@ -128,10 +116,7 @@ groups:
 
       - alert: CipherlogPublishingStalled
         # The finding needs a minute without a checkpoint.
-        expr: |
-          cipherlog_finding{code="publishing-stalled"} or (
-            cipherlog_published_size < cipherlog_tree_size offset 1m unless on (job, instance) cipherlog_node_info
-          )
+        expr: cipherlog_finding{code="publishing-stalled"}
         labels: { severity: critical }
         annotations:
           summary: 'Replica {{ $labels.instance }} publishes no checkpoints, so clients get no receipts.'

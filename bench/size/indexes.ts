@@ -1,11 +1,10 @@
-/** Field indexes: the cost of a lookup at two sizes, of an insert beside a put, and of a plain put under rules 5. */
+/** Field indexes: the cost of a lookup at two sizes, and of an insert beside a put. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { routingKeyOf } from '@cipherlog/registry'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { closedLoop } from '../closed-loop.ts'
-import { cpuSecondsOf, ownCpuSeconds } from '../cpu.ts'
 import { haveGroups, splitAt, spreadLeaders } from '../groups/group-cluster.ts'
 import { measured, ratio, short, type Cell, type Measured, type Table } from '../report.ts'
 import { createKv, SealedCluster } from '../sealed.ts'
@@ -16,7 +15,6 @@ const sections = {
   find: lookups,
   insert: (context: BenchContext, versions: readonly Software[]) => inserts(context, versions, 'one log'),
   across: (context: BenchContext, versions: readonly Software[]) => inserts(context, versions, 'two groups'),
-  put: plainPuts,
 }
 
 export const indexes: Bench = {
@@ -143,46 +141,6 @@ async function inserts(
     columns: ['in', 'callers', 'puts per second', 'inserts per second', 'cost', ...ofRelease],
     rows,
     notes: ['`cost` is the time of an insert over that of a put. The target in one log is at most 3×.'],
-  }
-}
-
-/** Under rules 4 the same software seals values without a key commitment. */
-async function plainPuts(context: BenchContext, [software]: readonly Software[]): Promise<Table> {
-  const { folder, quick, scope } = context
-  const deployments: Deployment[] = []
-  for (const rulesVersion of [4, 5]) {
-    const directory = join(folder, `rules-${rulesVersion}`)
-    deployments.push(await Deployment.create(software!, directory, quick ? 1 : 3, scope, { rulesVersion }))
-    await deployments.at(-1)!.createKv('records')
-  }
-  const value = new Uint8Array(256)
-  const rows: Cell[][] = []
-  for (const callers of [1, 256]) {
-    const sideOf =
-      ({ owner, pids }: Deployment) =>
-      async () => {
-        const cpu = async () => ownCpuSeconds() + (await cpuSecondsOf(pids))
-        const before = await cpu()
-        const load = { callers, ms: quick ? 100 : 500, callsMax: Infinity }
-        const { calls } = await closedLoop(
-          load,
-          async (n) => void (await owner.kv('records').put(`record-${n}`, value)),
-        )
-        return (((await cpu()) - before) * 1e6) / calls
-      }
-    // The speed of a shared machine drifts, so many short windows say more than a few long ones.
-    const [before, now] = await paired(
-      { ...context, rounds: quick ? 1 : 8 * context.rounds },
-      `${callers} at a time`,
-      deployments.map(sideOf),
-    )
-    rows.push([String(callers), before, now, ratio(now!, before!)])
-  }
-  return {
-    title: 'CPU of a put without indexes, in the client and all nodes',
-    columns: ['callers', 'rules 4, µs', 'rules 5, µs', 'ratio'],
-    rows,
-    notes: ['The target is at most 1.05×.'],
   }
 }
 

@@ -214,7 +214,7 @@ describe('files', () => {
       const place = { namespace: 'scans', machine: 'kv', op: 'put', key } as const
       const write = Reflect.get(Writer.prototype, 'write')
       const spy = vi.spyOn(Writer.prototype, 'write').mockImplementation(function (this: Writer) {
-        return write.call(this, [{ place, content: encodeContent(name, null, 7, manifests.partition) }], {})
+        return write.call(this, [{ place, content: encodeContent(name, null, manifests.partition) }], {})
       })
       await manifests.put('any', null).finally(() => spy.mockRestore())
       expect((await all(manifests.list())).map((each) => each.name)).toContain(name)

@@ -80,23 +80,20 @@ test("cosignatures older than the client's limit are rejected", async () => {
 /** A clock two hours ahead of the replicas'. */
 const late = { now: () => Date.now() + 7_200_000, monotonic: () => performance.now() }
 
-type Answer = Awaited<ReturnType<Connection['value'] | NonNullable<Connection['values']>>>
+type Answer = Awaited<ReturnType<Connection['values']>>
 
-/** Answers reads of a value by `lie`, in one of the two calls that there are for them. */
-function lieAboutValues(call: 'value' | 'values', lie: (honest: () => Promise<Answer>) => Promise<unknown>) {
-  return (honest: Connection): Partial<Connection> => {
-    const values: Connection['values'] = (...query) => lie(() => honest.values!(...query)) as never
-    const value: Connection['value'] = (...query) => lie(() => honest.value(...query)) as never
-    const isOlder = () => Promise.reject(new CipherlogError('ERR_UNIMPLEMENTED', 'The replica does not know the call.'))
-    return call === 'values' ? { values } : { value, values: isOlder }
-  }
+/** Answers reads of values by `lie`. */
+function lieAboutValues(lie: (honest: () => Promise<Answer>) => Promise<unknown>) {
+  return (honest: Connection): Partial<Connection> => ({
+    values: (...query) => lie(() => honest.values(...query)) as never,
+  })
 }
 
-describe.each(['value', 'values'] as const)('a replica that answers %s', (call) => {
+describe('a replica that answers a read', () => {
   test('cannot pass off a value older than this client wrote', async () => {
     let replayed: unknown
     let lying = false
-    const dial = await behind(lieAboutValues(call, async (honest) => (lying ? replayed : (replayed = await honest()))))
+    const dial = await behind(lieAboutValues(async (honest) => (lying ? replayed : (replayed = await honest()))))
     const log = await world.connect({ ...brief, dial, memory: inMemory(), identity: world.identity })
     await log.kv('orders').put('price', 'old')
     expect((await log.kv('orders').get('price'))?.value).toBe('old')
@@ -109,7 +106,7 @@ describe.each(['value', 'values'] as const)('a replica that answers %s', (call) 
   test("cannot pass off another name's value", async () => {
     let first: Answer | undefined
     const dial = await behind(
-      lieAboutValues(call, async (honest) => {
+      lieAboutValues(async (honest) => {
         const answer = await honest()
         return { ...(first ??= answer), appliedLeafCount: answer.appliedLeafCount }
       }),

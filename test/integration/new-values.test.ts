@@ -37,7 +37,7 @@ test.each([0, 1, 2])(
 test('each replica confirms an acknowledged leaf at once, and no leaf beyond its log', async () => {
   for (const endpoint of world.cluster.endpoints) {
     const { leaf } = await world.log.kv('orders').put('b', 1)
-    const signed = await world.log.replicas.connection(endpoint).confirmLeaves!([leaf, leaf + 1000])
+    const signed = await world.log.replicas.connection(endpoint).confirmLeaves([leaf, leaf + 1000])
     const { leaves } = decode(leafConfirmation, decode(signedLeafConfirmation, signed)[0])
     expect(leaves.map(([number]) => number)).toEqual([leaf])
   }

@@ -98,7 +98,7 @@ test('a reader of all leaves gets each of them, with only the bodies of its name
   const { log } = await readerOf('obeys')
   const query = { fromLeaf: 0, lastLeaf: 1e9, namespace: undefined, bodies: { namespaces: ['notes', 'orders'] } }
   const leaves: WatchedLeaf[] = []
-  for await (const leaf of log.replicas.connection().readLeaves!(query, new AbortController().signal)) leaves.push(leaf)
+  for await (const leaf of log.replicas.connection().readLeaves(query, new AbortController().signal)) leaves.push(leaf)
   expect(leaves.map(({ leaf }) => leaf)).toEqual([...leaves.keys()])
   const [mixed, ...others] = leaves.filter(({ body }) => body.length > largeBytes)
   expect([mixed!.withheld!.length, mixed!.omitted!.length, others]).toEqual([1, 3, []])

@@ -117,12 +117,12 @@ testUnless(needs('Chromium', hasBrowser))('the page shows what was written', asy
   await page.reload()
   await expect.poll(() => cell('Commands').innerText()).toBe(commands)
 
-  // Released nodes answer both routes with 404.
+  // A proxy may hide both routes.
   await page.route(/\/(history|namespaces)$/, (route) =>
     route.fulfill({ status: 404, headers: { 'access-control-allow-origin': '*' } }),
   )
   await page.reload()
-  await page.getByText('The nodes run an earlier version').waitFor()
+  await page.getByText('3 of 3 nodes sent no usable answer').waitFor()
   expect(await cell('Type').innerText()).toBe('key-value store')
   expect(errors).toEqual([])
 })

@@ -9,15 +9,17 @@ import { caughtUp, expectCleanAudits, statusOf, waitForLeader } from '../support
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
 const everyone = [1, 2, 3]
-const older = ['env', `NODE_OPTIONS=--import=${import.meta.resolve('@cipherlog/testkit/older-process')}`]
+const preload = `NODE_OPTIONS=--import=${import.meta.resolve('@cipherlog/testkit/older-process')}`
+const older = ['env', preload]
+const newer = ['env', `${preload}?peer`]
 
-/** Nodes that run the software that knew rules 1 only. */
+/** Nodes that run the software that knows rules 1 to 5 only. */
 const olderNodes = new Set(everyone)
 let cluster: ProcessCluster
 let load: Load | undefined
 beforeAll(async () => {
-  const startWith = ({ number }: NodeFiles): readonly string[] => (olderNodes.has(number) ? older : [])
-  cluster = await startProcesses({ rulesVersion: 1, startWith })
+  const startWith = ({ number }: NodeFiles): readonly string[] => (olderNodes.has(number) ? older : newer)
+  cluster = await startProcesses({ rulesVersion: 5, startWith })
 })
 afterEach(() => load?.close())
 afterAll(() => cluster.close())
@@ -63,7 +65,7 @@ const othersOf = (node: number): number[] => everyone.filter((other) => other !=
 test(`a rolling upgrade precedes newer rules, and a node that is then downgraded stops and names the version to install (seed ${seed})`, async () => {
   load = await Load.start(cluster, { seed, name: 'upgrade' })
   await load.progress()
-  expect(await rules()).toEqual({ inForce: 1, known: [1, 1, 1] })
+  expect(await rules()).toEqual({ inForce: 5, known: [5, 5, 5] })
   const first = await waitForLeader(cluster, everyone)
   for (const node of [...othersOf(first), first]) {
     // The older leader does not know them, a newer one knows that somebody would not follow.
@@ -74,7 +76,7 @@ test(`a rolling upgrade precedes newer rules, and a node that is then downgraded
     await cluster.start(node)
     await caughtUp(cluster, node)
   }
-  await expect.poll(rules).toEqual({ inForce: 1, known: everyone.map(() => rulesVersionMax) })
+  await expect.poll(rules).toEqual({ inForce: 5, known: everyone.map(() => rulesVersionMax) })
 
   // One is down while the rules are raised: the leader has its word, and it finds the event in the log.
   const absent = othersOf(await waitForLeader(cluster, everyone))[0]!

@@ -26,7 +26,7 @@ export const faultsOfTrust = {
 export const knownFaults: Readonly<Record<string, Scenario>> = {
   'a stream waits for the quorum of a group that has ended': {
     nodes: 3,
-    rules: 4,
+    rules: 5,
     byLibrary: true,
     steps: [
       {
@@ -77,11 +77,6 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     put('admin', 'people', ofAda),
     split('prices'),
   ),
-  'the same under rules 3': {
-    nodes: 1,
-    rules: 3,
-    steps: [eraseSubject, put('admin', 'people', ofAda), split('prices')],
-  },
   'a read after a split lacks entries': onOneNode(
     { op: 'groupsOn' },
     { op: 'read', by: 'veteran' },

@@ -27,8 +27,8 @@ export interface Scenario extends Shape {
   readonly steps: readonly Step[]
 }
 
-/** The rules of the releases that have groups. */
-const releasedRules = [3, 4]
+/** The older rules under which the SDK writes. */
+const releasedRules = [5, 5]
 /** These cost far more than the others, so fewer runs have them. */
 const costly = [
   'measure',

@@ -109,7 +109,7 @@ test('a replica that omits a contribution is detected', async () => {
   const log = await connect({})
   for (const address of log.replicas.addresses) {
     const connection = log.replicas.connection(address)
-    const history = connection.history!.bind(connection)
+    const history = connection.history.bind(connection)
     const omitting: Connection['history'] = async (query) => {
       const answer = await history(query)
       return { ...answer, values: answer.values.filter(({ leaf }) => leaf.leaf !== hidden.leaf) }

@@ -12,7 +12,7 @@ test(
   'each public method of the SDK and the operator, and each command, has a step in the model or a stated reason',
   async () => {
     const runs = [
-      { nodes: 3, rules: 3, smallCaches: true, steps: tour },
+      { nodes: 3, rules: 5, smallCaches: true, steps: tour },
       { nodes: 3, steps: operatorsTour },
       {
         nodes: 1,

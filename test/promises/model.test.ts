@@ -174,7 +174,7 @@ test(
       { op: 'put', by: 'fresh', namespace: 'sorted', name: 's\u00f8ren', subject: 'ada', hours: 1, key: 'job-2' },
       { op: 'eraseSubject', by: 'admin', subject: 'ada' },
     ]
-    return expectAllHold([{ nodes: 3, rules: 4, steps }])
+    return expectAllHold([{ nodes: 3, rules: 5, steps }])
   },
   runMsMax,
 )

@@ -20,6 +20,7 @@ import { testWorld } from '../../packages/client/src/fixtures/test-world.fixture
 import { buildPage } from '../../scripts/pack/page.ts'
 import { hasBrowser, startBrowser } from '../support/browser.ts'
 import { compareAudits } from '../support/page-audit.ts'
+import { olderWorld } from '../../packages/client/src/fixtures/older-rules.fixture.ts'
 
 /** A busy machine may have slow disks, which the page then says in its title. */
 const well = /^Port\s\d+ is the leader, and all reachable nodes are up to date/
@@ -172,7 +173,9 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(await shown.count()).toBe(0)
 
     // A policy that comes with the evidence does not replace the one that is loaded.
-    const ofOtherCluster = await disclose(4)
+    await using older = await (await olderWorld('values-4')).connect()
+    const { position: fromRules4 } = (await older.kv('orders').get('1'))!
+    const ofOtherCluster = [encodeTrustPolicy(older.trustPolicy), await older.disclose(fromRules4)] as const
     await drop(...ofOtherCluster)
     await page.getByRole('main').getByText('Not trusted: file-0.').waitFor()
     await heading('This disclosure is not valid')

@@ -16,7 +16,7 @@ export function interceptedDial(around: Interceptor): Dial {
     new Proxy(connection, {
       get(target, method: keyof Connection) {
         const member: unknown = target[method]
-        if (method === 'inGroup') return (group: Uint8Array) => wrap(address, target.inGroup!(group))
+        if (method === 'inGroup') return (group: Uint8Array) => wrap(address, target.inGroup(group))
         if (typeof member !== 'function') return member
         return (...args: unknown[]) =>
           around({ address, method, args }, (sent = args) => Reflect.apply(member, target, sent))

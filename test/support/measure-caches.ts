@@ -55,7 +55,7 @@ const bundles = await measure(2 ** 20, async (bytesMax) => {
   ]
   const query = { namespace: 'orders', prefix: new Uint8Array(0), max: 256, linearizable: true }
   for (let after: Uint8Array | undefined = query.prefix; after !== undefined;) {
-    const page = await connection.list!({ ...query, after })
+    const page = await connection.list({ ...query, after })
     for (const { leaf } of page.values) await verifier.verify(connection, 'orders', leaf)
     after = page.next
   }

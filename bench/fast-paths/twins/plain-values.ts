@@ -5,7 +5,7 @@ export * from '../../../packages/client/src/model/content.ts'
 
 export const decodeContent = fast.decodeAnyContent
 
-export const encodeContent: typeof fast.encodeContent = (name, value, rulesVersion, partition, tags) => {
+export const encodeContent: typeof fast.encodeContent = (name, value, partition, tags) => {
   const rest = tags !== undefined ? [partition ?? null, tags] : partition !== undefined ? [partition] : []
-  return fast.encodeAnyValue([name, value, ...rest], rulesVersion)
+  return fast.encodeAnyValue([name, value, ...rest])
 }

@@ -59,6 +59,7 @@ import { Vector } from './sums/vector.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
 import { retryTransient, lacksQuorum, readWithDeadline } from './transport/read-retries.ts'
 import { pollMembers } from './transport/member-poll.ts'
+import { requiringAllCalls } from './transport/connection.ts'
 import { Replicas } from './transport/replicas.ts'
 import type { TransactionCallback, TransactionDone, Transactions } from './transactions/transactions.ts'
 import { AppendLog } from './values/append-log.ts'
@@ -80,6 +81,7 @@ import { eraseSubject } from './values/subject.ts'
 import { EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
 import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
+import { requireWritable } from './verify/namespaces.ts'
 import { RegistryView } from './verify/registry-view.ts'
 import { inMemory } from './verify/trusted-state.ts'
 import type { StreamContext } from './watch/changes.ts'
@@ -285,7 +287,7 @@ export class Cipherlog {
     const clock = timed(options.clock ?? systemClock)
     const { registryMaxAgeMs = 60_000, readMsMax = readMsMaxDefault } = options
     const witnessed = trustPolicy.witnessesRequired > 0
-    const dial = options.dial ?? defaultDial(options.tls, { witnessed })
+    const dial = options.dial ? requiringAllCalls(options.dial) : defaultDial(options.tls, { witnessed })
     const routes = options.dial === undefined ? 'own' : undefined
     const replicas = new Replicas({
       endpoints,
@@ -374,7 +376,7 @@ export class Cipherlog {
 
   /**
    * Reads and writes names of any `kv` namespaces and partitions as if nothing else ran at the same time. All writes are
-   * applied, or none. After a conflict the callback runs again, so it must have no other effects. Requires rules 4, and across
+   * applied, or none. After a conflict the callback runs again, so it must have no other effects. It requires, across
    * groups the grant `transact`.
    * @param options.timeoutMs - the timeout of all attempts together. Default: `proposeMsMax` for the attempts, and as long
    *   for each run of the callback.
@@ -465,7 +467,7 @@ export class Cipherlog {
     return new AppendLog<T>(namespace, { ...context, files }, options.partition)
   }
 
-  /** Returns a handle for files of any size in a `kv` namespace. Requires rules 4, and with groups the grant `transact`. */
+  /** Returns a handle for files of any size in a `kv` namespace. With groups, it requires the grant `transact`. */
   files(namespace: string, options: KvOptions = {}): Files {
     checkOptions('files', options, kvOptionKinds)
     return new Files(this, this.kv(namespace, options))
@@ -508,7 +510,7 @@ export class Cipherlog {
     return new Statistics(name, declaration, this.#cells)
   }
 
-  /** Returns a handle for a poll: to vote, to open it as a trustee, or to verify its result. Requires rules 4. */
+  /** Returns a handle for a poll: to vote, to open it as a trustee, or to verify its result. */
   poll(namespace: string, options: NoOptions = {}): Poll {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('poll', options, {})
@@ -579,7 +581,7 @@ export class Cipherlog {
    * @param name - the name of the consumer, for one process at a time. If another process starts under the same name,
    *   without `standby`, it takes over, and this iteration fails with `ERR_CONSUMER_TAKEN`. For about a second, both may receive the same
    *   entries.
-   * @param options.offsets - the `kv` namespace that stores the offsets of consumers. Requires rules 3.
+   * @param options.offsets - the `kv` namespace that stores the offsets of consumers.
    */
   consume<T = Value>(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry<T>>
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
@@ -649,7 +651,6 @@ export class Cipherlog {
   /**
    * Replaces the signing key of this client. Its id, grants and sessions stay the same, and writes continue meanwhile.
    * The keyring is saved before the new key is sent to the log. If the call fails or the process ends, call it again.
-   * Requires rules 3.
    *
    * The keys with which the client reads do not change. If the keyring has been stolen, have an operator revoke the
    * client instead.
@@ -670,7 +671,6 @@ export class Cipherlog {
    * Encrypts the content keys of a keyset for the readers of its active key version. Once another reader has confirmed
    * the result with the same call, replicas no longer serve these keys to former readers, and old key versions are no
    * longer needed. Former readers keep whatever they have copied. An interrupted call continues where it stopped.
-   * Requires rules 3.
    * @param keyset - the id of a keyset for values, 16 bytes.
    * @throws CipherlogError `ERR_KEY_MISSING` if this keyring is not a reader of the keyset; PolicyError
    *   `ERR_POLICY_GRANT` if no grant allows the operation `envelope`; RangeError if the keyset is not for values, or if
@@ -680,6 +680,7 @@ export class Cipherlog {
     checkArgument('the keyset', keyset, 'Uint8Array')
     const { rewrapKeyset, rewrapOptionKinds } = await import('./values/rewrap.ts')
     checkOptions('rewrap', options, rewrapOptionKinds)
+    await requireWritable(this.view)
     return rewrapKeyset(this, keyset, options)
   }
 

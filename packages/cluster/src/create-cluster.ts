@@ -6,6 +6,7 @@ import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { createKeyringFile } from '@cipherlog/client'
 import { createGenesis, readerOf } from '@cipherlog/client/operator'
+import { checkFirstRules } from '@cipherlog/client/access'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
 import { createFolder, moveIntoPlace, unlessMissing } from '@cipherlog/common/files'
 import { ignoreInGit, removeLeftGitIgnore } from '@cipherlog/common/git-ignore'
@@ -45,7 +46,7 @@ export interface NewCluster {
   readonly logN?: number | undefined
   /** Default `development`. `production` accepts no Groth16 circuits of a development ceremony. */
   readonly mode?: keyof typeof modes
-  /** Default: the newest that this software knows. */
+  /** 5 or 7. Default: the newest that this software knows. */
   readonly rulesVersion?: number
   /** Hardware or a key service that keeps the signing keys of operator and client, as a PKCS #11 URI. */
   readonly token?: string | undefined
@@ -79,6 +80,7 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > cosignersMax) {
     throw new RangeError(`a cluster has 1 to ${cosignersMax} replicas, not ${nodes}`)
   }
+  checkFirstRules(rulesVersion)
   await requireEmpty(directory)
   const { hosts } = options
   if (hosts !== undefined && hosts.length !== nodes) {

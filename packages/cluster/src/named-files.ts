@@ -105,7 +105,7 @@ export async function giveModules(nodeFolder: string, modules: readonly FoundFil
   await setUnlessSet(join(nodeFolder, 'node.toml'), { machines_dir: 'machines' })
 }
 
-/** A file that the log names, from the first replica that has it. Older replicas offer none. */
+/** A file that the log names, from the first replica that has it. */
 export const replicaSource =
   (replicas: () => Promise<readonly Pick<ClusterClient, 'backup'>[]>): FileSource =>
   async (path) => {

@@ -2,7 +2,7 @@
  * How a person or service joins a cluster. It makes its own keys, and its *request* carries the public halves to an
  * operator. The *invitation* that comes back is sealed to the reader key of the request. Both travel as one line of
  * text: `cipherlog-request:` or `cipherlog-invitation:`, and base64. A request is followed by `cipherlog-request:` once
- * more, and its signatures in base64. Older clients send no signatures, and older operators ignore them.
+ * more, and its signatures in base64. A request without signatures is refused.
  */
 import { array, bytes, constant, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { clusterId, formatVersion, id16, publicKey, signature } from './common.ts'

@@ -115,7 +115,7 @@ const memberOf = (log: TestLog) =>
   }) as unknown as GroupMember
 
 test('members of a group that show different histories are noticed, also in a later visit', async () => {
-  const { testLog, operator, connect, keyring } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { testLog, operator, connect, keyring } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const fork = await testLog.fork()
   const onFork = new Operator(await connect({ keyring, dial: fork.dial }), { signers: [testLog.genesis.operator] })
   await operator.enableGroups()
@@ -128,7 +128,7 @@ test('members of a group that show different histories are noticed, also in a la
   await write(testLog, 'a')
   await write(fork, 'x', 'y', 'z')
   const policy = await policyOf(testLog)
-  const { serving } = await readGroups({ groups: () => connectionTo(testLog).groups!() }, policy)
+  const { serving } = await readGroups({ groups: () => connectionTo(testLog).groups() }, policy)
   const store = memoryStore()
   let before: WatchedGroup | undefined
   const look = async (trees: SeenTrees, members: Readonly<Record<string, GroupMember>>, now = 1) => {
@@ -150,13 +150,13 @@ test('members of a group that show different histories are noticed, also in a la
 })
 
 test('the root log determines the list of groups, and each group is signed by its own members', async () => {
-  const { testLog, operator, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { testLog, operator, connect } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   await operator.enableGroups()
   const log = await connect()
   await log.kv('orders').put('a', 1)
   await log.close()
   const connection = connectionTo(testLog)
-  const groups = () => connection.groups!()
+  const groups = () => connection.groups()
   const policy = await policyOf(testLog)
   const { serving } = await readGroups({ groups }, policy)
   expect(serving).toHaveLength(1)

@@ -93,7 +93,7 @@ export async function startExporter() {
     const { head } = writer.append(envelope, { namespace, key: idOf(tenant), valueFormat: 2 })
     const context = labelledHash(labels.context, format.contextBytes(cluster.id, writer.id, head))
     const sealing = { contentKey: opaque('content key', 32), context, valueFormat: 2 } as const
-    const content = encodeContent('', value, 5, tenant)
+    const content = encodeContent('', value, tenant)
     const ciphertext = sealValue({ ...sealing, content, random: seededRandom(value) })
     const body = { sha256: sha256(ciphertext), bytes: ciphertext.length }
     return {

@@ -209,8 +209,7 @@ export function seal(recipe: Recipe) {
   const head = { ...command, keyset, keyEpoch, envelope: envelopeId, commandId: idOf('command'), ...recipe.head }
   const context = (recipe.encoded ?? same)(contextBytes(cluster, client, head).slice())
   const H = labelledHash(labels.context, context)
-  const content =
-    recipe.content === undefined ? encodeContent('ada', { newsletters: true }, 5) : fromHex(recipe.content)
+  const content = recipe.content === undefined ? encodeContent('ada', { newsletters: true }) : fromHex(recipe.content)
   const padded = Buffer.alloc(padme(4 + content.length))
   padded.set(content, padded.writeUInt32BE(content.length))
   const plaintext = recipe.plaintext?.(padded) ?? padded

@@ -50,7 +50,7 @@ export async function startLog(rulesVersion = 5) {
     const value = 'caf\ufffd'
     const ciphertext = sealValue({
       ...sealing,
-      content: encodeContent('', value, 5, partition),
+      content: encodeContent('', value, partition),
       random: seededRandom(to),
     })
     const command = { head: { ...head, ciphertext: { sha256: sha256(ciphertext), bytes: ciphertext.length } } }

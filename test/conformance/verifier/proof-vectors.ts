@@ -114,7 +114,7 @@ const disclosures: Cases = {
     delete: { head: { op: 'delete' }, shows: { name: 'ada' } },
     'append-of-every-type': {
       head: { op: 'append', key: paper.idOf('acme') },
-      content: toHex(encodeContent('', everyType, 5, 'acme', { actor: 'ada' })),
+      content: toHex(encodeContent('', everyType, 'acme', { actor: 'ada' })),
       shows: {
         name: '',
         value:

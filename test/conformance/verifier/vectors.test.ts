@@ -87,7 +87,7 @@ describe('both verifiers', () => {
       c: Uint8Array.of(1),
       é: {},
     }
-    const content = product.encodeContent('n', value, 5, 'p', { t: 'x' })
+    const content = product.encodeContent('n', value, 'p', { t: 'x' })
     const accepted = (outcome: object | string) => (typeof outcome === 'string' ? 'refused' : withBuffers(outcome))
     for (let change = 0; change < 256 * content.length; change += byForm(7, 1)) {
       const changed = Buffer.from(content.with(change >> 8, change & 255))

@@ -65,14 +65,10 @@ export async function exportErasures(scene: Scene, { isNew }: { readonly isNew?:
 }
 
 /** The disk of the backups loses one value of the newest backup. */
-export function rotBackup(
-  { shelf }: Scene,
-  { written, spared }: { readonly written: number; readonly spared?: string },
-): Taken {
+export function rotBackup({ shelf }: Scene, { written }: { readonly written: number }): Taken {
   const backup = shelf.backups.at(-1)
   const intact = backup?.state.stored.commands.filter(
-    ({ op, namespace, position, mayBeDropped }) =>
-      op !== 'delete' && namespace !== spared && !mayBeDropped && holdingOf(backup, position) === 'intact',
+    ({ op, position, mayBeDropped }) => op !== 'delete' && !mayBeDropped && holdingOf(backup, position) === 'intact',
   )
   const victim = picked(intact ?? [], written)
   if (victim === undefined) return Promise.resolve(skipped)

@@ -41,7 +41,7 @@ export function historyOf(seed: number, except: readonly string[] = []): Scenari
   // Any ten seeds in a row have three histories with groups.
   const hasGroups = [0, 3, 6].includes(seed % 10)
   const rounds = prng.pick(hasGroups ? withGroups : withOneLog)
-  const rules = prng.pick([undefined, undefined, undefined, undefined, undefined, 3, 4, 5])
+  const rules = prng.pick([undefined, undefined, undefined, undefined, undefined, 5, 5, 5])
   const smallLists = prng.chance(0.4)
   // A group can be lost alone only among three nodes, which cost three times as much as one.
   const nodes = [...rounds, undefined].map((round) => (round === 'group' || prng.chance(0.06) ? 3 : 1))
@@ -63,11 +63,6 @@ class Draw {
   readonly #hasGroups: boolean
   readonly #hasPartitions: boolean
   readonly #hasSmallLists: boolean
-  /**
-   * No damage reaches this namespace. The manual says that before rules 5 a retention may have counted from the write, so nothing
-   * can tell the loss of a replaced value from its drop.
-   */
-  readonly #spared: string | undefined
   /** The subjects that some step has erased. */
   readonly #erased: string[] = []
 
@@ -78,7 +73,6 @@ class Draw {
     this.#prng = prng
     this.#hasGroups = hasGroups
     this.#hasPartitions = rules === undefined
-    this.#spared = rules !== undefined && rules < 5 ? 'sorted' : undefined
     this.#hasSmallLists = hasSmallLists
   }
 
@@ -119,8 +113,7 @@ class Draw {
       { op: 'recoverCluster', ...restore, ...more },
     ]
     if (damage === 'nodes') return [...steps, ...recover()]
-    if (damage === 'backup')
-      return [...steps, { op: 'rotBackup', written: prng.between(0, 12), spared: this.#spared }, ...recover()]
+    if (damage === 'backup') return [...steps, { op: 'rotBackup', written: prng.between(0, 12) }, ...recover()]
     if (damage === 'value') {
       const isBackedUp = prng.chance(0.5)
       const loss = { ...this.#loss(), staysLive: true }
@@ -198,8 +191,7 @@ class Draw {
   }
 
   #loss(): Step {
-    const drawn = this.#prng.pick(this.#prng.chance(0.5) ? logNamespaces : kvNamespaces)
-    const namespace = drawn === this.#spared ? 'people' : drawn
+    const namespace = this.#prng.pick(this.#prng.chance(0.5) ? logNamespaces : kvNamespaces)
     return { op: 'loseValue', namespace, written: this.#prng.chance(0.6) ? this.#prng.between(0, 8) : undefined }
   }
 

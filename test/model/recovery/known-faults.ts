@@ -69,7 +69,7 @@ export const faultsOfRecovery = {
       { op: 'rotBackup', written: 1 },
       recover({ oldNodes: 'left' }),
     ),
-    rules: 4,
+    rules: 5,
     smallLists: true,
   },
   'the history of a name lacks the writes that the restore of its group has lost': {
@@ -159,7 +159,7 @@ export const faultsOfRecovery = {
       recoverPeople,
     ),
     nodes: 3,
-    rules: 3,
+    rules: 5,
   },
   'a node outside a restored group serves no old value whose erasure was repeated': history(
     backUp,

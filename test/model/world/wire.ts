@@ -81,7 +81,7 @@ export class Wire {
       get: (target, name: string) => {
         const member: unknown = Reflect.get(target, name)
         if (typeof member !== 'function') return member
-        if (name === 'inGroup') return (group: Uint8Array) => this.#watched(target.inGroup!(group))
+        if (name === 'inGroup') return (group: Uint8Array) => this.#watched(target.inGroup(group))
         return (...args: unknown[]) => {
           const call = (): unknown => Reflect.apply(member, target, args)
           if (name === 'propose' && this.#record(args[0] as Parameters<Connection['propose']>[0])) {

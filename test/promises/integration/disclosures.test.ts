@@ -10,7 +10,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { storedDisclosure } from '../../../packages/client/src/fixtures/older-files.fixture.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, type ProcessCluster } from '../../integration/processes.ts'
+import { startRules4 } from '../../support/rules-4.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog
@@ -30,10 +31,8 @@ async function cipherlog(...words: string[]): Promise<string> {
 }
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1, rulesVersion: 4 })
-  await cipherlog('namespaces', 'create', 'deeds', '--machine', 'kv')
-  await cipherlog('namespaces', 'create', 'private', '--machine', 'kv', '--read', 'granted')
-  older = (JSON.parse(await cipherlog('put', 'deeds', 'older', 'text', '--json')) as { position: string }).position
+  cluster = await startRules4()
+  older = (await cluster.log.kv('deeds').get('older'))!.position
   await cipherlog('cluster', 'rules', '5', '--yes')
   log = await Cipherlog.open(cluster.directory, { passphrase })
 })

@@ -110,7 +110,7 @@ describe('a replica that alters its list of envelopes', () => {
 
   test('gets no content key of another keyset rewrapped', async () => {
     const query = { namespace: 'cars', after: new Uint8Array(0), max: 9, linearizable: true }
-    const foreign = await log.replicas.read((connection) => connection.envelopes!(query))
+    const foreign = await log.replicas.read((connection) => connection.envelopes(query))
     const keyset = await rotated()
     const other = await connect(lyingDial({ envelopes: () => foreign }))
     expect(await other.rewrap(keyset)).toMatchObject({ done: 1, unconfirmed: 0 })

@@ -169,10 +169,10 @@ test('members that could not catch up do not make the folder look current', asyn
   expect((await readManifest(pathOf('lagging')))!.time).toBe(time)
 })
 
-test('nodes that know only the request of 0.5.0 are followed too', async () => {
-  const older: Lie = (path, bytes) => (path.endsWith('confirmed-heads') ? 409 : bytes)
-  await follow('of-older-nodes', [older, older, older])
-  expect((await contentOf('of-older-nodes')).bodies).toHaveLength(4)
+test('nodes that cannot confirm their heads are followed too', async () => {
+  const unconfirmed: Lie = (path, bytes) => (path.endsWith('confirmed-heads') ? 409 : bytes)
+  await follow('of-unconfirmed-nodes', [unconfirmed, unconfirmed, unconfirmed])
+  expect((await contentOf('of-unconfirmed-nodes')).bodies).toHaveLength(4)
 })
 
 test('erasures remove bodies and wraps, also without the index, and a new folder does without them', async () => {
@@ -220,8 +220,8 @@ test('the history stays when all clocks are ahead for a moment, and clients cont
   expect((await (await world.connect({ identity: world.identity })).kv('orders').get('ian'))?.value).toBe(3)
 })
 
-test('it refuses older nodes, a folder with other files, and the folder of another cluster', async () => {
-  await expect(follow('old', [() => 404])).rejects.toThrow('before 0.3.0')
+test('it refuses a folder with other files, and the folder of another cluster', async () => {
+  await follow('old')
   await expect(follow('1')).rejects.toThrow('neither empty nor a followed backup')
   await expect(follow('old', [], { cluster: new Uint8Array(32) })).rejects.toThrow('another cluster')
 })

@@ -39,10 +39,10 @@ async function transfersOfList(limit: number, options: Partial<ConnectOptions>):
   }
   const dial: Dial = (...args) => {
     const root = nodeDial({ kind: 'pinned' })(...args)
-    const inGroup = root.inGroup!.bind(root)
+    const inGroup = root.inGroup.bind(root)
     root.inGroup = (id) => {
       const group = inGroup(id)
-      const list = group.list!.bind(group)
+      const list = group.list.bind(group)
       group.list = (...query) => list(...query).then(note)
       return group
     }

@@ -65,7 +65,7 @@ test.each([
 })
 
 test.each<[string, Interceptor, number, number]>([
-  ['does not know the call', () => Promise.reject(new CipherlogError('ERR_UNIMPLEMENTED', 'old')), 100, 1],
+  ['refuses the call', () => Promise.reject(new CipherlogError('ERR_REQUEST_INVALID', 'No.')), 100, 1],
   ['ends its answers early', async (_, send) => ((await send()) as EnvelopeBytes[]).slice(0, 25), 0, 4],
   [
     'damages one envelope',
@@ -96,14 +96,14 @@ test.each([
 
 test('a replica withholds envelopes without a grant, under another keyset, for unsigned ids, and after an erasure', async () => {
   const { log } = await connect()
-  const { envelopes } = await log.replicas.connection().envelopes!({
+  const { envelopes } = await log.replicas.connection().envelopes({
     namespace: 'people',
     after: new Uint8Array(0),
     max: 256,
     linearizable: true,
   })
   const ids = envelopes.map(({ fixed }) => labelledHash(labels.envelopeId, fixed))
-  const fetch = (by: Cipherlog, namespace = 'people') => by.replicas.connection().envelopesById!({ namespace, ids })
+  const fetch = (by: Cipherlog, namespace = 'people') => by.replicas.connection().envelopesById({ namespace, ids })
   await expect(fetch(world.log)).rejects.toMatchObject({ code: 'ERR_POLICY_READ' })
   expect(await fetch(world.log, 'orders')).toEqual([])
   const altered = await connect(({ args: [query, sign] }, send) =>

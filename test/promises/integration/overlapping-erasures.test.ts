@@ -80,10 +80,9 @@ describe.each([
     for (const { view: ofLog, replicas } of await view.logs.newestOf()) {
       const { origin } = ofLog.trusted
       const query = { fromLeaf: firstLeaves.get(origin) ?? 0, lastLeaf: 1_000_000, namespace: undefined }
-      for await (const leaf of replicas.connection(replicas.preferred).readLeaves!(
-        query,
-        new AbortController().signal,
-      )) {
+      for await (const leaf of replicas
+        .connection(replicas.preferred)
+        .readLeaves(query, new AbortController().signal)) {
         nextLeaves.set(origin, leaf.leaf)
         const { client, heads = [] } = (await openBundle(ofLog, leaf, ofLog))?.bundle ?? {}
         for (const [i, head] of heads.entries()) {

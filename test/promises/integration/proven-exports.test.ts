@@ -20,7 +20,8 @@ import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { sealContent } from '../../../packages/client/src/keys/seal-command.ts'
 import { encodeContent } from '../../../packages/client/src/model/content.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, type ProcessCluster } from '../../integration/processes.ts'
+import { startRules4 } from '../../support/rules-4.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog
@@ -84,10 +85,7 @@ async function expectNoDownload(records: number): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1, rulesVersion: 4 })
-  for (const name of ['audit', 'older', 'brief']) await cipherlog(`namespaces create ${name} --machine log`)
-  await cipherlog('namespaces create plans --machine kv')
-  await cipherlog('append older 1')
+  cluster = await startRules4()
   await cipherlog('cluster rules 5 --yes')
   log = await Cipherlog.open(cluster.directory, { passphrase })
   await tenant('acme').append({ action: 'login' }, { tags: { actor: 'ada' }, idempotencyKey: 'first' })
@@ -308,7 +306,7 @@ describe('the audit of an export', () => {
       .of('contentKey', log.cluster)
       .find(({ envelope }) => String(envelope) === String(plain.envelope))!.key
     const head = { ...plain, key: fromHex(demands.partitionId), commandId: systemRandom.bytes(16) }
-    const [client, content] = [log.identity!.client, encodeContent('', 2, 5, 'other')]
+    const [client, content] = [log.identity!.client, encodeContent('', 2, 'other')]
     const sealed = sealContent({ cluster: log.cluster, client, head, contentKey, content, random: systemRandom })
     await log.lowLevel.proposeBundle(await log.lowLevel.sealBundle([...commands, sealed]))
     await expect(exported(mixed)).rejects.toMatchObject(failure('ERR_EXPORT_UNREADABLE', 'ERR_VERIFY_NAME'))

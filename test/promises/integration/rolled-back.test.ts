@@ -58,7 +58,7 @@ test('doctor fails on a log that was set back, also once it has grown again, and
 })
 
 test('doctor reports a group that was set back although the root log is whole', async () => {
-  const { testLog, operator, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { testLog, operator, connect } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   await operator.enableGroups()
   const [memory, group] = [inMemory(), testLog.groups[0]!]
   const older = await group.dial(testLog.endpoints[0]!, () => undefined).checkpoint()

@@ -173,8 +173,7 @@ test('a backup waits for a replica that lags, and says so if no quorum confirms 
     }),
   })
   const made = (status: number) => backUp(join(folder, `${status}`), [], { electionMsMax: 300 }, answering(status))
-  for (const status of [409, 500]) expect(await made(status)).toMatchObject({ hasCaughtUp: false })
-  expect(await made(404)).toMatchObject({ hasCaughtUp: undefined })
+  for (const status of [404, 409, 500]) expect(await made(status)).toMatchObject({ hasCaughtUp: false })
 })
 
 test('the backup of a replica without a quorum fails quickly, and says what to do', async () => {

@@ -237,7 +237,7 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
       const trickling = configs[cluster.profile.endpoints.indexOf(log.replicas.preferred)]!
       const connection = await log.replicas.read(async (preferred) => preferred)
       let outcome: unknown
-      const values = connection.values!.bind(connection)
+      const values = connection.values.bind(connection)
       connection.values = (...asked) => values(...asked).catch((error: unknown) => Promise.reject((outcome = error)))
       // The value would take two minutes.
       line.trickles.set(portOf(trickling.listen.api), 0.128)

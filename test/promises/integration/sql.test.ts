@@ -305,11 +305,6 @@ describe('beside one faulty replica of three', () => {
     expect(await valuesOf(await log.sql(['orders']), 'orders')).toEqual(['x', 'y'])
   })
 
-  test('a view loads from a plain list if no replica can confirm', async () => {
-    const log = await connect(({ method }, send) => (method === 'confirm' ? refuse('ERR_UNIMPLEMENTED') : send()))
-    expect(await valuesOf(await log.sql(['orders']), 'orders')).toEqual(['x', 'y'])
-  })
-
   test.each(['ERR_POLICY_RESTORED', 'ERR_TRAIL_NOT_HERE'])('%s does not make a view discard its rows', async (code) => {
     let [refusals, loads] = [0, 0]
     const log = await connect(({ method }, send) => {

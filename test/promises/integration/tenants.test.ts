@@ -128,7 +128,7 @@ describe('a page', () => {
         client: log.identity!.client,
         head: { ...plain, key, args, commandId: systemRandom.bytes(16) },
         contentKey,
-        content: encodeContent('', 'forged', 5, partition, tags),
+        content: encodeContent('', 'forged', partition, tags),
         random: systemRandom,
       })
     const hidden = encode(commandArguments, { tags: [systemRandom.bytes(16)] })

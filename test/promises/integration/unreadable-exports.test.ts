@@ -69,7 +69,7 @@ async function appendAround(partition: string, fault: Fault) {
     client,
     head: { ...sound, key, ...(hasOwnEnvelope && { envelope: envelopeIdOf(fixed) }) },
     contentKey: log.keyring.contentKey(log.cluster, sound.envelope!)!,
-    content: fault === 'malformed content' ? utf8('no CBOR') : encodeContent('', 1, 5, partition, { actor: 'eve' }),
+    content: fault === 'malformed content' ? utf8('no CBOR') : encodeContent('', 1, partition, { actor: 'eve' }),
     random,
   })
   await log.lowLevel.proposeBundle(await log.lowLevel.sealBundle(hasOwnEnvelope ? [envelope, faulty] : [faulty]))

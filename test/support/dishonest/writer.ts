@@ -5,7 +5,7 @@ import { commandArguments, verdictName, wraps as wrapsCodec, type Wrap } from '@
 import { indexDefinitions, type IndexDefinition } from '@cipherlog/format/indexes'
 import { FieldIndex } from '../../../packages/client/src/indexes/field-index.ts'
 import { Envelopes } from '../../../packages/client/src/keys/envelopes.ts'
-import { sealContent, startHead, valueFormatUnder } from '../../../packages/client/src/keys/seal-command.ts'
+import { sealContent, startHead, newValueFormat } from '../../../packages/client/src/keys/seal-command.ts'
 import { Kv } from '../../../packages/client/src/values/kv.ts'
 
 const flipped = (bytes: Uint8Array) => bytes.with(0, bytes[0]! ^ 1)
@@ -52,7 +52,7 @@ export async function sendRaw(log: Cipherlog, command: Command): Promise<string>
     key,
     envelope: contentKey.envelope,
     args: indexes === undefined ? undefined : encode(commandArguments, { indexes }),
-    valueFormat: valueFormatUnder(registry),
+    valueFormat: newValueFormat,
   })
   const content = writer.encode(name, value, partition)
   const sealed = sealContent({ cluster, client: writer.client, head, contentKey: contentKey.key, content, random })

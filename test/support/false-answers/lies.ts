@@ -22,7 +22,8 @@ const methodsOf: Record<keyof typeof CipherlogService.method, readonly Method[]>
   getGroups: ['groups'],
   getReceipt: ['receipt', 'newestReceipt'],
   getLeaf: ['leaf'],
-  getValue: ['value'],
+  // The SDK reads even one value with GetValues.
+  getValue: [],
   getValues: ['values'],
   getValuesStream: ['values', 'list', 'newestReceipt', 'confirmLeaves'],
   listValues: ['list'],
@@ -193,7 +194,7 @@ function keysOf({ method, group, args: [first] }: Call): string[] {
 export function dialThrough(around: (call: Call, send: Send) => unknown): Dial {
   return (address, ...rest) => {
     const root = nodeDial({ kind: 'pinned' })(address, ...rest)
-    const logOf = (group: Uint8Array | undefined): Connection => (group === undefined ? root : root.inGroup!(group))
+    const logOf = (group: Uint8Array | undefined): Connection => (group === undefined ? root : root.inGroup(group))
     const send: Send = ({ group, method, args }) => Reflect.apply(logOf(group)[method]!, logOf(group), args)
     const wrap = (group: Uint8Array | undefined): Connection =>
       new Proxy(logOf(group), {

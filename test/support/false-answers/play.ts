@@ -1,7 +1,7 @@
 /** Plays each use of the SDK that makes a call, beside a replica that tells one lie about that call. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode, NotLeaderError, Semaphore } from '@cipherlog/core'
-import { dialThrough, methods, Recording, refusal, type Call, type Lie, type Method } from './lies.ts'
+import { dialThrough, methods, Recording, type Call, type Lie, type Method } from './lies.ts'
 import { uses } from './uses.ts'
 import { startWorld, type World } from './world.ts'
 
@@ -40,8 +40,6 @@ export class Stage {
       check()
     }
     await Promise.all(Object.keys(uses).map(honestly))
-    // The SDK asks for single values only where a replica claims to be old.
-    stage.#callers.set('value', stage.#callers.get('values')!)
     return stage
   }
 
@@ -67,11 +65,9 @@ export class Stage {
       }
       try {
         const check = await this.#turn(use, mayOmit, (call, send) => {
-          const isOld = method === 'value' && call.method === 'values'
-          if (call.method !== method && !isOld) return send(call)
+          if (call.method !== method) return send(call)
           if (method === 'propose') return propose(call, send)
           if (call.address !== (faulty ??= call.address)) return later(call, send)
-          if (isOld) return refusal('ERR_UNIMPLEMENTED').answer(call, send, knowledge)
           result.lies++
           return lie.answer(call, send, knowledge)
         })

@@ -6,7 +6,7 @@
  */
 import type { Cipherlog, Warning } from '@cipherlog/client'
 import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
-import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
+import { checkOptions, requireWritable, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError, emitWarning } from '@cipherlog/core'
 import { requestedEventsMax } from '@cipherlog/format/signing-request'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
@@ -47,6 +47,7 @@ const applyOptionKinds: OptionKinds<ApplyOptions> = {
  * Brings a cluster in line with a schema. Whatever the schema does not declare stays. If the call ends early, repeat it.
  * @param log - a connection with an operator's keyring, which gets the keys of new namespaces. Back that keyring up.
  * @throws CipherlogError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed.
+ * @throws PolicyError `ERR_POLICY_RULES` under rules 1 to 4, unless there is nothing to change.
  * @throws CipherlogError `ERR_SCHEMA_DATA` in a phase, before any removal; `ERR_SCHEMA_MISSING` at the end of the phase `before`,
  *   while a declared reader cannot open older data; otherwise as the calls of `Operator`.
  */
@@ -57,6 +58,7 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     throw new TypeError('the phase before takes no destructive step; leave out allowDestructive')
   const checked = checkSchema(schema)
   const { steps, undeclared, ofPhase } = await planPhase(log, checked, options)
+  if (steps.length > 0) await requireWritable(log.view, 'changes of a schema')
   const obstacles = obstaclesOf(phase, ofPhase.data)
   if (obstacles.length > 0)
     throw dataError('The stored data does not fit the schema, so nothing was changed', obstacles)

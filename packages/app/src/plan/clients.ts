@@ -56,8 +56,6 @@ const readsAny = (grants: readonly Grant[]): boolean => grants.some(({ operation
 /** @throws RangeError unless the label clearly means a new client, or one that a schema may change. */
 function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: Wanted): ClientEntry | undefined {
   const { registry } = view.current
-  if (!registry.readersChange)
-    throw new RangeError('a declared client needs rules 3; raise them with `cipherlog cluster rules`')
   const [client, other] = registry.clients().filter((each) => each.label === label && each.revoked === undefined)
   if (other !== undefined) throw new RangeError('several active clients have this label; revoke all but one')
   if (

@@ -4,7 +4,7 @@ import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
 import { minutesWarning } from '@cipherlog/common/retention'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
-import { indexesSince, shownName } from '@cipherlog/registry'
+import { shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { allows } from '../schema/rights.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
@@ -89,11 +89,6 @@ export async function planIndexes(
     const isDefined = named.some((each) => shapeOf(each) === shapeOf(index))
     const isReady = named.some(({ ready }) => ready)
     if (isDefined && isReady) continue
-    if (registry.rulesVersion < indexesSince) {
-      const message = `The ${what} needs newer rules; run \`cipherlog cluster rules ${indexesSince}\`.`
-      plan.steps.push({ ...step, action: 'create-index', risk: 'impossible', message })
-      continue
-    }
     // Duplicates can arrive after the drop, so even a scan before it could not promise that either index can be built again.
     if (isReady && index.unique) {
       const message = `The ${what} has other fields or options. A unique index cannot replace it, because one duplicate would leave you with neither. Declare the new index under another name. If no program uses the old one, you can instead run \`cipherlog indexes drop ${namespace} ${name}\`.`

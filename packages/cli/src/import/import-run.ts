@@ -119,7 +119,7 @@ export async function runImport<R extends SourceRecord>(
   const threadsNeeded = Math.floor((count ?? Infinity) / recordsPerThreadMin)
   const proofThreads = Math.min(availableParallelism(), proofThreadsMax, threadsNeeded)
   const writeAll = async (log: Cipherlog): Promise<ImportOutcome<R>> => {
-    const isNamed = (id !== undefined || !fromStdin) && (await takesKeys(log))
+    const isNamed = (id !== undefined || !fromStdin) && takesKeys(log)
     state = { ...state, restore: await lastRestoreOf(log) }
     if (before !== undefined && before.restore !== state.restore && before.line + before.later.length > 0)
       throw restoredSince(before, name, unit, isNamed)
@@ -163,12 +163,8 @@ export async function runImport<R extends SourceRecord>(
   return outcome
 }
 
-/** Without a name key, or under older rules, records cannot have idempotency keys. */
-async function takesKeys({ keyring, view }: Cipherlog): Promise<boolean> {
-  const { idempotencyKeysSince } = await import('@cipherlog/registry')
-  const { cluster, rulesVersion } = view.current.registry
-  return rulesVersion >= idempotencyKeysSince && keyring.nameKey(cluster) !== undefined
-}
+/** Without a name key, records cannot have idempotency keys. */
+const takesKeys = ({ keyring, cluster }: Cipherlog): boolean => keyring.nameKey(cluster) !== undefined
 
 /**
  * @returns the number of records that are not written yet, and those that were written after a failed one.

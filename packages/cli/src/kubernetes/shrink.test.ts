@@ -26,9 +26,10 @@ test.each<[string, Partial<Shrinking>]>([
 })
 
 test('unfinishedOf() waits for the move, for the old member to leave, and for a majority with the history', () => {
+  const rest = { voting: ['g'], leavesLacking: 0, leavesOpen: 0 }
   const [whole, fetching] = [
-    { serving: ['g'], whole: ['g'] },
-    { serving: ['g'], whole: [] },
+    { serving: ['g'], whole: ['g'], ...rest },
+    { serving: ['g'], whole: [], ...rest },
   ]
   const reason = (members: string, held: Record<string, typeof whole>) =>
     unfinishedOf([{ group: 'g', members: members.split('') }], new Map(Object.entries(held)), leaving)

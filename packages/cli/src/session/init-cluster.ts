@@ -40,11 +40,7 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
     )
   }
   const { name, basePort, rules } = options
-  const { rescueRules, rulesVersionMax } = await import('@cipherlog/registry')
-  if (rules !== undefined && rules > rulesVersionMax)
-    throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
-  if (rules === rescueRules)
-    throw new UsageError(`Only a rescue leads to rules ${rules}. For older clients, use --rules 5.`)
+  if (rules !== undefined && rules !== 5 && rules !== 7) throw new UsageError('--rules takes 5 or 7.')
   const passphrase = await context.passphrase(true)
   const { createCluster } = await import('@cipherlog/cluster/create-cluster')
   const profile = await createCluster(context.directory, {
@@ -59,9 +55,6 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
     ...(hosts === undefined ? {} : { hosts }),
   })
   const { output } = context
-  if (mode === 'production' && rules !== undefined && rules < (await import('@cipherlog/registry')).rangeProofsSince) {
-    output.note('Counters need proving keys from a ceremony: see `cipherlog ceremony --help`.')
-  }
   // A development cluster is often thrown away, so it gets only a hint.
   output[mode === 'production' ? 'warn' : 'note'](
     `${shown(profile.keyringFile)} holds the only copy of the cluster's keys. Once the cluster runs, make a recovery kit with \`cipherlog kit create FILE\`, and keep it offline.`,

@@ -37,8 +37,5 @@ export function showPlan(output: Output, plan: RescuePlan): void {
     output.warn(
       'A base is signed by a lone node. If its host also wrote the backup, that host alone can have falsified the state.',
     )
-  if (rules !== undefined)
-    output.note(
-      `The restored cluster follows rules ${rules}, so its nodes, clients and auditors need Cipherlog ${rules === 6 ? '0.3.0' : '0.5.0'} or newer.`,
-    )
+  if (rules !== undefined) output.note(`The restored cluster follows rules ${rules}.`)
 }

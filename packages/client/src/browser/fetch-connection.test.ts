@@ -62,7 +62,7 @@ test('each request names its group, and each response reports the key event that
       return new Response(toBinary(ProposeResponseSchema, answer), { headers: { ...binary, [followedHeader]: '8' } })
     },
     (event) => synced.push(event),
-  ).inGroup!(new Uint8Array(16).fill(7))
+  ).inGroup(new Uint8Array(16).fill(7))
   expect(await group.propose(proposal)).toMatchObject({ followed: 9 })
   expect(synced).toEqual([8, 9])
 })
@@ -73,7 +73,7 @@ test('close() ends the calls of every group', async () => {
     asked.resolve()
     return new Promise((_resolve, reject) => signal!.addEventListener('abort', () => reject(new Error('aborted'))))
   })
-  const status = connection.inGroup!(new Uint8Array(16)).status()
+  const status = connection.inGroup(new Uint8Array(16)).status()
   await asked.promise
   connection.close()
   await expect(status).rejects.toMatchObject({ code: 'ERR_CANCELED' })

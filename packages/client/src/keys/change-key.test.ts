@@ -7,12 +7,12 @@ import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
-const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))
+const rules5 = async () => testWorld(await testGenesis({ rulesVersion: 5 }))
 /** A keyring of its own, as on another machine, or in a process that starts anew. */
 const copyOf = (keyring: Keyring) => Keyring.fromBytes(keyring.toBytes())
 
 test('a client changes its key without an operator, and writes continue meanwhile', async () => {
-  const { connect, testLog, keyring, identity } = await rules3()
+  const { connect, testLog, keyring, identity } = await rules5()
   const log = await connect()
   const orders = log.kv<number>('orders')
   await orders.put('before', 0)
@@ -44,7 +44,7 @@ test('a client changes its key without an operator, and writes continue meanwhil
 })
 
 test('a command that the log gets after the change is signed again, and applied once', async () => {
-  const { connect, testLog } = await rules3()
+  const { connect, testLog } = await rules5()
   const log = await connect()
   await log.log('audit').append('before')
   let arrive = () => {}
@@ -70,7 +70,7 @@ test('a command that the log gets after the change is signed again, and applied 
 })
 
 test('a reader that connected before the change verifies what the new key has signed', async () => {
-  const { connect, keyring } = await rules3()
+  const { connect, keyring } = await rules5()
   const reader = await connect({ keyring: copyOf(keyring) })
   const log = await connect()
   await log.changeKey()
@@ -79,7 +79,7 @@ test('a reader that connected before the change verifies what the new key has si
 })
 
 test('an outdated copy of the keyring is locked out, with an error that says what to do', async () => {
-  const { connect, keyring } = await rules3()
+  const { connect, keyring } = await rules5()
   const copy = copyOf(keyring)
   const elsewhere = await connect({ keyring: copy })
   await elsewhere.kv('orders').put('a', 1)
@@ -93,7 +93,7 @@ test('an outdated copy of the keyring is locked out, with an error that says wha
 })
 
 test('after a restore to before a key change, the client signs with its earlier key again', async () => {
-  const { connect, keyring, identity, testLog } = await rules3()
+  const { connect, keyring, identity, testLog } = await rules5()
   const { client } = identity
   const { cluster } = testLog.trustPolicy
   // The log that the restore has ended had taken two changes.
@@ -110,7 +110,7 @@ test('after a restore to before a key change, the client signs with its earlier 
 })
 
 test('a crash between the key event and saving the keyring loses no key, and the next call completes the change', async () => {
-  const { connect, testLog, keyring, identity } = await rules3()
+  const { connect, testLog, keyring, identity } = await rules5()
   // What a file would hold after each save.
   const saved: Uint8Array[] = []
   const own = Keyring.fromBytes(keyring.toBytes(), (content) => Promise.resolve(void saved.push(content)))
@@ -129,7 +129,7 @@ test('a crash between the key event and saving the keyring loses no key, and the
 })
 
 test('a crash before the event is announced uses the same key again', async () => {
-  const { connect, testLog, keyring } = await rules3()
+  const { connect, testLog, keyring } = await rules5()
   testLog.intercept = ({ method }, next) =>
     method === 'propose' ? Promise.reject(new Error('the process ends')) : next()
   const saved: Uint8Array[] = []
@@ -145,7 +145,7 @@ test('a crash before the event is announced uses the same key again', async () =
 })
 
 test('a command without an answer is applied once, although the key has changed since', async () => {
-  const { connect, testLog } = await rules3()
+  const { connect, testLog } = await rules5()
   const log = await connect({ proposeMsMax: 100, clock: waitingClock(testLog.clock) })
   const orders = log.kv('orders')
   await orders.put('a', 0)
@@ -171,7 +171,7 @@ test('a command without an answer is applied once, although the key has changed 
 })
 
 test('a client can change its key once an hour, and operators can revoke it under any key', async () => {
-  const { connect, testLog, operator, identity } = await rules3()
+  const { connect, testLog, operator, identity } = await rules5()
   const log = await connect()
   await log.changeKey()
   await expect(log.changeKey()).rejects.toMatchObject({ code: 'ERR_REGISTRY_KEY_STATE' })
@@ -184,7 +184,7 @@ test('a client can change its key once an hour, and operators can revoke it unde
 })
 
 test('in a cluster with many logs, the client keeps writing to groups that learn of the change later', async () => {
-  const { connect, testLog, operator } = await rules3()
+  const { connect, testLog, operator } = await rules5()
   await operator.enableGroups()
   const [group] = testLog.groups
   const log = await connect()
@@ -202,7 +202,7 @@ test('in a cluster with many logs, the client keeps writing to groups that learn
 })
 
 test('a program continues by itself when another process has changed the key in the same keyring file', async () => {
-  const { connect, testLog, keyring } = await rules3()
+  const { connect, testLog, keyring } = await rules5()
   let file = keyring.toBytes()
   const processOf = () => {
     let known = file

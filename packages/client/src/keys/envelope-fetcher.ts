@@ -2,7 +2,7 @@
  * Fetches key envelopes from one log. Those that are needed at the same time share a request.
  *
  * Invariants: an envelope that a shared answer lacks is requested alone. Only that request says why it cannot be read, so one
- * erased or damaged envelope never fails the others, and replicas of earlier releases still serve all of them. Nothing signs
+ * erased or damaged envelope never fails the others. Nothing signs
  * wraps or the claim that they are erased, so an envelope counts as useless only if a quorum of members agrees.
  */
 import type { EnvelopeBytes } from '@cipherlog/api'
@@ -95,17 +95,11 @@ export class EnvelopeFetcher {
   async offersOf(id: Uint8Array, namespace: string): Promise<FetchedEnvelope[]> {
     const query = { namespace, after: keyBefore(id).slice(0, id.length), max: 1, linearizable: true }
     const offerOn = async (connection: Connection): Promise<FetchedEnvelope[]> => {
-      const [listed] = (await connection.envelopes?.(query))?.envelopes ?? []
+      const [listed] = (await connection.envelopes(query)).envelopes
       if (listed?.offered === undefined || !equalBytes(envelopeIdOf(listed.fixed), id)) return []
       return [decodeEnvelope({ fixed: listed.fixed, wraps: listed.offered.wraps })]
     }
-    try {
-      return (await this.#singles.take(() => quorumRead(this.#log, 'quorum', offerOn))).flat()
-    } catch (error) {
-      // Replicas that cannot list envelopes have no rewraps.
-      if (errorCode(error) === 'ERR_UNIMPLEMENTED') return []
-      throw error
-    }
+    return (await this.#singles.take(() => quorumRead(this.#log, 'quorum', offerOn))).flat()
   }
 
   async #fetch(id: Uint8Array, namespace: string | undefined): Promise<FetchedEnvelope> {
@@ -145,11 +139,9 @@ export class EnvelopeFetcher {
   #request(namespace: string, ids: Uint8Array[]): Promise<EnvelopeBytes[]> {
     return this.#log.replicas.read(async (connection) => {
       try {
-        return (await connection.envelopesById?.({ namespace, ids })) ?? []
+        return await connection.envelopesById({ namespace, ids })
       } catch (error) {
-        const isRefusal =
-          error instanceof CipherlogError && (error.code === 'ERR_UNIMPLEMENTED' || faultOf(error) !== 'transient')
-        if (isRefusal) return []
+        if (error instanceof CipherlogError && faultOf(error) !== 'transient') return []
         throw error
       }
     })

@@ -76,7 +76,7 @@ export async function findSecret(
   const stored = async (): Promise<Uint8Array | undefined> => {
     for (const [rank, entry] of keyring.keyVersions(cluster, keyset.id, held.keyEpoch).entries()) {
       if (!(await isSecretOf(keyset.suite, held.version, entry.secret))) continue
-      // Earlier releases use only the preferred secret.
+      // Later look-ups try the preferred secret first.
       if (rank > 0 && keyring.entries.includes(entry)) keyring.add(entry)
       return entry.secret
     }

@@ -13,16 +13,13 @@ import {
   type CommandHead,
   type NamespaceDefinition,
 } from '@cipherlog/format'
-import { keyCommitmentsSince } from '@cipherlog/registry'
 import type { SealedCommand } from '../write/session.ts'
 
 /** The head without the fields that are known only after the content is sealed. */
 export type HeadStart = Omit<CommandHead, 'ciphertext' | 'proof' | 'wraps'>
 
-/** The format of new values: the newest that the rules allow. */
-export function valueFormatUnder({ rulesVersion }: { readonly rulesVersion: number }): ValueFormat {
-  return rulesVersion >= keyCommitmentsSince ? 2 : undefined
-}
+/** The format of new values, which commits to their key. */
+export const newValueFormat: ValueFormat = 2
 
 /** The fields of a head that name the target, the keyset and the envelope. */
 export function startHead(parts: {

@@ -5,11 +5,10 @@
  * key has signed its command, and a checkpoint proves that this log has applied it. A former key may have been stolen.
  */
 import type { EnvelopeQuery } from '@cipherlog/api'
-import { decode, DecodeError, encode, equalBytes, errorCode } from '@cipherlog/core'
+import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { keyEnvelope, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
-import type { Connection } from '../transport/connection.ts'
 import { LeafVerifier } from '../verify/leaf-verifier.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { signedBundleBytesMax } from '../verify/stored-command.ts'
@@ -22,7 +21,7 @@ export function findOwnEnvelope(
   query: EnvelopeQuery,
 ): Promise<Uint8Array | undefined> {
   return replicas.read(async (connection) => {
-    const leaf = await askForLeaf(connection, query)
+    const leaf = await connection.findEnvelope(query)
     if (leaf === undefined) return undefined
     const { record, signed } = await connection.leaf(leaf, undefined, { commands: [] })
     const claimed = { generation: view.generation, leaf, record, signed, proof: undefined }
@@ -36,16 +35,6 @@ export function findOwnEnvelope(
     )
     return command === -1 ? undefined : envelopeIdOf(proven.heads.get(command)!.args!)
   })
-}
-
-async function askForLeaf(connection: Connection, query: EnvelopeQuery): Promise<number | undefined> {
-  try {
-    return await connection.findEnvelope?.(query)
-  } catch (error) {
-    // Nodes up to 0.4.0 keep no hints.
-    if (errorCode(error) === 'ERR_UNIMPLEMENTED') return undefined
-    throw error
-  }
 }
 
 function addsEnvelope({ op, args }: CommandHead, query: EnvelopeQuery): boolean {

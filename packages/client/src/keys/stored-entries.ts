@@ -1,8 +1,8 @@
 /**
  * Maps the entries of a keyring to those of its file (docs/reference/formats/keyring.md).
  *
- * Invariant: earlier releases can open the file, and keep every secret when they save it. They know no other kinds of
- * entries, and hold one secret for each epoch.
+ * Invariant: the file has only the kinds of entries that its format defines, and one secret for each epoch. Stored keyrings have
+ * the forms below, and programs of 0.6.0 that share a keyring read and write them.
  */
 import { concatBytes, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -16,7 +16,7 @@ const fingerprintLabel = utf8('cipherlog/v1/secret-fingerprint')
 /** Identifies a secret without revealing it. */
 export const fingerprintOf = (secret: Uint8Array): Uint8Array => sha256(concatBytes(fingerprintLabel, secret))
 
-/** Records that a secret was destroyed. To earlier releases it is the content key of an envelope that nothing names. */
+/** Records that a secret was destroyed. In the file it is the content key of an envelope that nothing names. */
 export function tombstoneOf({ cluster, keyset, keyEpoch, secret }: Entry<'keyVersion'>): Entry<'contentKey'> {
   return { type: 'contentKey', cluster, keyset, keyEpoch, envelope: fingerprintOf(secret), key: new Uint8Array(32) }
 }

@@ -99,7 +99,7 @@ const changesOf = <State>({ entries }: MergingMap<State>) =>
 
 /**
  * Whether two states cannot come from one change. Values of different types prove nothing, because storage changes types: JSON
- * turns a date into text, and a log under rules 2 returns a small bigint as a number.
+ * turns a date into text, and a value from rules 2 has a number for a small bigint.
  */
 function differ(a: unknown, b: unknown): boolean {
   if (typeof a !== typeof b || a === null || b === null) return false

@@ -1,4 +1,3 @@
-import { rulesVersionMax } from '@cipherlog/registry'
 import { byForm } from '@cipherlog/testkit/long-form'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -72,7 +71,7 @@ describe.each(types)('%s', (_name, type, change) => {
         expect(merge(merge(a, b), c)).toEqual(merge(a, merge(b, c)))
         expect(merge(a, a)).toEqual(a)
         expect(merge(a, empty)).toEqual(a)
-        expect(decodeContent(encodeContent('x', a as Value, rulesVersionMax)).value).toEqual(a)
+        expect(decodeContent(encodeContent('x', a as Value)).value).toEqual(a)
       }),
       { numRuns: byForm(300, 2_000) },
     )
@@ -236,7 +235,7 @@ describe('reusedWriter()', () => {
           ? merge(stored[from % stored.length], copies[copy])
           : change(copies[copy] as never, `writer ${copy}`, n)
         copies[copy] = state
-        stored.push(decodeContent(encodeContent('x', state as Value, rulesVersionMax)).value)
+        stored.push(decodeContent(encodeContent('x', state as Value)).value)
         if (stored.some((other) => (reusedWriter!(other, state) ?? reusedWriter!(state, other)) !== undefined))
           return false
       }

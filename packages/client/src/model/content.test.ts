@@ -6,9 +6,7 @@ import { encode as encodeAny, Tag } from 'cbor2'
 import * as content from './content.ts'
 import { checkFits, checkedName, decodeContent, type Value } from './content.ts'
 
-const encodeContent = (name: string, value: Value, partition?: string) =>
-  content.encodeContent(name, value, 3, partition)
-const encodeUnderRules2 = (name: string, value: Value) => content.encodeContent(name, value, 2)
+const { encodeContent } = content
 
 const value: fc.Arbitrary<Value> = fc.letrec<{ value: Value }>((tie) => ({
   value: fc.oneof(
@@ -85,17 +83,6 @@ describe('encodeContent()', () => {
     const sparse: number[] = []
     sparse[2] = 1
     expect(() => encodeContent('n', sparse)).toThrow('value[0] is undefined')
-  })
-
-  test('under rules 2, an integer is decoded as a number if it fits, and a Date is refused', () => {
-    const back = (value: Value) => decodeContent(encodeUnderRules2('n', value)).value
-    expect([5n, 2n ** 60n, -(2n ** 53n), -(2n ** 53n) - 1n].map(back)).toEqual([
-      5,
-      2n ** 60n,
-      -(2 ** 53),
-      -(2n ** 53n) - 1n,
-    ])
-    expect(() => back({ at: new Date(0) })).toThrow("value.at is a Date, which the log's rules do not know")
   })
 
   test('bigints and dates keep their type up to their bounds', () => {
@@ -219,6 +206,6 @@ test('values from another JavaScript realm are encoded like local ones, and its 
 
 test.each([new Date(5), 5n])('the tagged value %s comes back from the deepest level that a writer accepts', (leaf) => {
   const nested = (depth: number): Value => (depth === 0 ? leaf : [nested(depth - 1)])
-  expect(decodeContent(content.encodeContent('', nested(64), 5)).value).toEqual(nested(64))
-  expect(() => content.encodeContent('', nested(65), 5)).toThrow('deeper')
+  expect(decodeContent(content.encodeContent('', nested(64))).value).toEqual(nested(64))
+  expect(() => content.encodeContent('', nested(65))).toThrow('deeper')
 })

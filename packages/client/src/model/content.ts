@@ -5,8 +5,8 @@
  * The name is repeated here and compared after opening, so a replica cannot return one name's value for another.
  *
  * A value comes back with the types that it had. CBOR has one integer for 5 and 5n, so a bigint that a number can hold is
- * written as a bignum (tags 2 and 3). A Date is tag 1. Readers of logs under rules 1 and 2 may not know these tags: there
- * 5n comes back as 5, and a Date is refused.
+ * written as a bignum (tags 2 and 3). A Date is tag 1. Values from rules 1 and 2 lack these tags, so a 5n from then
+ * comes back as 5.
  */
 import { decode, encode, Tag } from 'cbor2'
 import {
@@ -52,21 +52,8 @@ const integerMax = 2n ** 64n - 1n
 /** ECMAScript's last date. */
 const dateMsMax = 8.64e15
 
-/** The first rules version whose readers know the tags. */
-const tagsSince = 3
-
-/**
- * @param rulesVersion - the rules version of the log.
- * @throws TypeError or RangeError if a value cannot be sealed; the message names the path within the value.
- */
-export function encodeContent(
-  name: string,
-  value: Value,
-  rulesVersion: number,
-  partition?: string,
-  tags?: Tags,
-): Uint8Array {
-  const encoding = rulesVersion >= tagsSince ? withTags : withoutTags
+/** @throws TypeError or RangeError if a value cannot be sealed; the message names the path within the value. */
+export function encodeContent(name: string, value: Value, partition?: string, tags?: Tags): Uint8Array {
   const length = typeof value === 'string' || value instanceof Uint8Array ? value.length : 0
   const isLarge = length > pieceBytesMax
   const writer = isLarge
@@ -97,7 +84,7 @@ export function encodeContent(
 /** Whether two values are stored alike, so the order of fields does not count. @throws as {@link encodeContent}. */
 export const isSameValue = (a: Value, b: Value): boolean => equalBytes(encodedAlone(a), encodedAlone(b))
 
-export const encodedAlone = (value: Value): Uint8Array => encodeContent('', value, tagsSince)
+export const encodedAlone = (value: Value): Uint8Array => encodeContent('', value)
 
 /** Contents up to this size share one array, because allocating an array for each costs more than encoding it. */
 const pieceBytesMax = 4096
@@ -245,22 +232,20 @@ const tagged: Convert = (value, path) => {
   if (typeof value === 'bigint') return becomesNumber(value) ? tagOfBigint(value) : value
   return isDate(value) ? tagOfDate(value, path) : undefined
 }
-const untagged: Convert = (value) => (typeof value === 'bigint' ? value : undefined)
 const untag: Convert = (value) => {
   if (typeof value === 'bigint') return value
   return value instanceof Tag ? (dateOf(value) ?? bigintOf(value)) : undefined
 }
 
-const encodingOf = (convert: Convert): Encoding => ({
-  convert,
+const encoding: Encoding = {
+  convert: tagged,
   encode: (value, depth) =>
-    encode(checkedValue(value as Value, 'value', depth, convert), { cde: true, collapseBigInts: true }),
-})
-const [withTags, withoutTags] = [encodingOf(tagged), encodingOf(untagged)]
+    encode(checkedValue(value as Value, 'value', depth, tagged), { cde: true, collapseBigInts: true }),
+}
 
 /** The reference for the encoding of a value, with the general encoder alone. Throws as {@link encodeContent}. */
-export function encodeAnyValue(value: Value, rulesVersion: number): Uint8Array {
-  return (rulesVersion >= tagsSince ? withTags : withoutTags).encode(value, 0)
+export function encodeAnyValue(value: Value): Uint8Array {
+  return encoding.encode(value, 0)
 }
 
 /** Returns a copy that contains only what {@link Value} allows, with plain `Uint8Array`s for bytes. */
@@ -353,9 +338,6 @@ function dateOf({ tag, contents }: Tag): Date | undefined {
 
 /** Describes an object that cannot be sealed, and suggests a replacement. */
 function insteadOf(value: object, path: string): string {
-  if (isDate(value)) {
-    return `a Date, which the log's rules do not know; write ${path}.toISOString(), or have an operator raise the rules`
-  }
   if (kindOf(value) === 'Map') return `a Map; write Object.fromEntries(${path})`
   if (kindOf(value) === 'Set') return `a Set; write [...${path}]`
   if (ArrayBuffer.isView(value)) return `a ${value.constructor.name}; write a Uint8Array, or an array of numbers`

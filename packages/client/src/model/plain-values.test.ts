@@ -59,9 +59,9 @@ function outcomeOf(run: () => unknown): unknown {
 /** The array of two items and the name `n`. */
 const start = '82616e'
 
-function expectSameEncoding(given: unknown, rulesVersion = 5): void {
-  expect(outcomeOf(() => toHex(encodeContent('n', given as Value, rulesVersion)))).toBe(
-    outcomeOf(() => start + toHex(encodeAnyValue(given as Value, rulesVersion))),
+function expectSameEncoding(given: unknown): void {
+  expect(outcomeOf(() => toHex(encodeContent('n', given as Value)))).toBe(
+    outcomeOf(() => start + toHex(encodeAnyValue(given as Value))),
   )
 }
 
@@ -70,13 +70,13 @@ function expectSameDecoding(bytes: Uint8Array): void {
   if (!isDeepStrictEqual(fast, slow)) expect.fail(`the decoders differ on ${toHex(bytes)}`)
 }
 
-test('the fast path gives the bytes and the refusals of cbor2, under old and new rules', () => {
-  fc.assert(fc.property(value, fc.constantFrom(2, 5), expectSameEncoding), { seed, numRuns: byForm(600, 3000) })
+test('the fast path gives the bytes and the refusals of cbor2', () => {
+  fc.assert(fc.property(value, expectSameEncoding), { seed, numRuns: byForm(600, 3000) })
 })
 
 test('neither decoder returns a view of a short content, which the next value overwrites', () => {
   for (const decode of [decodeContent, decodeAnyContent]) {
-    const content = encodeContent('n', { bytes: Uint8Array.of(1, 2) }, 5)
+    const content = encodeContent('n', { bytes: Uint8Array.of(1, 2) })
     const decoded = decode(content)
     content.fill(0)
     expect(decoded.value).toEqual({ bytes: Uint8Array.of(1, 2) })
@@ -87,7 +87,7 @@ test('the fast path reads what cbor2 reads, also from altered encodings', () => 
   const edit = fc.tuple(fc.nat(), fc.nat(1), fc.uint8Array({ maxLength: 2 }))
   fc.assert(
     fc.property(value, fc.array(edit, { minLength: 6, maxLength: 6 }), (given, edits) => {
-      const bytes = outcomeOf(() => encodeContent('n', given as Value, 5))
+      const bytes = outcomeOf(() => encodeContent('n', given as Value))
       fc.pre(bytes instanceof Uint8Array)
       expectSameDecoding(bytes)
       expectSameDecoding(bytes.slice(0, -1))
@@ -136,9 +136,9 @@ test.each(['c1', 'c181', 'a16161'])('an endless chain of %s is refused before th
 
 test('a partition and tags are encoded as cbor2 encodes them', () => {
   const tags = { zone: 'é', by: 'ada' }
-  expect(toHex(encodeContent('', [1], 5, 'p'))).toBe(toHex(encode(['', [1], 'p'])))
+  expect(toHex(encodeContent('', [1], 'p'))).toBe(toHex(encode(['', [1], 'p'])))
   for (const partition of ['p', undefined])
-    expect(toHex(encodeContent('', 1, 5, partition, tags))).toBe(
+    expect(toHex(encodeContent('', 1, partition, tags))).toBe(
       toHex(encode(['', 1, partition ?? null, tags], { cde: true })),
     )
 })
@@ -149,12 +149,12 @@ test('a getter is read once, and may encode another value or lengthen its array'
     {
       get inner() {
         list.push(++reads)
-        return encodeContent('other', { b: 2 }, 5)
+        return encodeContent('other', { b: 2 })
       },
     },
   ]
-  const inner = encodeContent('other', { b: 2 }, 5)
-  expect(decodeContent(encodeContent('n', list, 5)).value).toEqual([{ inner }])
+  const inner = encodeContent('other', { b: 2 })
+  expect(decodeContent(encodeContent('n', list)).value).toEqual([{ inner }])
   expect(reads).toBe(1)
 })
 
@@ -165,13 +165,13 @@ test('the error of a getter reaches the caller, and later values are encoded who
       throw failure
     },
   }
-  expect(() => encodeContent('n', ['a', lazy], 5)).toThrow(failure)
+  expect(() => encodeContent('n', ['a', lazy])).toThrow(failure)
   expectSameEncoding({ a: 1 })
 })
 
 test('contents of every size stay intact while later ones are encoded', () => {
   const values = Array.from({ length: 120 }, (_, i) => ({ text: String(i % 10).repeat(i * 83) }))
-  const contents = values.map((each) => encodeContent('n', each, 5))
+  const contents = values.map((each) => encodeContent('n', each))
   expect(contents.map((content) => decodeContent(content).value)).toEqual(values)
 })
 

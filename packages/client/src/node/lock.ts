@@ -1,8 +1,8 @@
 /**
  * Lets one thread at a time write a file, such as a client's keyring or memory. Two at once would each lose the other's changes.
  *
- * The lock file holds only a process id, because 0.2.0 takes over a lock with any other content. A second file beside it names the
- * holder's thread. If the host can tell whether that thread runs, its answer decides. Otherwise, as between containers, the lock
+ * The lock file holds only a process id, and a second file beside it names the holder's thread. Programs of 0.6.0 may share the
+ * file, and lock it in this form. If the host can tell whether that thread runs, its answer decides. Otherwise, as between containers, the lock
  * is a lease: the holder renews the file's time, and loses the lock when it stops doing so.
  */
 import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
@@ -21,7 +21,7 @@ const leftBehind = new Set<string>()
 /** A lock as a waiting thread finds it. */
 interface FoundLock {
   readonly pid: number | undefined
-  /** The content of the holder file. Undefined: 0.2.0 holds the lock, or the file is just being written or removed. */
+  /** The content of the holder file. Undefined if the file is missing, as while it is being written or removed. */
   readonly holder: string | undefined
   /** Changes with each renewal, and with each new holder. */
   readonly version: string
@@ -115,7 +115,7 @@ function removeAbandoned(path: string, { version }: FoundLock, clock: TimedClock
 
 function isAbandoned({ pid, holder }: FoundLock, unchangedMs: number): boolean {
   const hasExpired = unchangedMs >= leaseMs
-  // 0.2.0 renews nothing, so its lock holds while a process has its id.
+  // The holder may be paused between writing the two files, so its lock holds while a process has its id.
   if (holder === undefined) return hasExpired && (pid === undefined || pid === process.pid || hasEnded(pid))
   const state = leftBehind.has(holder) ? 'ended' : threadState(holder.split('\n')[1]!)
   return state === 'unknown' ? hasExpired : state === 'ended'
@@ -126,7 +126,7 @@ function find(path: string): FoundLock | undefined {
   const stat = statSync(path, { throwIfNoEntry: false })
   if (content === undefined || stat === undefined) return undefined
   const pid = pidIn(content)
-  // 0.2.0 leaves the holder file of a lock that it takes over.
+  // A holder file that names another process is left over from an earlier lock.
   const holder = pid !== undefined && named?.startsWith(content) === true ? named : undefined
   return { pid, holder, version: `${stat.ino} ${stat.mtimeMs} ${content} ${named}` }
 }

@@ -85,14 +85,14 @@ afterEach(() => {
 })
 
 const query = { namespace: 'orders', keys: [Uint8Array.of(1)], linearizable: true }
-const read = async (from = connection) => (await from.values!(query)).appliedLeafCount
+const read = async (from = connection) => (await from.values(query)).appliedLeafCount
 const untilOnStream = () => eventually(async () => expect(await read()).toBe(onStream))
 
 test('the first read uses a unary call, and later reads of all logs share one stream', async () => {
   expect(await read()).toBe(byCall)
   await untilOnStream()
   const answering = vi.spyOn(replica, 'answer')
-  expect(await read(connection.inGroup!(new Uint8Array(16).fill(7)))).toBe(onStream)
+  expect(await read(connection.inGroup(new Uint8Array(16).fill(7)))).toBe(onStream)
   expect(answering.mock.calls[0]![1].group).toBe('07'.repeat(16))
   expect(replica.opened).toHaveLength(1)
 })
@@ -100,7 +100,7 @@ test('the first read uses a unary call, and later reads of all logs share one st
 test('lists fall back to unary calls if the replica cannot serve them on the stream, and values stay on the stream', async () => {
   await untilOnStream()
   const list = { namespace: 'orders', prefix: new Uint8Array(0), after: new Uint8Array(0), max: 1, linearizable: true }
-  for (let i = 0; i < 3; i++) expect((await connection.list!(list)).appliedLeafCount).toBe(byCall)
+  for (let i = 0; i < 3; i++) expect((await connection.list(list)).appliedLeafCount).toBe(byCall)
   expect(replica.listsOnStream).toBe(1)
   expect(await read()).toBe(onStream)
 })

@@ -4,11 +4,10 @@ import { joinRequest, type JoinRequest } from '@cipherlog/format/invitation'
 import { beforeAll, expect, test } from 'vitest'
 import { Keyring } from '../keys/keyring.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { acceptInvitation, decodeLine, openRequest, requestToJoin } from './invitation.ts'
+import { decodeLine, openRequest, requestToJoin } from './invitation.ts'
 
 const prefix = 'cipherlog-request:'
 const grants: Grant[] = [{ namespaces: 'orders', operations: ['read'] }]
-/** The line of an older client. */
 const unsigned = (request: JoinRequest): string => prefix + toBase64(encode(joinRequest, request))
 
 let world: TestWorld
@@ -55,14 +54,8 @@ test('the signing key of a client is not enough to have its secrets sealed to ne
   await expect(world.operator.invite(await lineOf(stolen), { grants })).rejects.toThrow('other reader keys')
 })
 
-test('an older client joins without signatures, and can be invited again', async () => {
-  const keyring = new Keyring()
-  const line = unsigned(fieldsOf(await lineOf(keyring)))
-  expect(openRequest(line).isSigned).toBe(false)
-  for (let i = 0; i < 2; i++) {
-    const { invitation } = await world.operator.invite(line, { grants })
-    expect((await acceptInvitation(keyring, invitation)).keysets).toHaveLength(1)
-  }
+test('a request without signatures is refused', async () => {
+  await expect(world.operator.invite(unsigned(stranger!), { grants })).rejects.toThrow('has no signatures')
 })
 
 test('a client without reader keys registers them with a signed request', async () => {
@@ -73,5 +66,5 @@ test('a client without reader keys registers them with a signed request', async 
 test('signatures are found wherever a mail program has wrapped the line', async () => {
   const line = await lineOf(ofReader)
   const at = line.lastIndexOf(prefix) + 5
-  expect(openRequest(`${line.slice(0, at)}\r\n> ${line.slice(at)}`).isSigned).toBe(true)
+  expect(openRequest(`${line.slice(0, at)}\r\n> ${line.slice(at)}`)).toEqual(fieldsOf(line))
 })

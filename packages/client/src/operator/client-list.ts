@@ -12,9 +12,10 @@ import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { checkArgument } from '../model/arguments.ts'
 import { grantWarnings, unknownNamespaces } from './access/grant-warnings.ts'
+import type { JoinRequest } from '@cipherlog/format/invitation'
 import { checkRequest } from './check-request.ts'
 import type { EventSender } from './event-sender.ts'
-import { openRequest, sealInvitation, type OpenedRequest } from './invitation.ts'
+import { openRequest, sealInvitation } from './invitation.ts'
 import { invitationContentOf } from './readers.ts'
 import { inTurn } from './event-turns.ts'
 
@@ -45,9 +46,9 @@ export interface RegisteredClient {
   readonly invitation?: string
 }
 
-interface Candidate extends Pick<OpenedRequest, 'client' | 'publicKey' | 'possession'> {
+interface Candidate extends Pick<JoinRequest, 'client' | 'publicKey' | 'possession'> {
   readonly label: string | undefined
-  readonly request?: OpenedRequest
+  readonly request?: JoinRequest
 }
 
 /** The events of a chain are published, and synced by all groups, before the next chain begins. */
@@ -129,15 +130,15 @@ function candidateOf(listed: ListedClient, index: number, { cluster }: Cipherlog
       possession: possessionOf(secretKey, roles.client, cluster),
     }
   }
-  let request: OpenedRequest
+  let request: JoinRequest
   try {
     request = openRequest(listed.request)
   } catch (error) {
     if (errorCode(error) !== 'ERR_INVITATION') throw error
     throw refusal(index, label, `has an invalid request. ${(error as Error).message}`)
   }
-  if (!equalBytes(request.cluster, cluster) || !request.isSigned) {
-    throw refusal(index, label, 'has a request for another cluster, or from an old version; ask for a new request.')
+  if (!equalBytes(request.cluster, cluster)) {
+    throw refusal(index, label, 'has a request for another cluster; ask for a new request.')
   }
   return { client: request.client, label, publicKey: request.publicKey, possession: request.possession, request }
 }

@@ -14,7 +14,7 @@ let world: TestWorld
 let keyset: Uint8Array
 let warnings: Warning[]
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   warnings = []
   const { operator, keyring } = world
   keyset = (await operator.createKeyset({ suite: suites.hpkeXwing, readers: [keyring] })).keyset

@@ -27,6 +27,7 @@ import {
   rulesVersionMax,
   type Possession,
 } from '@cipherlog/registry'
+import { writesSince } from '../verify/namespaces.ts'
 
 export { defaultLimits } from '@cipherlog/registry'
 
@@ -58,7 +59,7 @@ export interface GenesisOptions {
   /** Circuits whose proofs are accepted; `production` refuses those without a ceremony. */
   readonly circuits?: readonly Circuit[]
   readonly limits?: Partial<Limits>
-  /** Default: the newest that this software knows. */
+  /** 5 or 7. Default: the newest that this software knows. */
   readonly rulesVersion?: number
   readonly clock?: Clock
 }
@@ -92,6 +93,7 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     rulesVersion: true,
     clock: true,
   } satisfies OptionsOf<typeof options>)
+  checkFirstRules(options.rulesVersion)
   const { members, operators, recovery, clock = systemClock } = options
   const genesis: Genesis = {
     version: formatVersion,
@@ -130,6 +132,12 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     witnessesRequired: 0,
   }
   return { signedGenesis, genesis, cluster, trustPolicy }
+}
+
+/** @throws RangeError unless a new cluster may begin under these rules. */
+export function checkFirstRules(rulesVersion: number = rulesVersionMax): void {
+  if (rulesVersion === writesSince || rulesVersion === rulesVersionMax) return
+  throw new RangeError(`a new cluster begins with rules ${writesSince} or ${rulesVersionMax}, not ${rulesVersion}`)
 }
 
 function quorumOf({ threshold, secretKeys }: GenesisOptions['operators']): Genesis['operators'] {

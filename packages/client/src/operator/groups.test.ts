@@ -9,7 +9,7 @@ import { Operator } from './operator.ts'
 let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   // The groups of this test log follow no key events. Nobody is to wait for them.
   const { clock } = world.testLog
   const impatient: TimedClock = {

@@ -1,13 +1,11 @@
 /**
  * Enables many logs in a cluster, and lists its groups. Once they are enabled, the root log keeps only key events and
- * the directory, and refuses data. So a client whose software supports only one log gets an error, and never a false
- * "absent".
+ * the directory, and refuses data. So a client that still asks the root log gets an error, and never a false "absent".
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { GroupEntry, KeyOperation, PlacementLimits } from '@cipherlog/format'
 import { hasDirectory, type Registry } from '@cipherlog/registry'
 import { withDeadline } from '../model/deadline.ts'
-import { memberAt } from '../transport/quorum-read.ts'
 import type { Cipherlog } from '../cipherlog.ts'
 import { noResult } from '../model/errors.ts'
 import type { Connection, ReplicaStatus } from '../transport/connection.ts'
@@ -51,8 +49,7 @@ export interface GroupInfo {
 
 /** Throws as {@link Operator.enableGroups}. */
 export async function enableGroups(operator: Operator, log: Cipherlog, options: GroupsOptions): Promise<AppliedEvent> {
-  const { registry } = await log.view.refresh()
-  if (registry.groups === undefined) await requireSupport(log)
+  await log.view.refresh()
   return operator.submit(() => Promise.resolve(groupsOperation(log.view.current.registry, options)))
 }
 
@@ -87,34 +84,6 @@ export async function setPlacement(
     const { placement, ...settings } = view.current.registry.groups!
     return Promise.resolve({ type: 'groups', ...settings, placement: { ...placement, ...limits } })
   })
-}
-
-/**
- * Requires every replica to support groups. One that does not could no longer serve its data.
- * @throws CipherlogError `ERR_UNIMPLEMENTED` that names the replicas.
- */
-async function requireSupport({ view, replicas }: Cipherlog): Promise<void> {
-  const wanted = new Set(view.signers.members.map(({ peerId }) => toHex(peerId)))
-  const problems: string[] = []
-  await replicas.routes?.settled
-  for (const address of replicas.nodeAddresses) {
-    const connection = replicas.connection(address)
-    try {
-      if (connection.groups === undefined) throw new CipherlogError('ERR_UNIMPLEMENTED', 'knows one log only')
-      await connection.groups()
-      const member = await memberAt(connection, view.signers)
-      if (member !== undefined) wanted.delete(member)
-    } catch (error) {
-      if (!(error instanceof CipherlogError)) throw error
-      problems.push(`${address} ${error.code === 'ERR_UNIMPLEMENTED' ? 'knows one log only' : `(${error.code})`}`)
-    }
-  }
-  if (wanted.size === 0) return
-  throw new CipherlogError(
-    'ERR_UNIMPLEMENTED',
-    `Not every replica has confirmed that it supports groups: ${problems.join(', ') || 'some have no known address'}; update and start each of them first.`,
-    { details: { problems } },
-  )
 }
 
 /** All groups, in the order in which they began; none in a cluster with one log. */

@@ -6,7 +6,6 @@
  */
 import { CipherlogError, counted, DecodeError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { definitionsIdOf, indexDefinitions, indexesMax, type IndexDefinition } from '@cipherlog/format/indexes'
-import { indexesSince } from '@cipherlog/registry'
 import { exposedIndexCount } from '@cipherlog/registry/access'
 import { unknownIndex, type Definitions } from '../indexes/definitions.ts'
 import { kvAt } from '../indexes/entries.ts'
@@ -17,7 +16,7 @@ import { definitionsPartition } from '../indexes/stored-definitions.ts'
 import type { Value } from '../model/content.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import { groupsSynced } from '../verify/following.ts'
-import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { findNamespace, requireWritable } from '../verify/namespaces.ts'
 import { lockedOutByIndex } from './access/held-keys.ts'
 import type { EventSender } from './event-sender.ts'
 import { checkedFields, shapeOf } from './schema/index-shape.ts'
@@ -148,7 +147,7 @@ export class IndexAdmin {
   async #begin(): Promise<Definitions> {
     const { view } = this.#events.log
     await findNamespace(view, this.#namespace, 'kv')
-    await requireRules(view, indexesSince, 'indexes')
+    await requireWritable(view, 'indexes')
     return this.#definitions()
   }
 

@@ -70,30 +70,24 @@ export async function requestToJoin(
     client: signLabelled(own.secretKey, labels.joinRequest, bytes),
     reader: signLabelled(readerOf(keyring, cluster, random).signingKey, labels.joinRequest, bytes),
   })
-  // Older operators read up to the second prefix.
   return requestPrefix + toBase64(bytes) + requestPrefix + toBase64(signatures)
 }
 
-/** A request whose signatures, if it has any, are verified. */
-export interface OpenedRequest extends JoinRequest {
-  /** False for the request of an older client, whose fields anybody may have put together. */
-  readonly isSigned: boolean
-}
-
-/** @throws CipherlogError `ERR_INVITATION`. */
-export function openRequest(line: string): OpenedRequest {
+/** Decodes a request and verifies its signatures. @throws CipherlogError `ERR_INVITATION`. */
+export function openRequest(line: string): JoinRequest {
   const start = line.indexOf(requestPrefix)
   if (start === -1) throw lacksPrefix(requestPrefix)
   const [text, signed] = base64In(line.slice(start + requestPrefix.length)).split(signaturesMark)
   const request = decodeText(text!, joinRequest)
-  if (signed === undefined) return { ...request, isSigned: false }
+  if (signed === undefined)
+    throw invalid('has no signatures; ask its sender for the whole line, made by Cipherlog 0.6.0 or newer')
   const signatures = decodeText(signed, joinSignatures)
   const bytes = encode(joinRequest, request)
   const isSigned =
     verifyLabelled(request.publicKey, labels.joinRequest, bytes, signatures.client) &&
     verifyLabelled(request.reader.signingKey, labels.joinRequest, bytes, signatures.reader)
   if (!isSigned) throw invalid('is not signed by the keys that it names; ask its sender for a new request')
-  return { ...request, isSigned }
+  return request
 }
 
 /** Whether a text is, or holds, an invitation. */

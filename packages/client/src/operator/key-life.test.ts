@@ -11,10 +11,10 @@ import { keyAges } from '../verify/key-ages.ts'
 import { Operator } from './operator.ts'
 
 const day = 86_400_000
-const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))
+const rules5 = async () => testWorld(await testGenesis({ rulesVersion: 5 }))
 
 test('rotateDueKeys() rotates only keys that are due and whose reader is in the keyring', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const { operator, keyring, keyset, testLog, connect } = await rules5()
   const other = new Keyring()
   const suite = suites.hpkeXwing
   const { keyset: theirs } = await operator.createKeyset({ suite, readers: [other] })
@@ -39,7 +39,7 @@ test('rotateDueKeys() rotates only keys that are due and whose reader is in the 
 })
 
 test('a key that is not rotated in time accepts no more writes, and the error says what to do', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const { operator, keyring, keyset, testLog, connect } = await rules5()
   const log = await connect()
   await log.log('audit').append('in time')
   await operator.setKeyRules(keyset, { rotateAfterMs: day, endAfterMs: day })
@@ -55,7 +55,7 @@ test('a key that is not rotated in time accepts no more writes, and the error sa
 })
 
 test('a key becomes due, and then ends, according to how much was written under it', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const { operator, keyring, keyset, testLog, connect } = await rules5()
   const log = await connect()
   const append = () => log.log('audit').append('entry')
   await append()
@@ -75,7 +75,7 @@ test('a key becomes due, and then ends, according to how much was written under 
 })
 
 test('a false usage count from one replica cannot trigger a rotation', async () => {
-  const { operator, keyset, testLog, connect } = await rules3()
+  const { operator, keyset, testLog, connect } = await rules5()
   await operator.setKeyRules(keyset, { rotateAfterEntries: 3 })
   const log = await connect()
   testLog.intercept = async ({ endpoint, method }, answer) => {
@@ -88,7 +88,7 @@ test('a false usage count from one replica cannot trigger a rotation', async () 
 })
 
 test('readers open nothing with a retired version until the retirement is undone', async () => {
-  const { operator, keyring, keyset, connect } = await rules3()
+  const { operator, keyring, keyset, connect } = await rules5()
   const log = await connect()
   await log.kv('orders').put('old', 1)
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
@@ -104,7 +104,7 @@ test('readers open nothing with a retired version until the retirement is undone
 })
 
 test('a version is destroyed once no sum needs it, and its secret leaves the keyring', async () => {
-  const { operator, keyring, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 3, circuits }))
+  const { operator, keyring, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 5, circuits }))
   const { cluster } = testLog.trustPolicy
   const suite = suites.elgamalBjj
   const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
@@ -139,7 +139,7 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
 })
 
 test('two readers can destroy a version at the same time, and both lose its secret', async () => {
-  const { operator, keyring, testLog } = await rules3()
+  const { operator, keyring, testLog } = await rules5()
   const readers = [keyring, new Keyring()]
   const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers })
   await operator.rotateKey({ keyset, readers, graceMs: 0 })
@@ -154,7 +154,7 @@ test('two readers can destroy a version at the same time, and both lose its secr
 })
 
 test('a version can be retired by a handle that has not yet seen its successor', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const { operator, keyring, keyset, testLog, connect } = await rules5()
   const late = new Operator(await connect(), { signers: [testLog.genesis.operator] })
   await expect(late.retireKeyVersion(keyset, 1)).rejects.toMatchObject({ code: 'ERR_REGISTRY_KEY_STATE' })
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
@@ -162,7 +162,7 @@ test('a version can be retired by a handle that has not yet seen its successor',
 })
 
 test('a signed event can be sent by a handle that has not yet seen the event before it', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const { operator, keyring, keyset, testLog, connect } = await rules5()
   const late = new Operator(await connect(), { signers: [] })
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   const bytes = await operator.build({ type: 'endKeyVersion', keyset, keyEpoch: 1, to: keyEnds.retired })

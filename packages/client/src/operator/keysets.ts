@@ -30,6 +30,7 @@ import {
   signingKeyOf,
   type LocalReader,
 } from './reader-keys.ts'
+import { requireWritable, writesSince } from '../verify/namespaces.ts'
 
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64
@@ -49,6 +50,7 @@ export async function createKeyset(
   const { log } = events
   const { random, cluster } = log
   await log.view.refresh()
+  await requireWritable(log.view, 'new keysets')
   const keyset = random.bytes(16)
   const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
   members.push(...withoutRemoved(events.registry, keyrings, others))
@@ -75,6 +77,9 @@ export async function rotateKey(
   options: Rotation,
 ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
   const { keyset, readers, graceMs } = options
+  const { view } = events.log
+  if (view.current.registry.rulesVersion < writesSince && isRoutine((await view.refresh()).registry, options))
+    await requireWritable(view, 'routine rotations')
   let [keyEpoch, follows] = [0, 0]
   // Called again if another operator was faster, because that operator may have added a reader.
   const addNext = async () => {
@@ -103,6 +108,16 @@ export async function rotateKey(
       }
     }
   })
+}
+
+/**
+ * False for a rotation that may shut somebody out, which works under all rules: one without grace, one that chooses its readers,
+ * and one after the revocation of a client or of the key.
+ */
+function isRoutine(registry: Registry, { keyset, graceMs, members }: Rotation): boolean {
+  const active = registry.keyset(keyset)?.versions.get(registry.activeEpoch(keyset) ?? 0)
+  if (graceMs === 0 || members !== undefined || active === undefined) return false
+  return !registry.clients().some(({ revoked }) => revoked !== undefined && revoked.number > active.addedBy)
 }
 
 /** The list of members of a keyset's next version. Undefined if the version keeps the previous list. */

@@ -9,7 +9,7 @@ test('the list of groups does not take the leader from a node that has left the 
   let isStale = false
   const staleOnce = (connection: Connection): Connection => ({
     ...connection,
-    inGroup: (group) => staleOnce(connection.inGroup!(group)),
+    inGroup: (group) => staleOnce(connection.inGroup(group)),
     async status() {
       const status = await connection.status()
       if (!isStale || status.generation === 0) return status

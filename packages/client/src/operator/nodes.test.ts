@@ -11,7 +11,7 @@ import { listNodes } from './nodes.ts'
 let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   log = await world.connect()
 })
 afterEach(() => log.close())

@@ -70,7 +70,7 @@ describe('Operator', () => {
     ['a call with several steps', (operator) => operator.replaceNameKey()],
     ['a call with a deadline', (operator) => operator.addClient({ grants: [], timeoutMs: 60_000 })],
   ])('a draft of %s sends nothing, although the operator has the keys', async (_, call) => {
-    const { testLog, operator } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+    const { testLog, operator } = await testWorld(await testGenesis({ rulesVersion: 5 }))
     const { number } = testLog.ledger.registry.head
     expect(await operator.draft(call)).toEqual(expect.any(String))
     expect(testLog.ledger.registry.head.number).toBe(number)

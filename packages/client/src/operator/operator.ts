@@ -194,7 +194,7 @@ export class Operator {
   /**
    * Adds a client that has created its own keys, and returns the invitation with which it joins (`cipherlog join`). The
    * client gets the keys of all keysets that its grants allow it to read, for existing data and across later rotations.
-   * Under rules 1 and 2 it needs a new invitation after each rotation. Repeating the call with the same request gives
+   * Repeating the call with the same request gives
    * the client whatever it lacks.
    * @param request - the line from the client.
    * @throws CipherlogError `ERR_INVITATION` if the request is incomplete, for another cluster, or names keys of others.
@@ -496,7 +496,7 @@ export class Operator {
    * Creates a namespace, which cannot be removed again. By default anyone can read its ciphertext (`readPolicy`). A `kv`
    * namespace can name a registered `circuit`, whose rule each put must then follow, and a `parameter` for that rule.
    * A deletion lets a name begin anew under its rule, which `noDelete: true` prevents (rules 5).
-   * Under rules 4, a counter without a `circuit` gets `range-32`, which needs no prover package and no ceremony.
+   * A counter without a `circuit` gets `range-32`, which needs no prover package and no ceremony.
    */
   async createNamespace(
     definition: Omit<NamespaceDefinition, 'readPolicy'> & { readonly readPolicy?: number },
@@ -717,7 +717,7 @@ export class Operator {
    * Enables many logs in the cluster, which cannot be undone, or changes their settings. The existing log hands its
    * data over to a group and keeps only key events. Clients whose software does not support groups are refused from
    * then on. Requires rules 3.
-   * @throws CipherlogError `ERR_UNIMPLEMENTED` if a replica has not confirmed that it supports groups; RefusedError
+   * @throws RefusedError
    *   `ERR_REGISTRY_*`.
    */
   async enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {

@@ -38,6 +38,7 @@ import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { isKit } from './kit/coverage.ts'
 import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
+import { requireWritable } from '../verify/namespaces.ts'
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]
@@ -187,6 +188,7 @@ export async function invite(
   options: InviteOptions,
 ): Promise<Invited> {
   const { log } = events
+  await requireWritable(log.view, 'invitations')
   for (let attempt = 1; ; attempt++) {
     const { number } = log.view.current.registry.head
     try {
@@ -250,7 +252,7 @@ async function inviteOnce(
   const isHere = known !== undefined && known.revoked === undefined && equalBytes(known.publicKey, publicKey)
   // A client that only writes gets new name keys, too.
   const { kemKey } = reader
-  const names = !registry.readersChange ? {} : reads ? { reader } : { kemKey }
+  const names = reads ? { reader } : { kemKey }
   let granted = isHere ? joinGrants(known.grants, grants) : [...grants]
   let event: AppliedEvent | undefined
   if (!isHere) {
@@ -284,7 +286,7 @@ async function inviteOnce(
     const now = events.registry
     if (!mayJoin()) continue
     if (why !== undefined) lacking.push({ keyset: id, why })
-    else if (!now.readersChange || keysetsOf(now, reader).includes(now.keyset(id)!))
+    else if (keysetsOf(now, reader).includes(now.keyset(id)!))
       keysets.push({ keyset: id, suite, secrets: await secretsOf(keyring, view.current.registry, id) })
   }
   // The name keys of a later view could have been made without the client.
@@ -320,7 +322,7 @@ async function secretsOf(keyring: Keyring, registry: Registry, keyset: Uint8Arra
 }
 
 /**
- * Makes somebody a reader of a keyset, so that later versions reach it too. Under rules 1 and 2 nothing can be done.
+ * Makes somebody a reader of a keyset, so that later versions reach it too.
  * @param mayJoin - is asked whenever the event is built. If it says no, nothing is sent.
  * @returns why it is not possible, if it is not.
  */
@@ -332,7 +334,6 @@ export async function addReader(
   mayJoin: () => boolean,
 ): Promise<LackingKeyset['why'] | undefined> {
   const { registry } = view.current
-  if (!registry.readersChange) return undefined
   const entry = registry.keyset(keyset)!
   if (keysetsOf(registry, reader).includes(entry)) return undefined
   const present = entry.readers

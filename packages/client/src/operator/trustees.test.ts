@@ -115,12 +115,11 @@ describe('a message between trustees', () => {
   })
 })
 
-test('key generation refuses a low threshold, a repeated trustee, a client that is not a reader, and old rules', async () => {
+test('key generation refuses a low threshold, a repeated trustee, and a client that is not a reader', async () => {
   const begin = (some: readonly Uint8Array[], threshold = 2) => beginTrusteesKey(guest, { trustees: some, threshold })
   await expect(begin(trustees, 1)).rejects.toThrow('from 2 to 3')
   await expect(begin([trustees[0]!, trustees[0]!])).rejects.toMatchObject(refusal('named twice'))
   await expect(begin([trustees[0]!, new Uint8Array(16)])).rejects.toMatchObject(refusal('no client'))
   const { client } = await operator.addClient({ grants: [], label: 'shop' })
   await expect(begin([trustees[0]!, client])).rejects.toMatchObject(refusal('shop has no reader keys'))
-  await expect(contributed(await testTrustees(3), [])).rejects.toMatchObject({ code: 'ERR_POLICY_RULES' })
 })

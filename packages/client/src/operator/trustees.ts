@@ -24,7 +24,6 @@ import {
 import {
   dealerStatement,
   keyVersionDigest,
-  pollsSince,
   problemOfThreshold,
   readySignature,
   saysReady,
@@ -35,7 +34,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import type { Entry } from '../keys/keyring.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
-import { requireRules } from '../verify/namespaces.ts'
+import { requireWritable } from '../verify/namespaces.ts'
 import { optionsOf } from './calls/definition-fields.ts'
 import { decodeLine } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
@@ -74,7 +73,7 @@ interface OpenedFile extends TrusteesFile {
 }
 
 /**
- * Begins a key for polls. It needs no key and sends nothing. Requires rules 4.
+ * Begins a key for polls. It needs no key and sends nothing.
  * @throws RangeError if the threshold does not fit; CipherlogError `ERR_TRUSTEES` if a client cannot be a trustee.
  */
 export async function beginTrusteesKey(log: Cipherlog, options: TrusteesOptions): Promise<TrusteesProgress> {
@@ -248,7 +247,7 @@ function checkDealing(
 }
 
 async function clientsOf({ view }: Cipherlog, { trustees }: TrusteesPlan): Promise<OpenedFile['clients']> {
-  await requireRules(view, pollsSince, 'keys of trustees')
+  await requireWritable(view, 'keys of trustees')
   await view.refresh()
   // One replica may not have published a trustee that was added a moment ago.
   await view.find((each) => trustees.every((id) => each.registry.client(id) !== undefined) || undefined)

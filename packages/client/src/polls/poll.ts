@@ -5,12 +5,12 @@
 import { CipherlogError, counted, namedLike, PolicyError } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { PollDefinition } from '@cipherlog/format/poll'
-import { ballotStatementOf, pollKeyOf, pollsSince, trusteesOf, type Registry } from '@cipherlog/registry'
+import { ballotStatementOf, pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
-import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { findNamespace } from '../verify/namespaces.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
@@ -172,7 +172,6 @@ export class Poll {
 
   async #find(): Promise<NamespaceDefinition> {
     const { view } = this.#context
-    await requireRules(view, pollsSince, 'polls')
     const namespace = await findNamespace(view, this.namespace, 'poll')
     if (namespace.poll !== undefined) return namespace
     throw new PolicyError(

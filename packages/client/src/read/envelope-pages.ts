@@ -3,7 +3,7 @@
  * left out an envelope, or showed other wraps, could have a needed key destroyed, so a quorum is asked.
  */
 import type { EnvelopesQuery, ListedEnvelope } from '@cipherlog/api'
-import { CipherlogError, decode, equalBytes, VerificationError } from '@cipherlog/core'
+import { decode, equalBytes, VerificationError } from '@cipherlog/core'
 import { commandsPerBundleMax, keyEnvelope, wraps as wrapsCodec } from '@cipherlog/format'
 import { envelopeIdOf } from '../keys/envelope-fetcher.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -28,8 +28,6 @@ export async function* envelopePages(log: OpenLog, namespace: string): AsyncGene
     // A rewrap and its confirmation go into one bundle.
     const query: EnvelopesQuery = { namespace, after, max: commandsPerBundleMax / 2, linearizable: true }
     const { items, more } = await quorumPage(log, query, async (connection) => {
-      if (connection.envelopes === undefined)
-        throw new CipherlogError('ERR_UNIMPLEMENTED', 'The replica cannot list key envelopes; update it.')
       const { envelopes, next } = await connection.envelopes(query)
       return { items: envelopes.map((each) => copyOf(each, keyset)), more: next !== undefined }
     })

@@ -46,7 +46,7 @@ async function craft(parts: {
   const random = systemRandom
   const [put] = await writer.lowLevel.sealPut('orders', parts.name, 0).then((commands) => commands.slice(-1))
   const head = startHead({ namespace, op: 'put', keyEpoch, random, key: put!.head.key, envelope: id })
-  const content = parts.content ?? encodeContent(parts.sealedName, 'value', 3)
+  const content = parts.content ?? encodeContent(parts.sealedName, 'value')
   return [
     envelopeCommand({
       namespace: 'orders',

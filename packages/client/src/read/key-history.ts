@@ -16,7 +16,6 @@ import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { locate, parsePosition, type Location } from '../verify/positions.ts'
 import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
-import { notKnown } from './listing.ts'
 import type { ProvenPut } from './proven-put.ts'
 import { factsOf, readFrom, type OpenedContent, type Read, type ReadContext, type Reader } from './reader.ts'
 
@@ -289,9 +288,8 @@ async function readPage(
   const seenSize = Math.max(view.trusted.size, end?.generation === view.generation ? end.leaf + 1 : 0)
   let answersWithZeros = 0
   return replicas.read(async (connection) => {
-    if (connection.history === undefined) throw notKnown('search for older values')
     const answer: KeyHistory = await reader.verifier.ask(namespace, (knownLeaves, _earlier, excerpts) =>
-      connection.history!({ ...query, before, knownLeaves, ...excerpts }),
+      connection.history({ ...query, before, knownLeaves, ...excerpts }),
     )
     if (answer.appliedLeafCount < seenSize) throw olderState(namespace)
     const lost = answer.values.filter(({ ciphertext }) => ciphertext.length > 0 && isAllZero(ciphertext))

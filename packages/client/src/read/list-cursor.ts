@@ -4,7 +4,7 @@
  * A name is listed at its value under the earliest name key. If that value expires or is erased, the name moves to a
  * later key, and no replica can tell that it was listed. So the list remembers such names by their stored keys.
  *
- * A tag of the namespace has the form of a name that goes in minute 0, so that releases from 0.4.0 on accept it.
+ * A tag of the namespace has the form of a name that goes in minute 0. Stored cursors have this form, and 0.6.0 reads and writes it.
  */
 import { concatBytes, equalBytes, fromBase64, fromHex, readU32, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'

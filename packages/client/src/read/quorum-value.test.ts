@@ -13,7 +13,7 @@ let world: TestWorld
 let writer: Cipherlog
 let dial: Dial
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   writer = await world.connect()
   dial = dialManyValues(world.testLog)
 })

@@ -3,7 +3,7 @@
  * the command that removed it. The newest command wins, so a single replica can neither hide a value nor bring back a
  * deleted one.
  */
-import { decode, equalBytes, errorCode } from '@cipherlog/core'
+import { decode, equalBytes } from '@cipherlog/core'
 import { commandArguments, expiryTime } from '@cipherlog/format'
 import type { Connection } from '../transport/connection.ts'
 import { anotherCommand } from '../model/errors.ts'
@@ -62,24 +62,17 @@ async function removalOf(
   { namespace, key }: KeyOf,
 ): Promise<ProvenPut | undefined> {
   const query = { namespace, key, max: 1, linearizable: false, withErased: true }
-  if (connection.history === undefined) return undefined
-  try {
-    const answer = await reader.verifier.ask(namespace, (knownLeaves, _earlier, excerpts) =>
-      connection.history!({ ...query, knownLeaves, ...excerpts }),
-    )
-    const [command] = answer.values
-    // An erasure cannot be proven here, so it counts only as a claim, against which any value wins.
-    if (command === undefined || command.ciphertext.length === 0) return undefined
-    const last = await reader.prove(connection, namespace, command, ['put', 'delete'])
-    if (!equalBytes(last.head.key!, key)) throw anotherCommand()
-    const { head, logTime } = last
-    const expiry = head.args && decode(commandArguments, head.args).expiry
-    const endsAt = head.op === 'delete' ? 0 : expiry === undefined ? Infinity : expiryTime(expiry, logTime)
-    if (endsAt > reader.context.replicas.clock.now() + clockErrorMsMax) throw anotherCommand()
-    return last
-  } catch (error) {
-    // The replica's software does not support histories. It can only claim that there is no value.
-    if (errorCode(error) === 'ERR_UNIMPLEMENTED') return undefined
-    throw error
-  }
+  const answer = await reader.verifier.ask(namespace, (knownLeaves, _earlier, excerpts) =>
+    connection.history({ ...query, knownLeaves, ...excerpts }),
+  )
+  const [command] = answer.values
+  // An erasure cannot be proven here, so it counts only as a claim, against which any value wins.
+  if (command === undefined || command.ciphertext.length === 0) return undefined
+  const last = await reader.prove(connection, namespace, command, ['put', 'delete'])
+  if (!equalBytes(last.head.key!, key)) throw anotherCommand()
+  const { head, logTime } = last
+  const expiry = head.args && decode(commandArguments, head.args).expiry
+  const endsAt = head.op === 'delete' ? 0 : expiry === undefined ? Infinity : expiryTime(expiry, logTime)
+  if (endsAt > reader.context.replicas.clock.now() + clockErrorMsMax) throw anotherCommand()
+  return last
 }

@@ -18,7 +18,7 @@ export interface CommandFacts {
   readonly version: number
 }
 
-/** The body of `apply` sees the facts of any caller, and a direct call those of `test`. Tests for 0.3.0 pass no version. */
+/** The body of `apply` sees the facts of any caller, and a direct call those of `test`. A test may pass no version. */
 type FactsByCaller = Record<string, CommandFacts> & { test: Omit<CommandFacts, 'version'> & Partial<CommandFacts> }
 
 /** A state machine that runs in each instance of an application. Its functions must be deterministic and synchronous. */
@@ -27,7 +27,7 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
   readonly version: number
   /**
    * Selects the hash by which instances compare their states. Hash 2 visits each object and each idempotency key once. The
-   * default is 1, which release 0.3.0 uses too. Change it only together with `version`.
+   * default is 1. Change it only together with `version`.
    */
   readonly hashVersion?: 1 | 2 | undefined
   /** The time for which an idempotency key returns its first result. Default: eight days. Change it only together with `version`. */

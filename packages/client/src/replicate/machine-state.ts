@@ -23,7 +23,7 @@ interface Snapshot {
   readonly count: number
   readonly skipped: Set<string>
   readonly keys: Map<string, KeyUse>
-  /** Release 0.3.0 neither writes nor reads it. */
+  /** Snapshots that release 0.3.0 has stored lack it. */
   readonly keyLifeMs?: number
   readonly state: unknown
 }
@@ -84,7 +84,7 @@ export class MachineState {
         return decodeState(result)
       }
     }
-    // A machine that copies its facts into the state must have the same hash as under release 0.3.0.
+    // A machine that copies its facts into the state must keep the hashes that its log has stored.
     const facts = Object.defineProperty({ time, client: toHex(client), position }, 'version', this.#versionOfFacts())
     try {
       const result = this.#machine.apply(this.state, command, facts as CommandFacts)

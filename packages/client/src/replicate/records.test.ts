@@ -5,7 +5,7 @@ import { keyLifeOf, packProposal, unpackProposal, withKeyLife, type Proposal } f
 
 function appended(value: unknown): unknown {
   try {
-    return decodeContent(encodeContent('', value as Value, 5)).value
+    return decodeContent(encodeContent('', value as Value)).value
   } catch (error) {
     if (error instanceof TypeError || error instanceof RangeError) return undefined
     throw error

@@ -14,7 +14,7 @@ export type Report = readonly [kind: 'report', id: string, version: number, coun
 /** A tag is in the signed head, so it shows that a record was no command even after retention has removed its body. */
 export const tagsOfKind = { compare: { replicate: 'compare' }, report: { replicate: 'report' } } as const
 
-/** Release 0.3.0 stops at a record with a further field, so the id of a request or report carries the life of the keys. */
+/** Instances of 0.6.0 stop at a record with a further field, so the id of a request or report carries the life of the keys. */
 export const withKeyLife = (id: string, keyLifeMs: number | undefined): string =>
   keyLifeMs === undefined ? id : `${id}/${keyLifeMs}`
 

@@ -18,7 +18,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { keyOfCursor } from '../read/list-cursor.ts'
-import { checkedLimit, notKnown, type ListSlice } from '../read/listing.ts'
+import { checkedLimit, type ListSlice } from '../read/listing.ts'
 import { inOrder, quorumPage, type KeyedPage } from '../read/quorum-page.ts'
 import type { Connection } from '../transport/connection.ts'
 import { olderState } from '../transport/replicas.ts'
@@ -64,7 +64,7 @@ export const cellListOptionKinds: OptionKinds<CellListOptions> = {
 export interface ListedCell {
   /**
    * The name of the cell, which is empty for the namespace's default cell. If the name cannot be read, this is the
-   * stored key in hex: either only older releases have added to the cell, or this keyring lacks the key to its sum.
+   * stored key in hex: either all its contributions are from before rules 3, or this keyring lacks the key to its sum.
    */
   readonly name: string
   /** True if `name` is a stored key. `read` cannot find such a cell. */
@@ -169,7 +169,7 @@ function unnamedSums(namespace: string, prefix: string): Warning {
     prefix === ''
       ? 'Their sums lack what was added under a later name key; read such a cell by its name.'
       : 'A list with a prefix leaves them out; list the namespace without one to see them.'
-  const message = `${namespace} has cells without a valid name, which an older release or a faulty writer has made. ${effect}`
+  const message = `${namespace} has cells without a valid name, which are from before rules 3 or from a faulty writer. ${effect}`
   return { code: 'unnamed-sums', severity: 'warning', message }
 }
 
@@ -191,7 +191,6 @@ async function readPage(context: CellListContext, query: CellsQuery): Promise<Pa
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, query.after)
   const seenSize = log.view.trusted.size
   const ask = async (connection: Connection): Promise<KeyedPage<GivenNames>> => {
-    if (connection.cells === undefined) throw notKnown('list sums')
     const { cells, more, appliedLeafCount } = await connection.cells(query)
     inOrder({ items: cells, more }, query.after)
     if (appliedLeafCount < seenSize) throw olderState(namespace)

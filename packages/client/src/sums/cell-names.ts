@@ -12,7 +12,6 @@ import {
   type CellNameAgreement,
 } from '@cipherlog/crypto/seal'
 import { suites, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
-import { cellNamesSince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
 import type { Done } from '../write/done.ts'
@@ -63,7 +62,7 @@ export class CellNames {
   /** Writes a contribution to the cell of a name, and adds the sealed name if readers may not know it yet. */
   async contribute(contribution: Contribution, options: WriteCallOptions): Promise<Done> {
     const { place: target, storedAs, content, seal } = contribution
-    const { writer, view } = this.#options
+    const { writer } = this.#options
     const { namespace } = target
     let named: Uint8Array | undefined
     const now = async (): Promise<Write> => {
@@ -72,7 +71,7 @@ export class CellNames {
       const place = { ...target, key, hides: { name: contribution.name } }
       const isKnown = this.#given.get(namespace, key) !== undefined
       // Readers know the stored key of the empty name.
-      const needsName = name !== '' && !isKnown && view.current.registry.rulesVersion >= cellNamesSince
+      const needsName = name !== '' && !isKnown
       const cellName = needsName
         ? await this.sealed(await writer.contexts.of(place, options.deadline), key, name)
         : undefined

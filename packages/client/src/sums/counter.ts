@@ -4,7 +4,7 @@
  */
 import { toHex, utf8, type Random } from '@cipherlog/core'
 import { encryptElgamal } from '@cipherlog/crypto/seal'
-import { adjustmentsSince, rangeCircuits } from '@cipherlog/registry'
+import { rangeCircuits } from '@cipherlog/registry'
 import { importCeremonyTransfer } from '#runtime'
 import type { Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
@@ -16,7 +16,7 @@ import { pageOf, type ListSlice } from '../read/listing.ts'
 import type { Reader } from '../read/reader.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import type { Replicas } from '../transport/replicas.ts'
-import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { findNamespace } from '../verify/namespaces.ts'
 import type { RegistryView } from '../verify/registry-view.ts'
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
@@ -93,7 +93,7 @@ export class Counter {
   /**
    * Adds an amount. A negative amount subtracts, as for a refund or a credit.
    * @param amount - 0 to 2^32 − 1, or −2^31 to −1; for a namespace with amounts of 16 bits 0 to 2^16 − 1, or −2^15 to −1.
-   *   Negative amounts need rules 3, and a grant to `adjust`.
+   *   Negative amounts need a grant to `adjust`.
    * @param options.cell - the name of the sum, 0 to 1,024 bytes of UTF-8, blinded for servers; default: the namespace's
    *   default cell.
    * @param options.hideSign - by default, servers see whether an amount may be negative. If this is true for all
@@ -114,17 +114,13 @@ export class Counter {
       } = {},
   ): Promise<Done> {
     checkOptions('add', options, addOptionKinds)
-    const { writer, view, names } = this.#context
+    const { writer, names } = this.#context
     const { idempotencyKey, onProgress } = options
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
     const name = checkedCellName(options.cell ?? '')
     const place = { namespace: this.namespace, machine: 'counter', op } as const
     return withDeadline(writer.clock, options, async (deadline) => {
-      // Waiting without need would let later calls overtake this one.
-      if (op === 'adjust' && view.current.registry.rulesVersion < adjustmentsSince) {
-        await requireRules(view, adjustmentsSince, 'negative amounts')
-      }
       const seal = (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) =>
         this.#seal(amount, op, key, context, { onProgress, deadline, args })
       return names.contribute({ place, name, content: utf8(String(amount)), seal }, { deadline, idempotencyKey })
@@ -222,7 +218,7 @@ export class Counter {
    * not proven.
    * @param options.values - also reads each sum, as {@link Counter.read} does. It does not add in what earlier releases
    *   stored under another Unicode form of a name.
-   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica runs older software;
+   * @throws RangeError on invalid options;
    *   otherwise as {@link Counter.read}.
    */
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>

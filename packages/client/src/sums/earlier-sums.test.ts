@@ -8,7 +8,7 @@ import { circuits, prover } from '../fixtures/test-prover.fixture.ts'
 import { everything } from '../fixtures/test-world.fixture.ts'
 
 test('a sum has one name and one value, even if it was added to under several name keys', async () => {
-  const testLog = await TestLog.create(await testGenesis({ replicas: 1, circuits, rulesVersion: 3 }))
+  const testLog = await TestLog.create(await testGenesis({ replicas: 1, circuits, rulesVersion: 5 }))
   const keyring = new Keyring()
   keyring.addNameKey(testLog.trustPolicy.cluster, systemRandom)
   const operator = new Operator(await testLog.connect({ keyring }), { signers: [testLog.genesis.operator] })

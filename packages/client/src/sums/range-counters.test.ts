@@ -7,8 +7,8 @@ import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import type { SealedCommand } from '../write/session.ts'
 
-async function worldOf(rulesVersion: number, replicas = 1) {
-  const world = await testWorld(await testGenesis({ replicas, rulesVersion }))
+async function worldOf(replicas = 1) {
+  const world = await testWorld(await testGenesis({ replicas }))
   const suite = suites.elgamalBjj
   const { keyset } = await world.operator.createKeyset({ suite, readers: [world.keyring] })
   const create = (name: string, circuit?: string) =>
@@ -16,8 +16,8 @@ async function worldOf(rulesVersion: number, replicas = 1) {
   return { ...world, keyset, create }
 }
 
-test('under rules 4 a counter needs no circuit in the log, and takes amounts of both signs across a rekey', async () => {
-  const { create, connect, operator, keyset, keyring, testLog } = await worldOf(4)
+test('a counter needs no circuit in the log, and takes amounts of both signs across a rekey', async () => {
+  const { create, connect, operator, keyset, keyring, testLog } = await worldOf()
   await create('usage')
   expect(testLog.ledger.registry.namespace('usage')?.circuit).toBe('range-32')
   const log = await connect()
@@ -30,7 +30,7 @@ test('under rules 4 a counter needs no circuit in the log, and takes amounts of 
 })
 
 test('a counter of 16 bits accepts only proofs for 16 bits', async () => {
-  const { create, connect } = await worldOf(4)
+  const { create, connect } = await worldOf()
   await create('small', 'range-16')
   await create('large')
   const log = await connect()
@@ -54,7 +54,7 @@ test('a counter of 16 bits accepts only proofs for 16 bits', async () => {
 })
 
 test('a read or list of sums at a position beyond the end of the log fails', async () => {
-  const { create, connect, testLog } = await worldOf(4)
+  const { create, connect, testLog } = await worldOf()
   await create('usage')
   const log = await connect({ dial: dialManyValues(testLog) })
   const usage = log.counter('usage')
@@ -67,14 +67,14 @@ test('a read or list of sums at a position beyond the end of the log fails', asy
 })
 
 test('contributions that one replica lacks are fetched from another, and a read fails only if all replicas lack them', async () => {
-  const { create, connect, testLog } = await worldOf(4, 3)
+  const { create, connect, testLog } = await worldOf(3)
   await create('usage', 'range-16')
   const log = await connect({ dial: dialManyValues(testLog), readMsMax: 60_000 })
   const usage = log.counter('usage')
   const [oldest, second] = [await usage.add(1n), await usage.add(2n), await usage.add(4n)]
   const omitAt = (address: string): void => {
     const connection = log.replicas.connection(address)
-    const history = connection.history!.bind(connection)
+    const history = connection.history.bind(connection)
     const omitting: typeof history = async (query) => {
       const { values, ...answer } = await history(query)
       return { ...answer, values: values.filter(({ leaf }) => leaf.leaf !== oldest.leaf), next: undefined }
@@ -90,14 +90,14 @@ test('contributions that one replica lacks are fetched from another, and a read 
 })
 
 test.each(['sum', 'list'])('an aborted %s up to a position fetches no further contributions', async (call) => {
-  const { create, connect, testLog } = await worldOf(4)
+  const { create, connect, testLog } = await worldOf()
   await create('usage', 'range-16')
   const log = await connect({ dial: dialManyValues(testLog) })
   const usage = log.counter('usage')
   const { position } = await usage.add(1n)
   await Promise.all([2n, 3n, 4n].map((amount) => usage.add(amount)))
   const [caller, connection] = [new AbortController(), log.replicas.connection(log.replicas.preferred)]
-  const history = connection.history!.bind(connection)
+  const history = connection.history.bind(connection)
   let pages = 0
   const oneByOne: typeof history = (query) => {
     // The first search finds the newest contribution, and the second one begins the list.
@@ -113,15 +113,4 @@ test.each(['sum', 'list'])('an aborted %s up to a position fetches no further co
   const other = await connect({ dial: dialManyValues(testLog) })
   expect(await allOf(other.counter('usage').contributions())).toHaveLength(4)
   expect(pages).toBe(2)
-})
-
-test('rules 3 refuse a counter with range proofs, as the releases do, and the error says to raise the rules', async () => {
-  const { create, operator } = await worldOf(3)
-  await expect(create('usage')).rejects.toMatchObject({ code: 'ERR_REGISTRY_NAMESPACE' })
-  await expect(create('usage', 'range-32')).rejects.toMatchObject({
-    code: 'ERR_REGISTRY_UNKNOWN',
-    message: expect.stringContaining('cipherlog cluster rules 4') as unknown,
-  })
-  await operator.submit({ type: 'setRules', rulesVersion: 4 })
-  await create('usage')
 })

@@ -10,14 +10,14 @@ import { sealHeaderBytes } from '@cipherlog/crypto/evaluate/bfv'
 import { rekeyElgamal } from '@cipherlog/crypto/seal'
 import { suiteNames, suites, type NamespaceDefinition, type StoredSlice } from '@cipherlog/format'
 import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rekey'
-import { isNearlyFull, rekeySince, shownName } from '@cipherlog/registry'
+import { isNearlyFull, shownName } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'
-import { activeVersion, requireRules, type MachineName } from '../verify/namespaces.ts'
+import { activeVersion, requireWritable, type MachineName } from '../verify/namespaces.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
@@ -170,7 +170,7 @@ function fillingSlices(slices: readonly OldSlice[]): Set<OldSlice> {
 
 /** The newest registry. Throws unless it allows moving the sums of the keyset. */
 async function sumsOf({ view }: CellsContext, keyset: Uint8Array): Promise<ProvenView> {
-  await requireRules(view, rekeySince, 'rekeyed sums')
+  await requireWritable(view)
   const proven = await view.refresh()
   const suite = proven.registry.keyset(keyset)?.suite
   if (suite !== undefined && (suite === suites.elgamalBjj || suite === suites.bfv4096)) return proven

@@ -5,12 +5,10 @@
  * when its appends have their positions.
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
-import { transactionsSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
 import { cancellable, withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
-import { requireRules } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
 import { conflictPauseMs } from '../write/locked-writes.ts'
 import type { Writer } from '../write/writer.ts'
@@ -58,13 +56,10 @@ export class Transactions {
 
   /** Throws as `Cipherlog.transaction`. */
   run<T>(callback: TransactionCallback<T>, options: CallOptions): Promise<TransactionDone<T>> {
-    const { clock, random, view, contexts, done } = this.#writer
+    const { clock, random, done } = this.#writer
     const { timeoutMs = done.proposeMsMax } = options
     const end = clock.monotonic() + timeoutMs
     return withDeadline(clock, options, async (deadline) => {
-      if (view.current.registry.rulesVersion < transactionsSince) {
-        await contexts.beforeSending(deadline, () => requireRules(view, transactionsSince, 'transactions'))
-      }
       let contended = new Set<string>()
       for (let attempts = 1; ; attempts++) {
         const attempt = new Attempt(this.#writer, this.#earlyReads, {

@@ -448,7 +448,7 @@ export class Replicas {
   /**
    * Runs `ask` on one replica after another until it succeeds. If an answer is late, the next one is asked too, and the
    * first answer counts. An answer is not late while the replica's line is receiving. Faults of single replicas are retried until `readMsMax` has passed. A replica that refuses, has sent
-   * invalid data, or is too old to support the request, is not asked again.
+   * invalid data, or does not know the call, is not asked again.
    * @param ask - may run on several replicas at a time.
    * @param options.worksMs - time that a healthy replica may need for the answer, such as for the next checkpoint.
    * @throws the last error; `ERR_CLOSED` after {@link Replicas.close}.

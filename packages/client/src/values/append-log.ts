@@ -6,7 +6,6 @@
  */
 import { toHex } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
-import { partitionedAppendsSince } from '@cipherlog/registry'
 import type { Files } from '../files/files.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedPartition, checkedTags, type Tags, type WrittenValue, type Value } from '../model/content.ts'
@@ -14,7 +13,7 @@ import { callOptionKinds, eachWithDeadline, withDeadline, type CallOptions } fro
 import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definition.ts'
 import type { Replicated } from '../replicate/replicated.ts'
 import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
-import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { findNamespace } from '../verify/namespaces.ts'
 import { changesOf, type Appended, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import type { Moment } from '../watch/log-time.ts'
@@ -63,8 +62,7 @@ interface ExportOptions extends CallOptions, LossOptions {
   /** A handle without a partition needs this, and then exports the records of all tenants. */
   readonly allPartitions?: boolean | undefined
   /**
-   * Lists a record that nobody can open with its writer and time, instead of failing. The file then has version 2, which a
-   * verifier of release 0.2.0 cannot read.
+   * Lists a record that nobody can open with its writer and time, instead of failing. The file then has version 2.
    */
   readonly skipUnreadable?: boolean | undefined
   /**
@@ -249,13 +247,11 @@ export class AppendLog<T = Value> {
 
   /** Only the registry says with which name key the namespace began. */
   get #isReady(): boolean {
-    const { registry } = this.#context.writer.view.current
-    return registry.rulesVersion >= partitionedAppendsSince && registry.namespace(this.namespace) !== undefined
+    return this.#context.writer.view.current.registry.namespace(this.namespace) !== undefined
   }
 
   async #untilReady(): Promise<void> {
     const { view } = this.#context.writer
-    await requireRules(view, partitionedAppendsSince, 'appends with a partition, with tags or in a transaction')
     await findNamespace(view, this.namespace, 'log')
   }
 

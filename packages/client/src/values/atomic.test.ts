@@ -1,7 +1,6 @@
 import { Prng } from '@cipherlog/testkit'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld
@@ -39,14 +38,9 @@ describe('a partition', () => {
     }
   })
 
-  test('needs a name, and rules that support partitions', async () => {
+  test('needs a name', () => {
     expect(() => bank(log, '')).toThrow(RangeError)
     expect(() => bank(log, 7 as unknown as string)).toThrow('partition of kv() must be a string')
-    const older = await testWorld(await testGenesis({ rulesVersion: 2 }))
-    const handle = await older.connect()
-    const writes = [bank(handle).put('a', 1), handle.atomic([bank(handle).toPut('a', 1)])]
-    for (const write of writes) await expect(write).rejects.toMatchObject({ code: 'ERR_POLICY_RULES' })
-    await handle.close()
   })
 })
 

@@ -90,10 +90,10 @@ export class ValueBasis implements Basis {
       const over = new AbortController()
       try {
         return await replicas.read(async (connection) => {
-          for await (const found of connection.readLeaves?.(query, over.signal) ?? []) {
+          for await (const found of connection.readLeaves(query, over.signal)) {
             if (found.leaf === leaf) return found.withheld?.includes(command!) === true
           }
-          // The position is not of a command in this namespace, or the replica is too old to erase.
+          // The position is not of a command in this namespace.
           return false
         })
       } finally {

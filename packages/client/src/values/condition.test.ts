@@ -1,6 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld
@@ -114,22 +113,6 @@ describe('a conditional write', () => {
     ]
     for (const each of options) await expect(orders.put('a', 2, each)).rejects.toThrow(/./)
     expect(world.testLog.calls.filter(({ method }) => method === 'propose')).toEqual([])
-  })
-
-  test('never becomes an unconditional one on a log of older rules', async () => {
-    for (const rulesVersion of [1, 2]) {
-      const older = await testWorld(await testGenesis({ rulesVersion }))
-      const handle = await older.connect()
-      const orders = handle.kv('orders')
-      await orders.put('a', 1)
-      older.testLog.calls.length = 0
-      for (const write of [orders.put('a', 2, { ifAbsent: true }), orders.delete('a', { ifPosition: undefined })]) {
-        await expect(write).rejects.toMatchObject({ code: 'ERR_POLICY_RULES', message: /conditions of writes need/ })
-      }
-      expect(older.testLog.calls.filter(({ method }) => method === 'propose')).toEqual([])
-      expect((await orders.get('a'))!.value).toBe(1)
-      await handle.close()
-    }
   })
 })
 

@@ -14,7 +14,7 @@ let [ada, ben]: Cipherlog[] = []
 /** The groups with the names under the first key, and under the second one. */
 let [lower, upper]: TestLog[] = []
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const { testLog, operator } = world
   await operator.enableGroups()
   await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(2)))

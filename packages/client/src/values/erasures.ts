@@ -19,7 +19,7 @@ import { erasureStatement, signedErasureStatement, wholePartition, type Cosigner
 import { partitionErasuresSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
-import type { Connection, ReplicaErasures } from '../transport/connection.ts'
+import type { ReplicaErasures } from '../transport/connection.ts'
 import { memberAt } from '../transport/quorum-read.ts'
 import type { LogId } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -147,7 +147,7 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
       const ask = async (): Promise<void> => {
         const connection = log.replicas.connection(address)
         // In this order, because the connection has the key of a replaced node until it is used again.
-        const answer = await erasuresOf(connection)
+        const answer = await connection.erasures()
         const member = await memberAt(connection, log.view.signers)
         if (member !== undefined) answers.set(member, answer)
       }
@@ -183,11 +183,6 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
     ...members,
     ...others.map((replica) => ({ replica, isDone: false, step: 'copy', share: undefined, statement: undefined })),
   ]
-}
-
-function erasuresOf(connection: Connection): Promise<ReplicaErasures> {
-  if (connection.erasures !== undefined) return connection.erasures()
-  throw new CipherlogError('ERR_UNIMPLEMENTED', 'The transport of this handle (`dial`) does not support erasures.')
 }
 
 /** The leaf up to which a replica says that erased records are gone. @throws VerificationError `ERR_VERIFY_ANSWER` */

@@ -1,7 +1,7 @@
 /** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
 import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
-import { erasuresSince, hasRule, routingKeyOf } from '@cipherlog/registry'
+import { hasRule, routingKeyOf } from '@cipherlog/registry'
 import type { IndexInfo, LookupValue } from '../indexes/field-index.ts'
 import type { FindOptions } from '../indexes/find.ts'
 import type { Indexes } from '../indexes/indexes.ts'
@@ -29,7 +29,7 @@ import {
   readWithDeadline,
   retryTransient,
 } from '../transport/read-retries.ts'
-import { findNamespace, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
+import { findNamespace, refreshByQuorum } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { changesOf, type Change, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import { millisecondsOf, type Moment } from '../watch/log-time.ts'
@@ -228,7 +228,7 @@ export class Kv<T = Value> {
    * @param options.at - reads the value that the name had at this position instead, which can be the `position` of any
    *   read or write.
    * @throws CipherlogError `ERR_KEY_MISSING`, `ERR_OPEN_FAILED`; `ERR_REPLICA_BEHIND` if every replica has an older
-   *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid; `ERR_UNIMPLEMENTED`
+   *   state than this client wrote or read; VerificationError, PolicyError if an answer is not valid; `ERR_UNAVAILABLE`
    *   if too few replicas can confirm a read.
    */
   async get(name: string, options: GetOptions = {}): Promise<Read<T> | undefined> {
@@ -257,7 +257,7 @@ export class Kv<T = Value> {
    *
    * Each value is proven, but that none is missing is only one replica's claim, unless the list is `confirmed`.
    * @param options.allPartitions - also lists the names of every partition.
-   * @throws RangeError on invalid options; CipherlogError `ERR_UNIMPLEMENTED` if every replica runs older software;
+   * @throws RangeError on invalid options;
    *   otherwise as {@link Kv.get}.
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
@@ -498,7 +498,6 @@ export class Kv<T = Value> {
     this.#safeguards.noteRead(this, stored, undefined)
     return withDeadline(this.#writer.clock, options, async (deadline) => {
       if (!this.#isKnown) await this.#find(deadline)
-      await requireRules(this.#writer.view, erasuresSince, 'erasures')
       // Another client may have replaced the name key.
       const { view, names, contexts } = this.#writer
       const { namespace, partition } = this
@@ -549,8 +548,7 @@ export class Kv<T = Value> {
 
   /** @param isRead - the caller has read the value, and passes on its subject. */
   #keepingSubject<O extends OrNone<SubjectOptions>>(name: string, given: O, isRead = false): WithSubject<O> {
-    const hasSubjects = this.#writer.view.current.registry.rulesVersion >= erasuresSince
-    if (!hasSubjects || givesSubject(given)) return given
+    if (givesSubject(given)) return given
     const declared = () => ({ subject: this.#safeguards.subjectOfName(this, checkedName(name)) })
     if (isRead) return { ...given, ...declared() }
     const parts = { reader: this.#reader, writer: this.#writer }

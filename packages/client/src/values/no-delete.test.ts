@@ -2,7 +2,6 @@
 import { encode } from '@cipherlog/core'
 import { commandArguments, suites } from '@cipherlog/format'
 import { expect, onTestFinished, test } from 'vitest'
-import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 
 const definition = { name: 'meters', machine: 'kv', suite: suites.hpkeXwing, noDelete: true }
@@ -31,10 +30,8 @@ test('a value cannot be deleted or expire, whatever a client sends, and can be e
   expect(await meters.get('gas')).toBeUndefined()
 })
 
-test('a namespace without deletion needs rules 5 and the machine kv', async () => {
-  const { operator, keyset } = await testWorld(await testGenesis({ rulesVersion: 4 }))
-  await expect(operator.createNamespace({ ...definition, keyset })).rejects.toThrow('cipherlog cluster rules 5')
-  await operator.submit({ type: 'setRules', rulesVersion: 5 })
+test('a namespace without deletion needs the machine kv', async () => {
+  const { operator, keyset } = await testWorld()
   for (const other of [{ machine: 'log' }, { noDelete: false }]) {
     await expect(operator.createNamespace({ ...definition, keyset, ...other })).rejects.toThrow('noDelete: true')
   }

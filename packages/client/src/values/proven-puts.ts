@@ -7,7 +7,7 @@ import { commandArguments, type Condition } from '@cipherlog/format'
 import { commitmentSaltBytes, commitTo, decodeCircuitFile, type Opening } from '@cipherlog/format/own-circuit'
 import { importCeremonyTransfer } from '#runtime'
 import type { ContentKey } from '../keys/envelopes.ts'
-import { contextOf, sealContent, startHead, valueFormatUnder, withBodies } from '../keys/seal-command.ts'
+import { contextOf, sealContent, startHead, newValueFormat as valueFormat, withBodies } from '../keys/seal-command.ts'
 import { checkFits, decodeContent } from '../model/content.ts'
 import { cancellable, type Deadline } from '../model/deadline.ts'
 import { isGone, type ProvenPut } from '../read/proven-put.ts'
@@ -70,7 +70,6 @@ export class ProvenPuts {
     }
     const salt = random.bytes(commitmentSaltBytes)
     const salted = concatBytes(salt, content)
-    const valueFormat = valueFormatUnder(registry)
     checkFits(salted, registry.genesis.limits.bodiesBytesMax - proofBytes, valueFormat)
     const old = await this.#replacedBy(target, others.condition, deadline)
     // The decoded content is what readers will see, whatever the caller has done with its object since.

@@ -11,19 +11,18 @@ import { memberOf } from '../operator/reader-keys.ts'
 import { envelopesNeeding, rewrapKeyset } from './rewrap.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { listing } from './rewrap.fixture.ts'
 
 let world: TestWorld
 const open: Cipherlog[] = []
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
 })
 afterEach(async () => {
   for (const log of open.splice(0)) await log.close()
 })
 
 async function connect(keyring: Keyring): Promise<Cipherlog> {
-  const log = await world.connect({ keyring, dial: listing(world.testLog) })
+  const log = await world.connect({ keyring })
   open.push(log)
   return log
 }

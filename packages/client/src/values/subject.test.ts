@@ -3,11 +3,10 @@ import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
 
-async function started(rulesVersion: number) {
-  const world = await testWorld(await testGenesis({ rulesVersion }))
+async function started() {
+  const world = await testWorld()
   const connect = async (): Promise<Cipherlog> => {
     const log = await world.connect()
     onTestFinished(() => log.close())
@@ -18,9 +17,9 @@ async function started(rulesVersion: number) {
 
 const subject = 'customer-5'
 
-describe.each([3, 4, 5])('under rules %i', (rulesVersion) => {
+describe('after the erasure of a subject', () => {
   test('an erased value is absent at once, and later writes survive, even from a handle with the old envelope', async () => {
-    const { testLog, shop, dpo, connect } = await started(rulesVersion)
+    const { testLog, shop, dpo, connect } = await started()
     await shop.kv('orders').put('1', 'old', { subject })
     testLog.closeAtOnce = false
     await dpo.eraseSubject(subject)
@@ -33,7 +32,7 @@ describe.each([3, 4, 5])('under rules %i', (rulesVersion) => {
   })
 
   test.each(['put', 'atomic'])('a later %s in another group stays when the groups are merged', async (how) => {
-    const { testLog, operator, shop, dpo, connect } = await started(rulesVersion)
+    const { testLog, operator, shop, dpo, connect } = await started()
     await operator.enableGroups()
     await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(0)))
     await testLog.groups[0]!.record()
@@ -50,7 +49,7 @@ describe.each([3, 4, 5])('under rules %i', (rulesVersion) => {
 })
 
 test.each(['erased it', 'read its erasure'])('a handle drops the key of a subject when it has %s', async (how) => {
-  const { testLog, shop, dpo } = await started(4)
+  const { testLog, shop, dpo } = await started()
   await shop.kv('orders').put('1', 'old', { subject })
   // The replica keeps serving the ciphertext.
   let kept: object | undefined
@@ -63,7 +62,7 @@ test.each(['erased it', 'read its erasure'])('a handle drops the key of a subjec
 })
 
 test('a value whose subject is erased while it is read counts as absent, unless the name has a newer one', async () => {
-  const { testLog, shop, dpo, connect } = await started(4)
+  const { testLog, shop, dpo, connect } = await started()
   /** Reads with a new handle, which has to fetch the envelope. */
   const readDuring = async (meanwhile: () => Promise<unknown>) => {
     await shop.kv('orders').put('1', 'old', { subject })
@@ -83,7 +82,7 @@ test('a value whose subject is erased while it is read counts as absent, unless 
 })
 
 test('a client that lacks the erase right in some namespace is told which right it needs, and where', async () => {
-  const { operator, identity, dpo } = await started(4)
+  const { operator, identity, dpo } = await started()
   await operator.setGrants(identity.client, [{ ...everything, namespaces: 'orders' }])
   await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({
     code: 'ERR_POLICY_GRANT',
@@ -93,7 +92,7 @@ test('a client that lacks the erase right in some namespace is told which right 
 })
 
 test('a client that may not erase in one keyset erases nothing in the others', async () => {
-  const { operator, keyring, identity, shop, dpo } = await started(4)
+  const { operator, keyring, identity, shop, dpo } = await started()
   const suite = suites.hpkeXwing
   const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
   await operator.createNamespace({ name: 'visits', machine: 'log', suite, keyset })
@@ -105,8 +104,8 @@ test('a client that may not erase in one keyset erases nothing in the others', a
 })
 
 describe('with a keyset whose version is revoked', () => {
-  async function revoked(rulesVersion: number) {
-    const world = await started(rulesVersion)
+  async function revoked() {
+    const world = await started()
     const { operator, keyring, shop } = world
     const suite = suites.hpkeXwing
     const keysets = new Map<string, Uint8Array>()
@@ -125,20 +124,11 @@ describe('with a keyset whose version is revoked', () => {
   }
 
   test('a subject and a name are erased everywhere', async () => {
-    const { dpo, left } = await revoked(5)
+    const { dpo, left } = await revoked()
     await dpo.eraseSubject(subject)
     await dpo.kv('leaked').erase('2')
     expect([await left(), await dpo.kv('leaked').get('2')]).toEqual([0, undefined])
     await expect(dpo.kv('leaked').put('3', 'z')).rejects.toMatchObject({ code: 'ERR_POLICY_KEYSET' })
-  })
-
-  test('under rules 4, the erasure fails before it erases anything, and succeeds once the rules are raised', async () => {
-    const { operator, dpo, left } = await revoked(4)
-    await expect(dpo.eraseSubject(subject)).rejects.toThrow('cipherlog cluster rules 5')
-    expect(await left()).toBe(3)
-    await operator.submit({ type: 'setRules', rulesVersion: 5 })
-    await dpo.eraseSubject(subject)
-    expect(await left()).toBe(0)
   })
 })
 
@@ -156,7 +146,7 @@ describe('a deletion', () => {
   }
 
   test.each(Object.keys(ways))('by %s is erased with the subject of its value', async (way) => {
-    const { shop, dpo, connect } = await started(4)
+    const { shop, dpo, connect } = await started()
     await shop.kv('orders', scope).put('P-1', 1, { subject })
     await ways[way]!(await connect())
     await dpo.eraseSubject(subject)
@@ -169,7 +159,7 @@ describe('a deletion', () => {
   })
 
   test('keeps the subject that it is given, and is not overtaken by a later put', async () => {
-    const { shop, dpo } = await started(4)
+    const { shop, dpo } = await started()
     const orders = shop.kv('orders')
     for (const name of ['a', 'b']) await orders.put(name, 1, { subject })
     await Promise.all([orders.delete('a'), orders.put('a', 2), orders.delete('b', { subject: 'another' })])
@@ -184,7 +174,7 @@ describe('a deletion', () => {
 })
 
 test('a transaction reads the subject and the expiry of a value, also after its own put', async () => {
-  const { shop } = await started(4)
+  const { shop } = await started()
   const orders = shop.kv('orders')
   await orders.put('a', 1, { subject, expiresIn: '1h' })
   const { subjectId, expiresAt, position } = (await orders.get('a'))!

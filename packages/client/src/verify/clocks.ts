@@ -36,8 +36,7 @@ export function isRecent(
 export async function explainStale(stale: PolicyError, replicas: Replicas, clock: TimedClock): Promise<PolicyError> {
   const clocks = await askClocks(replicas, clock)
   const quorum = Number(stale.details['quorum'])
-  // Older software does not report its clock. The original error, which has the times of the signatures, must then
-  // suffice.
+  // If no replica reports its clock, the original error must suffice. It has the times of the signatures.
   if (clocks.length === 0) return stale
   const explained = (because: StaleCause, what: string): PolicyError =>
     new PolicyError('ERR_KEY_UNPROVEN', `The registry is not proven: ${what} Nothing was sealed.`, {

@@ -56,7 +56,6 @@ export class Directory {
    *   {@link LogView.accept}.
    */
   static async fetch(connection: Connection, root: LogView, routingKeys?: readonly Uint8Array[]): Promise<Directory> {
-    if (connection.groups === undefined) throw new BehindError('The replica knows of one log only; ask another one.')
     const seenSize = root.trusted.head!.treeSize
     const answer = await connection.groups(routingKeys)
     const { entryProofs, nodes } = answer

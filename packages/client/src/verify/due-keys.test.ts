@@ -10,7 +10,7 @@ import { testWorld } from '../fixtures/test-world.fixture.ts'
 const day = 86_400_000
 
 test('onKeyDue warns a writer each hour while a key is due, and again when the key has ended', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { operator, keyring, keyset, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const begun = testLog.clock.time
   const told: { readonly day: number; readonly key: KeyAge }[] = []
   const onKeyDue = (key: KeyAge) => void told.push({ day: Math.floor((testLog.clock.time - begun) / day), key })
@@ -32,7 +32,7 @@ test('onKeyDue warns a writer each hour while a key is due, and again when the k
 
 /** A key that a signing request has activated on its third day, after other writes. */
 async function signedRotation() {
-  const world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const { operator, keyring, keyset, testLog, connect } = world
   await operator.setKeyRules(keyset, { rotateAfterMs: 30 * day, endAfterMs: day })
   const request = await operator.draft((drafting) => drafting.rotateKey({ keyset, readers: [keyring], graceMs: 0 }))
@@ -68,7 +68,7 @@ test('the time of a key is estimated only while no replica has the leaf of its a
 })
 
 test('an application that is operator and reader replaces its keys by itself', async () => {
-  const { operator, keyring, keyset, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { operator, keyring, keyset, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const log = await connect({
     onKeyDue: () => void operator.rotateDueKeys({ readers: [keyring], graceMs: 60_000 }),
   })

@@ -10,7 +10,7 @@ import { groupsSynced, type FollowingGroup } from './following.ts'
 
 let world: TestWorld
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
 })
 
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))

@@ -318,7 +318,7 @@ describe('watch across restores', () => {
 })
 
 test('Operator.quarantine() is sent to the log of a group, and signed for that log', async () => {
-  const { testLog, connect, operator: first } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { testLog, connect, operator: first } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   await first.enableGroups({ membersMin: 1 })
   const operator = new Operator(await connect(), { signers: [testLog.genesis.operator] })
   const { ledger } = testLog.groups[0]!

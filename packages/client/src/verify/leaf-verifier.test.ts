@@ -17,7 +17,7 @@ async function withBundles(sizes: readonly number[]) {
   const connection = log.replicas.connection()
   const fetchLeaves = async () => {
     const [prefix, after] = [new Uint8Array(0), new Uint8Array(0)]
-    const { values } = await connection.list!({ namespace: 'orders', prefix, after, max: 256, linearizable: true })
+    const { values } = await connection.list({ namespace: 'orders', prefix, after, max: 256, linearizable: true })
     return [...new Set(values.map(({ leaf }) => leaf))].sort((a, b) => a.leaf - b.leaf)
   }
   return { testLog, view: log.view, connection, fetchLeaves }

@@ -358,7 +358,7 @@ export class Logs {
       let failure: unknown
       for (const address of new Set([...replicas.addresses, ...addressesOf(directory, successor, replicas)])) {
         try {
-          return await prove(replicas.connection(address).inGroup!(successor.group))
+          return await prove(replicas.connection(address).inGroup(successor.group))
         } catch (error) {
           failure = error
         }
@@ -504,16 +504,14 @@ const acceptNewest = async (view: LogView, connection: Connection): Promise<unkn
  */
 function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
   return (address) => {
-    let last: { readonly shared: Connection; readonly connection: Connection | undefined } | undefined
+    let last: { readonly shared: Connection; readonly connection: Connection } | undefined
     return new Proxy({} as Connection, {
       get(_target, name) {
         // Shared connections are closed with the root log.
         if (name === 'close') return () => undefined
         const shared = replicas.connection(address)
-        if (last?.shared !== shared) last = { shared, connection: shared.inGroup?.(group) }
+        if (last?.shared !== shared) last = { shared, connection: shared.inGroup(group) }
         const { connection } = last
-        if (connection === undefined)
-          throw new TypeError('the transport of this handle (`dial`) does not support groups')
         const found: unknown = Reflect.get(connection, name)
         return typeof found === 'function' ? (found.bind(connection) as unknown) : found
       },

@@ -19,6 +19,9 @@ import type { LogView } from './log-view.ts'
 import type { OpenLog } from './logs.ts'
 import type { ProvenView } from './registry-view.ts'
 
+/** The first rules under which this SDK writes. It reads under all. */
+export const writesSince = 5
+
 /** State machines that this SDK writes for. `application` stands for any machine of an application. */
 export type MachineName = 'kv' | 'log' | 'counter' | 'tally' | 'vector' | 'poll' | 'application'
 
@@ -160,22 +163,31 @@ export async function checkGrant(view: LogView, client: Uint8Array, namespace: s
 
 /**
  * @param what - the name of the feature (docs/internals/design.md "Rules have a number"), such as
- *   `idempotency keys`.
+ *   `erasures`.
  * @throws PolicyError `ERR_POLICY_RULES` if the log follows older rules.
  */
-export async function requireRules(view: LogView, rulesNeeded: number, what: string): Promise<void> {
+export async function requireRules(view: LogView, since: number, what: string): Promise<void> {
+  if (view.current.registry.rulesVersion >= since) return
   // The rules may have been raised since the registry was proven.
-  const knows = await view.find(({ registry }) => (registry.rulesVersion >= rulesNeeded ? true : undefined))
+  const knows = await view.find(({ registry }) => (registry.rulesVersion >= since ? true : undefined))
   if (knows !== undefined) return
   const { rulesVersion } = view.current.registry
+  // A lower number would help only until the next write.
+  const rulesNeeded = Math.max(since, writesSince)
   throw new PolicyError(
     'ERR_POLICY_RULES',
-    `The log follows rules ${rulesVersion}, and ${what} need rules ${rulesNeeded}; nothing was sent. An operator raises them with: cipherlog cluster rules ${rulesNeeded}`,
+    `The log follows rules ${rulesVersion}, which are too old for ${what}; nothing was sent. An operator raises them with: cipherlog cluster rules ${rulesNeeded}`,
     { details: { rulesVersion, rulesNeeded } },
   )
 }
 
-/** The circuit of a new counter. Undefined under rules that have none without a set-up. */
+/**
+ * The check before a write, and before a change that only prepares writes (docs/operating/upgrade.md "Old data").
+ * @throws PolicyError `ERR_POLICY_RULES` under rules 1 to 4.
+ */
+export const requireWritable = (view: LogView, what = 'writes'): Promise<void> => requireRules(view, writesSince, what)
+
+/** The circuit of a new counter. Undefined if the log accepts none without a set-up. */
 export function defaultCircuit(view: LogView): Promise<string | undefined> {
   return view.find(({ registry }) => rangeCircuits.find((id) => acceptsRangeCircuit(registry, id)))
 }

@@ -16,7 +16,7 @@ let world: TestWorld
 /** The cluster behind each endpoint; undefined if nobody listens there. */
 let serving: (TestLog | undefined)[]
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const { operator, keyset, testLog } = world
   await operator.createNamespace({ name: 'offsets', machine: 'kv', suite: suites.hpkeXwing, keyset })
   serving = testLog.endpoints.map(() => testLog)

@@ -58,6 +58,6 @@ export function loadLeaf(store: BundleStore, at: LeafOfLog): VerifiedLeaf | unde
  * @returns undefined if the replica does not say. The read itself then meets any fault that matters.
  */
 export async function locate(connection: Connection, range: ConfirmedRange): Promise<readonly LeafOfLog[] | undefined> {
-  const signed = await connection.confirm?.({ ...range, nonce: new Uint8Array(confirmationNonceBytes) }).catch(noResult)
+  const signed = await connection.confirm({ ...range, nonce: new Uint8Array(confirmationNonceBytes) }).catch(noResult)
   return signed && decode(confirmation, decode(signedConfirmation, signed)[0]).found
 }

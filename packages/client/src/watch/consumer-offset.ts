@@ -28,7 +28,7 @@ export interface ConsumerStart {
 export interface StoredOffset extends ConsumerStart {
   /** A random id of the process, so that processes write different values. */
   readonly process: string
-  /** The namespace that the consumer reads, or `*` for all. Releases up to 0.4.0 leave it out whenever they write. */
+  /** The namespace that the consumer reads, or `*` for all. Offsets that releases up to 0.4.0 have stored lack it. */
   readonly namespace?: string | undefined
   /** As in {@link Consumer}. */
   readonly selection?: string | undefined

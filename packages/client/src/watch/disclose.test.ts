@@ -205,7 +205,7 @@ describe('a disclosure', () => {
     const salt = systemRandom.bytes(32)
     const first = messageKeyOf({ contentKey, context, sealed: concatBytes(salt, new Uint8Array(32)) })
     const second = systemRandom.bytes(32)
-    const sealed = sealedForBoth(first, second, context, encodeContent('h', new Uint8Array(64), 5))
+    const sealed = sealedForBoth(first, second, context, encodeContent('h', new Uint8Array(64)))
     const decipher = createDecipheriv('aes-256-gcm', second, new Uint8Array(12)).setAAD(context)
     decipher.setAuthTag(sealed.subarray(-16)).update(sealed.subarray(0, -16))
     expect(() => decipher.final()).not.toThrow()

@@ -18,7 +18,6 @@ import { locate } from '../verify/positions.ts'
 import { commandAt, type CommandWithReceipt } from '../verify/receipt.ts'
 import type { RegistryView } from '../verify/registry-view.ts'
 import { bodyOf } from '../verify/stored-command.ts'
-import { presentLeaves } from './follow-log.ts'
 
 interface DiscloseContext {
   readonly view: RegistryView
@@ -74,7 +73,7 @@ async function ciphertextOf(
   const over = new AbortController()
   try {
     return await replicas.read(async (connection) => {
-      for await (const found of presentLeaves(connection, query, over.signal)) {
+      for await (const found of connection.readLeaves(query, over.signal)) {
         if (found.leaf !== leaf) continue
         if (found.withheld?.includes(command) === true) return undefined
         return bodyOf(splitSentBodies(heads, found)[command]!.ciphertext, ciphertext!.sha256)

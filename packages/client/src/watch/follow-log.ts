@@ -227,10 +227,6 @@ function notKept(origin: string, byAll: boolean): CipherlogError {
   )
 }
 
-const nothing = new Uint8Array(0)
-/** The number of leaves that are buffered to read backwards from a replica that can only read forwards. */
-const blockLeaves = 64
-
 /**
  * The existing leaves, and then new ones as they arrive. Between the two comes a leaf without a record, whose number is that of
  * the next leaf. It tells a reader of a single namespace how far the log was searched.
@@ -265,61 +261,15 @@ export function requireSize(claimed: number, verified: number): void {
   )
 }
 
-/** As {@link presentLeaves}. A selection of appends uses few commands of each bundle, so its bundles are kept for other readers. */
+/** As {@link Connection.readLeaves}. A selection of appends uses few commands of each bundle, so its bundles are kept for other readers. */
 export async function* leavesOfPage(
   context: ReadContext,
   connection: Connection,
   query: RangeQuery & { readonly generation: number },
   signal: AbortSignal,
 ): AsyncGenerator<CheckedLeaf> {
-  const read = (asked: RangeQuery) => presentLeaves(connection, asked, signal)
+  const read = (asked: RangeQuery) => connection.readLeaves(asked, signal)
   if (query.selection === undefined) return yield* read(query)
   const { withRecentBundles } = await import('./pages/recent-bundles.ts')
   yield* withRecentBundles(context, connection, query, read)
-}
-
-/** As {@link Connection.readLeaves}, with a fallback for replicas whose software does not support it. */
-export async function* presentLeaves(
-  connection: Connection,
-  query: RangeQuery,
-  signal: AbortSignal,
-): AsyncGenerator<WatchedLeaf> {
-  try {
-    if (connection.readLeaves !== undefined) {
-      yield* connection.readLeaves(query, signal)
-      return
-    }
-  } catch (error) {
-    if (errorCode(error) !== 'ERR_UNIMPLEMENTED') throw error
-  }
-  // Such a replica shows its progress only by its leaves, so all namespaces are read.
-  const everything = { ...query, namespace: undefined }
-  const { fromLeaf, lastLeaf } = query
-  const size = (await connection.status()).treeSize
-  if (lastLeaf < fromLeaf) {
-    for (let last = Math.min(fromLeaf, size - 1); last >= lastLeaf && !signal.aborted; last -= blockLeaves) {
-      const first = Math.max(lastLeaf, last - blockLeaves + 1)
-      const block: WatchedLeaf[] = []
-      for await (const leaf of leavesUpTo(connection, { ...everything, fromLeaf: first }, last, signal))
-        block.push(leaf)
-      yield* block.reverse()
-    }
-    return
-  }
-  const end = Math.min(size, lastLeaf + 1)
-  yield* leavesUpTo(connection, everything, end - 1, signal)
-  yield { leaf: Math.max(fromLeaf, end), record: nothing, signed: nothing, body: nothing }
-}
-
-async function* leavesUpTo(
-  connection: Connection,
-  query: WatchQuery,
-  last: number,
-  signal: AbortSignal,
-): AsyncGenerator<WatchedLeaf> {
-  if (query.fromLeaf > last) return
-  for await (const leaf of connection.watch(query, signal)) {
-    yield leaf
-    if (leaf.leaf >= last) return
-  }
 }

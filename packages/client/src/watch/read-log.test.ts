@@ -184,17 +184,6 @@ describe('read()', () => {
   })
 })
 
-test('reads the same from replicas of the released version', async () => {
-  const both = async () => [await pages({ limit: 7 }), await pages({ limit: 7, backwards: true, namespace })]
-  const expected = await both()
-  const { testLog } = world
-  testLog.intercept = ({ method }, next) =>
-    method === 'readLeaves' ? Promise.reject(new CipherlogError('ERR_UNIMPLEMENTED', 'x')) : next()
-  const found = await both()
-  testLog.intercept = (_call, next) => next()
-  expect(found).toEqual(expected)
-})
-
 describe('watch()', () => {
   test('ends at a position or a time in the past by itself', async () => {
     expect(await watched({ namespace, until: await positionOf(5) })).toEqual(numbers(1, 5))
@@ -212,38 +201,28 @@ describe('watch()', () => {
     expect(await watching).toEqual(['in time'])
   })
 
-  test.each(['a new replica', 'a replica of the released version'])(
-    'reports once that it has caught up, and at which position: %s',
-    async (version) => {
-      const { testLog } = world
-      testLog.intercept = ({ method }, next) =>
-        method === 'readLeaves' && version !== 'a new replica'
-          ? Promise.reject(new CipherlogError('ERR_UNIMPLEMENTED', 'x'))
-          : next()
-      const after = (await log.log('audit').append(`last, ${version}`)).position
-      const seen: unknown[] = []
-      let position = ''
-      for await (const entry of log.watch({ namespace, caughtUp: true, since: times[5]! })) {
-        if (entry.caughtUp) {
-          seen.push('caught up')
-          position = entry.position
-          await log.kv('orders').put('order-0', 'of no interest')
-          await log.log('audit').append(`new, ${version}`)
-        } else {
-          seen.push(entry.value)
-        }
-        if (entry.caughtUp === undefined && entry.value === `new, ${version}`) break
+  test('reports once that it has caught up, and at which position', async () => {
+    const after = (await log.log('audit').append('last')).position
+    const seen: unknown[] = []
+    let position = ''
+    for await (const entry of log.watch({ namespace, caughtUp: true, since: times[5]! })) {
+      if (entry.caughtUp) {
+        seen.push('caught up')
+        position = entry.position
+        await log.kv('orders').put('order-0', 'of no interest')
+        await log.log('audit').append('new')
+      } else {
+        seen.push(entry.value)
       }
-      testLog.intercept = (_call, next) => next()
-      expect(seen.slice(-3)).toEqual([`last, ${version}`, 'caught up', `new, ${version}`])
-      expect(seen.filter((each) => each === 'caught up')).toHaveLength(1)
-      // The place goes on from there, without repeats or gaps.
-      const next = async (from: string) =>
-        (await log.read({ namespace, after: from })).entries.map(({ value }) => value)
-      expect(await next(position)).toEqual([`new, ${version}`])
-      expect(await next(after)).toEqual([`new, ${version}`])
-    },
-  )
+      if (entry.caughtUp === undefined && entry.value === 'new') break
+    }
+    expect(seen.slice(-3)).toEqual(['last', 'caught up', 'new'])
+    expect(seen.filter((each) => each === 'caught up')).toHaveLength(1)
+    // The place goes on from there, without repeats or gaps.
+    const next = async (from: string) => (await log.read({ namespace, after: from })).entries.map(({ value }) => value)
+    expect(await next(position)).toEqual(['new'])
+    expect(await next(after)).toEqual(['new'])
+  })
 
   test('is caught up at once in an empty namespace, and on a log without new commands', async () => {
     const { operator, keyset } = world

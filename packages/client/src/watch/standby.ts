@@ -17,7 +17,7 @@ import { ConsumerOffset, readSuccessor, startOf, type ConsumerStart, type Stored
 const pollMs = 500
 /** An owner stores its progress within a second. A standby waits this long before it looks for an entry, and again before it knocks. */
 const quietReadsMax = 2000 / pollMs
-/** Up to 0.5.0, a replica that is cut off from its peers keeps a stream open and silent, so the search begins again at this interval. */
+/** A faulty replica can keep a stream open and silent, so the search begins again at this interval. */
 const searchReadsMax = 30_000 / pollMs
 
 export class Standby {

@@ -13,7 +13,7 @@ import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 let world: TestWorld
 let handles: Cipherlog[]
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   handles = [await world.connect(), await world.connect()]
   const { testLog, operator } = world
   await handles[0]!.kv('orders').put('first', 0)

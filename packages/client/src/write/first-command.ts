@@ -52,7 +52,7 @@ async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCo
   const inOwn = await (logDecides ? asked.catch(unlessLogDecides) : asked)
   if (inOwn?.same === true) return inOwn
   const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
-  // A group that has not synced the newest name key may still accept the command of an older client.
+  // A group that has not synced the newest name key may still accept the command of a client that lacks that key.
   const since = current.registry.nameKeys.at(-1)?.eventNumber
   const found = [inOwn, ...(await Promise.all(others.map((log) => firstIn(log, context, write, since))))]
   const same = found.find((first) => first?.same === true)

@@ -10,7 +10,7 @@ import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   log = await world.connect({ dial: dialManyValues(world.testLog), clock: waitingClock(world.testLog.clock) })
   await world.operator.enableGroups()
   await log.log('audit').append('before')

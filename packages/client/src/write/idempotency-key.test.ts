@@ -191,7 +191,7 @@ describe('the content hash of a command with an idempotency key', () => {
   /** The hash that older clients sent, which every holder of the name key can compute. */
   const underNameKey = (idempotencyKey: string, value: string) => {
     const { cluster } = log
-    const [nameKey, content] = [world.keyring.nameKey(cluster)!.key, encodeContent('', value, 3)]
+    const [nameKey, content] = [world.keyring.nameKey(cluster)!.key, encodeContent('', value)]
     const command = { namespace: 'audit', op: 'append', key: undefined, content }
     return blindIdempotencyKey({ nameKey, cluster, idempotencyKey, ...command })
   }
@@ -234,22 +234,8 @@ describe('the content hash of a command with an idempotency key', () => {
   })
 })
 
-test('under older rules an idempotency key is refused before sending, and the error says how to raise the rules', async () => {
-  const old = await testWorld(await testGenesis({ rulesVersion: 2 }))
-  const handle = await old.connect()
-  await expect(handle.log('audit').append(1, { idempotencyKey: 'k' })).rejects.toMatchObject({
-    code: 'ERR_POLICY_RULES',
-    message: expect.stringContaining('cipherlog cluster rules 3') as string,
-  })
-  expect(old.testLog.proposals(3)).toEqual([])
-  await old.operator.submit({ type: 'setRules', rulesVersion: 3 })
-  expect(await handle.log('audit').append(1, { idempotencyKey: 'k' })).toMatchObject({ verdict: 'applied' })
-  expect(await handle.log('audit').append(1, { idempotencyKey: 'k' })).toMatchObject({ duplicate: true })
-  await handle.close()
-})
-
 test('with many logs, a value that is too large fails only its own call, and leaves its key unused', async () => {
-  const { operator, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  const { operator, connect } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   await operator.enableGroups()
   const orders = (await connect()).kv('orders')
   await expect(orders.put('a', new Uint8Array(2 ** 23), { idempotencyKey: 'job' })).rejects.toThrow(RangeError)

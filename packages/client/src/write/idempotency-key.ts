@@ -5,10 +5,8 @@
 import { encode, utf8 } from '@cipherlog/core'
 import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
 import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
-import { idempotencyKeysSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
-import { requireRules } from '../verify/namespaces.ts'
 import type { WriteTarget } from './write.ts'
 import type { Writer } from './writer.ts'
 
@@ -44,18 +42,16 @@ export interface KeyedArguments {
  * @param others - the other arguments. A command that differs only in these is still a repetition, because a job that
  *   runs again has read a newer value.
  * @throws TypeError, RangeError on an invalid key.
- * @throws PolicyError `ERR_POLICY_RULES` if the log's rules know no keys; CipherlogError `ERR_KEY_MISSING` without a
- *   name key.
+ * @throws CipherlogError `ERR_KEY_MISSING` without a name key.
  */
 export async function argumentsWith(
   idempotencyKey: string,
   { namespace, op, hides, content }: KeyedCommand,
-  { names, view, cluster, contentSecrets }: Pick<Writer, 'names' | 'view' | 'cluster' | 'contentSecrets'>,
+  { names, cluster, contentSecrets }: Pick<Writer, 'names' | 'cluster' | 'contentSecrets'>,
   others: CommandArguments = {},
 ): Promise<KeyedArguments> {
   checkKeyText(idempotencyKey)
   const { first, current } = names.versionsOf(namespace)
-  await requireRules(view, idempotencyKeysSince, 'idempotency keys')
   const blinded = Array.from({ length: current - first + 1 }, (_, i) => {
     const nameKey = names.nameKey(first + i).key
     const key = hides && names.keyOf(namespace, hides.name, hides.partition, first + i)
@@ -69,7 +65,7 @@ export async function argumentsWith(
     yield shown.content
     const secrets = contentSecrets.all()
     for (const each of blinded) {
-      // Older clients sent this hash as it is.
+      // Stored commands of earlier releases carry this hash as it is.
       yield each.content
       for (const secret of secrets) yield privateContentHash(secret, idempotencyKey, each.content)
     }

@@ -16,7 +16,7 @@ import {
   verdicts,
   type CommandArguments,
 } from '@cipherlog/format'
-import { claimOperation, claimsSince } from '@cipherlog/registry'
+import { claimOperation } from '@cipherlog/registry'
 import type { Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
@@ -72,9 +72,9 @@ export async function claimIfNeeded(
 
 /** As far as this client knows. If it errs, the log rejects the write as `unclaimed`. */
 async function needsClaim({ view, contexts }: Writer, { target, deadline }: ClaimingWrite): Promise<boolean> {
-  const { logs, current } = view
+  const { logs } = view
   if (target.key === undefined && target.op !== appendOperation) return false
-  if (!logs.areMany || current.registry.rulesVersion < claimsSince) return false
+  if (!logs.areMany) return false
   const groups = await contexts.beforeSending(deadline, () => logs.groupsOf(target.namespace))
   return groups.length > 1
 }

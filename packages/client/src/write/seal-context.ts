@@ -4,11 +4,11 @@
  */
 import { CipherlogError, encode, toHex, type Random } from '@cipherlog/core'
 import { commandArguments, type NamespaceDefinition } from '@cipherlog/format'
-import { conditionsSince, erasuresSince, expiriesSince, partitionsSince, type Registry } from '@cipherlog/registry'
+import { checkOperation, erasuresSince, transactionsSince, type Registry } from '@cipherlog/registry'
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
-import { sealContent, startHead, valueFormatUnder, withBodies } from '../keys/seal-command.ts'
+import { sealContent, startHead, newValueFormat as valueFormat, withBodies } from '../keys/seal-command.ts'
 import { checkFits } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -19,6 +19,7 @@ import {
   checkGrant,
   findNamespace,
   requireRules,
+  requireWritable,
   usableEpoch,
   versionForErasure,
   type ActiveVersion,
@@ -69,17 +70,12 @@ export class SealContexts {
   resolveIfReady(write: Write): ResolvedWrite | undefined {
     if (write.needsRead === true || write.place.findSubject !== undefined || needsGuard(write)) return undefined
     const context = this.#cached(write.place)
-    if (context === undefined || missingRulesOf(write, context.proven) !== undefined) return undefined
+    if (context === undefined) return undefined
     return { write, context, args: argsOf(write) }
   }
 
   /** Looks up the subjects and contexts of writes. The contexts are from one view, so they have the same key versions. */
   async resolve(given: readonly Write[], deadline: Deadline | undefined): Promise<ResolvedWrite[]> {
-    const { view } = this.#options
-    for (const write of given) {
-      const missing = missingRulesOf(write, view.current)
-      if (missing !== undefined) await requireRules(view, ...missing)
-    }
     const writes = given.some(({ place }) => place.findSubject !== undefined)
       ? await Promise.all(given.map((write) => withSubject(write, deadline)))
       : given
@@ -114,6 +110,7 @@ export class SealContexts {
     const { namespace: name, machine, op } = target
     const { view } = this.#options
     const identity = requireIdentity(this.#options.identity)
+    await requireRulesFor(view, target)
     const namespace = await findNamespace(view, name, machine)
     await checkMayWrite(identity, view)
     await checkGrant(view, identity.client, name, op)
@@ -170,14 +167,14 @@ export class SealContexts {
   }
 }
 
-/** The rules that a write needs and the log lacks, and the feature that needs them. */
-function missingRulesOf({ place, args }: Write, { registry }: ProvenView): [since: number, what: string] | undefined {
-  const { rulesVersion: rules } = registry
-  if (rules < partitionsSince && place.hides?.partition !== undefined) return [partitionsSince, 'partitions']
-  if (rules < conditionsSince && args?.condition !== undefined) return [conditionsSince, 'conditions of writes']
-  if (rules < erasuresSince && place.subject !== undefined) return [erasuresSince, 'subjects']
-  if (rules < expiriesSince && args?.expiry !== undefined) return [expiriesSince, 'values that expire']
-  return undefined
+/**
+ * Every command gets a context first, so this is where writes under rules 1 to 4 are refused. Erasures, and the checks of a
+ * transaction that only reads, store no value. They need only the rules that have them.
+ */
+function requireRulesFor(view: RegistryView, { machine, op }: WriteTarget): Promise<void> {
+  if (machine !== 'application' && op === 'erase') return requireRules(view, erasuresSince, 'erasures')
+  if (machine === 'kv' && op === checkOperation) return requireRules(view, transactionsSince, 'transactions')
+  return requireWritable(view)
 }
 
 /** Whether a command changes a record of a namespace with indexes. */
@@ -219,7 +216,6 @@ export function sealedCommand(
   const { identity, namespace, active, proven } = context
   const content = write.content!
   const { cluster, genesis } = proven.registry
-  const valueFormat = valueFormatUnder(proven.registry)
   checkFits(content, genesis.limits.bodiesBytesMax, valueFormat)
   const { op, key } = write.place
   const { envelope } = contentKey
@@ -236,7 +232,6 @@ export function openCommand(
   const { op, key } = write.place
   const content = write.content!
   const { cluster, genesis } = proven.registry
-  const valueFormat = valueFormatUnder(proven.registry)
   checkFits(content, genesis.limits.bodiesBytesMax, valueFormat)
   let template = templates.find((known) => known.fits({ envelope, key, args }))
   if (template === undefined) {

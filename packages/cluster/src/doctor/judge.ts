@@ -52,7 +52,7 @@ function said(answering: readonly Answering[]): Finding[] {
     })
 }
 
-/** Older replicas have only sentences. */
+/** Without `/findings`, the status still has the sentences. */
 const asFinding = (warning: string): Finding => ({
   code: 'warning',
   severity: 'warning',

@@ -19,11 +19,11 @@ export interface Probe {
   /** Why it does not answer, as a part of a sentence; undefined if it does. */
   readonly failure?: string | undefined
   readonly status?: StatusResponse | undefined
-  /** Undefined if its version does not report findings. */
+  /** Undefined if `/findings` cannot be read, as behind a proxy that passes only calls. */
   readonly findings?: readonly Finding[] | undefined
   /** Settings that should be the same on all replicas. */
   readonly settings?: Readonly<Record<string, number>> | undefined
-  /** Undefined if its version does not scrub trails. */
+  /** Undefined if `findings` is. */
   readonly trails?: TrailHealth | undefined
   /** Its clock minus that of this machine, with an error of at most half the time of the call. */
   readonly clockOffsetMs?: number | undefined
@@ -67,15 +67,13 @@ export async function probeWhole(
   api: string,
 ): Promise<{ readonly obstacle?: string; readonly missing: number; readonly isLost?: boolean | undefined }> {
   try {
-    const { ok, reasons, whole, missingLeaves, lost } = readinessSchema.parse(
+    const { reasons, whole, missingLeaves, lost } = readinessSchema.parse(
       JSON.parse((await ask(`${api}/readyz?whole`)).text),
     )
-    // Releases up to 0.3.0 say only in words what they lack.
-    if (whole ?? (ok && !reasons.some((reason) => /lacks|damaged/.test(reason)))) return { missing: 0 }
-    const [, from = 0] = /the trail begins at leaf (\d+)/.exec(reasons.join()) ?? []
+    if (whole === true) return { missing: 0 }
     return {
       obstacle: `reports that ${reasons.slice(0, 3).join(', and ')}`,
-      missing: missingLeaves ?? Number(from),
+      missing: missingLeaves ?? 0,
       isLost: lost,
     }
   } catch (error) {

@@ -32,9 +32,9 @@ function cancel(...moments: readonly Moment[]) {
   const admin = {
     cancelMove: async (_: Uint8Array, order: number) => void cancelled.push(order),
     async moveReports() {
-      const { stage, order = 7, holders = [ada, ben], answered = [ada, ben, cleo], outdated = [] } = now()
+      const { stage, order = 7, holders = [ada, ben], answered = [ada, ben, cleo] } = now()
       const peers = stage?.startsWith('declin') === true ? {} : { comes: cleo, goes: ada }
-      return { leader: stage && { stage, order, ...peers }, holders, answered, outdated } as MoveReports
+      return { leader: stage && { stage, order, ...peers }, holders, answered } as MoveReports
     },
   }
   const clock = { ...systemClock, monotonic: () => polls * 10_000 }
@@ -76,8 +76,6 @@ test('does not cancel a later move to the same node, and does not call that a ro
 test.each<[string, Moment, RegExp]>([
   ['has never moved', { stage: 'none', order: 0 }, /never moved/],
   ['is splitting', { open: { number: 7, change: { type: 'split' } }, stage: 'none' }, /only a move/],
-  ['has a leader of an older version', { open, outdated: [ada] }, /Upgrade 0a/],
-  ['has a follower of an older version', { ...copying, outdated: [ben] }, /Upgrade 0b/],
 ])('changes nothing if the group %s', async (_, moment, message) => {
   const { result, cancelled } = cancel(moment)
   await expect(result).rejects.toThrow(message)

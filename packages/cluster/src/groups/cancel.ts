@@ -35,7 +35,7 @@ export interface Cancelled {
 
 /**
  * Resolves once the directory has no such order, the group has no learner, and no other node reports a copy.
- * @throws CipherlogError `ERR_GROUP_ORDER` if there is nothing to roll back; `ERR_UNIMPLEMENTED`, `ERR_TIMEOUT`.
+ * @throws CipherlogError `ERR_GROUP_ORDER` if there is nothing to roll back; `ERR_TIMEOUT`.
  */
 export async function cancelMove(
   output: Pick<Reporter, 'progress'>,
@@ -51,8 +51,7 @@ export async function cancelMove(
   const cancelled = await pollUntil(clock, { msMax: cancelMsMax, pollMs }, async () => {
     const entry = (await view.logs.renew()).entries.find((each) => toHex(each.group) === group)!
     const members = entry.members.members.map(({ peerId }) => toHex(peerId))
-    const { leader, holders, answered, outdated } = await admin.moveReports(fromHex(group), entry.members.members)
-    if (!wasMoving && outdated.length > 0) throw oldMembers(outdated)
+    const { leader, holders, answered } = await admin.moveReports(fromHex(group), entry.members.members)
     move ??= moveToCancel(entry, leader)
     if (move === undefined) return waitFor(noLeader)
     const { order, comes, goes } = move
@@ -104,14 +103,6 @@ function moveToCancel(entry: GroupEntry, leader: MoveReports['leader']): Move | 
   if (leader.order > 0) return { group, order: leader.order, comes: leader.comes, goes: leader.goes }
   const message = `Group ${group} is not moving, and has never moved. \`cipherlog cluster groups\` shows the open orders.`
   throw new RefusedError('ERR_GROUP_ORDER', message)
-}
-
-/** As the next leader, a member of 0.3.0 could make the new node a voter before it has applied the refusal. */
-function oldMembers(peerIds: readonly string[]): CipherlogError {
-  return new CipherlogError(
-    'ERR_UNIMPLEMENTED',
-    `The group has a member whose version cannot cancel a move. Nothing was changed. Upgrade ${peerIds.join(', ')}, or stop the joining node for a minute: the group then declines the move.`,
-  )
 }
 
 function tooLate({ group, comes, goes }: Exchange): RefusedError {

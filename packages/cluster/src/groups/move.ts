@@ -12,7 +12,7 @@ import { listedMembers } from '../members/local-members.ts'
 
 /**
  * The group's leader decides when a move has stalled, so the command gives up only after this long without a report of
- * it. A leader that is too old to report gives up after 10 minutes.
+ * it. The leader itself gives up after 10 minutes without progress.
  */
 const silenceMsMax = 11 * 60_000
 
@@ -116,7 +116,7 @@ function progressOf({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>, state: Mo
   return `${comes.slice(0, 8)} has copied ${formatSize(copiedBytes)} of ${formatSize(totalBytes)}, ${entries}`
 }
 
-/** @param reason - as in `GetMoveResponse`; unknown if the leader has changed, or is too old to say. */
+/** @param reason - as in `GetMoveResponse`; unknown if the leader has changed. */
 function refused({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>, reason: string | undefined): RefusedError {
   if (reason === 'cancelled') {
     return new RefusedError('ERR_GROUP_ORDER', 'The move was cancelled, and the group keeps its members.')

@@ -7,7 +7,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse, StatusResponse } from '@cipherlog/api'
-import { CipherlogError, equalBytes, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode, pollUntil, systemClock } from '@cipherlog/core'
 import type { CosignerMember, NodeKeys } from '@cipherlog/format'
 import {
   connectCluster,
@@ -35,7 +35,7 @@ export interface ClusterStatus {
   readonly damagedEntries: number
   readonly inDoubt: boolean
   readonly trailFrom: number
-  /** Undefined if the replica's version does not report it. */
+  /** Undefined if the replica does not report it. */
   readonly trails?: TrailHealth | undefined
   readonly treeSize: number
   readonly publishedSize: number
@@ -89,8 +89,6 @@ export interface MoveReports {
   readonly answered: readonly string[]
   /** The nodes that have a replica of the group, or a part of one. */
   readonly holders: readonly string[]
-  /** The members whose version does not know the call. */
-  readonly outdated: readonly string[]
 }
 
 type AdminKeys = Pick<NodeKeys, 'peerId' | 'tls'>
@@ -159,21 +157,19 @@ export class ClusterAdmin {
     return [...first, ...(await this.#answers([...new Set(others)].filter((each) => !known.has(each))))]
   }
 
-  /** Calls every node that runs. @returns the results with the peer id that each node claims, and the nodes whose version lacks the call. */
+  /** Calls every node that runs. @returns the results with the peer id that each node claims. */
   async #onAll<T>(call: (client: ClusterClient) => Promise<T>) {
     const results: (readonly [peerId: string, result: T, tlsKey: Uint8Array])[] = []
-    const outdated: (readonly [peerId: string, tlsKey: Uint8Array])[] = []
     const ask = async ({ client, status: { peerId } }: Answer): Promise<void> => {
       try {
         results.push([peerId, await call(client), client.tlsKey])
       } catch (error) {
-        if (errorCode(error) === 'ERR_UNIMPLEMENTED') outdated.push([peerId, client.tlsKey])
-        // Any other code means that this node has just gone down or is faulty, and the others can still answer.
-        else if (errorCode(error) === undefined) throw error
+        // A code means that this node has just gone down or is faulty, and the others can still answer.
+        if (errorCode(error) === undefined) throw error
       }
     }
     await Promise.all((await this.#allAnswers()).map(ask))
-    return { results, outdated }
+    return results
   }
 
   /** A replica's own status; undefined if it does not answer. */
@@ -213,7 +209,7 @@ export class ClusterAdmin {
         const at = await client.findMiddle(group)
         if (at !== undefined) return at
       } catch (error) {
-        // This node has an older version, has just gone down, or its replica has ended. Another one may know.
+        // This node has just gone down, or its replica has ended. Another one may know.
         if (errorCode(error) === undefined) throw error
       }
     }
@@ -238,7 +234,7 @@ export class ClusterAdmin {
 
   /** @param members - as the directory has them. Any other node, such as the joining one, is not believed to lead. */
   async moveReports(group: Uint8Array, members: readonly CosignerMember[]): Promise<MoveReports> {
-    const { results, outdated } = await this.#onAll((client) => client.getMove(group))
+    const results = await this.#onAll((client) => client.getMove(group))
     const ofMembers = results.filter(([, , key]) => members.some(({ tlsKey }) => equalBytes(tlsKey, key)))
     // A leader with an older term does not know yet that it was deposed.
     const [leader] = ofMembers
@@ -258,9 +254,6 @@ export class ClusterAdmin {
       },
       answered: results.map(([peerId]) => peerId),
       holders: results.flatMap(([peerId, { holdsCopy }]) => (holdsCopy ? [peerId] : [])),
-      outdated: members
-        .filter(({ tlsKey }) => outdated.some(([, key]) => equalBytes(tlsKey, key)))
-        .map(({ peerId }) => toHex(peerId)),
     }
   }
 
@@ -269,15 +262,10 @@ export class ClusterAdmin {
     await this.#onAll((client) => client.cancelMove(group, order))
   }
 
-  /** The choice of each node that answers, by peer id. Versions without the setting use rendezvous hashing. */
+  /** The choice of each node that answers, by peer id. */
   async placementChoices(): Promise<Record<string, string>> {
-    const { results, outdated } = await this.#onAll((client) => client.placementChoice())
-    return Object.fromEntries(
-      [
-        ...results.map(([peerId, name]) => [peerId, name] as const),
-        ...outdated.map(([peerId]) => [peerId, 'rendezvous'] as const),
-      ].sort(),
-    )
+    const results = await this.#onAll((client) => client.placementChoice())
+    return Object.fromEntries(results.map(([peerId, name]) => [peerId, name] as const).sort())
   }
 
   /** What the placement driver sees and plans. @throws CipherlogError `ERR_UNAVAILABLE` */

@@ -6,12 +6,12 @@ import { warningsOf, type Held, type Survey } from './group-survey.ts'
 const group = '99'.repeat(16)
 /** A capital letter is the next incarnation of the node with the small one. */
 const id = (name: string): string => name.toLowerCase().repeat(24) + (name < 'a' ? '00000001' : '00000000')
+const lacksNothing = { leavesLacking: 0, leavesOpen: 0 }
 const states = {
-  whole: { serving: [group], whole: [group], voting: [group] },
-  joint: { serving: [group], whole: [group], voting: [] },
-  fetching: { serving: [group], whole: [], voting: [group] },
-  empty: { serving: [], whole: [], voting: [] },
-  older: { serving: [group], whole: [group] },
+  whole: { serving: [group], whole: [group], voting: [group], ...lacksNothing },
+  joint: { serving: [group], whole: [group], voting: [], ...lacksNothing },
+  fetching: { serving: [group], whole: [], voting: [group], ...lacksNothing },
+  empty: { serving: [], whole: [], voting: [], ...lacksNothing },
   down: undefined,
 } satisfies Record<string, Held | undefined>
 
@@ -25,7 +25,7 @@ function survey(members: string, nodes: Nodes, { hasOrder = false, membersMin = 
 }
 
 test.each<[string, string, Nodes, string[]]>([
-  ['the others are whole', 'abc', { a: 'whole', b: 'whole', c: 'older' }, []],
+  ['the others are whole', 'abc', { a: 'whole', b: 'whole', c: 'whole' }, []],
   ['it is down itself', 'abc', { a: 'down', b: 'whole', c: 'whole' }, []],
   ['two of five are down', 'abcde', { a: 'down', b: 'down', c: 'whole', d: 'whole', e: 'whole' }, []],
   ['another member is down', 'abc', { a: 'whole', b: 'down', c: 'whole' }, ['node']],

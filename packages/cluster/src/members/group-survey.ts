@@ -10,12 +10,12 @@ import { readStatus } from './replica-rows.ts'
 const heldSchema = z.object({
   serving: z.array(z.string()),
   whole: z.array(z.string()),
-  voting: z.array(z.string()).optional(),
-  leavesLacking: z.number().optional(),
-  leavesOpen: z.number().optional(),
+  voting: z.array(z.string()),
+  leavesLacking: z.number(),
+  leavesOpen: z.number(),
 })
 
-/** The groups on a node, by their ids in hex. Earlier software omits the optional fields. */
+/** The groups on a node, by their ids in hex. */
 export type Held = z.infer<typeof heldSchema>
 
 export interface SurveyedGroup {
@@ -54,10 +54,9 @@ export async function surveyGroups({ view }: Cipherlog, admin: ClusterAdmin): Pr
     hasOrder: order !== undefined,
     comes: order?.member && toHex(order.member.peerId),
   }))
-  const ids = groups.map(({ group }) => group)
   const nodes = await Promise.all(
     (await readStatus(admin)).replicas.map(async ({ peerId, peers, own }): Promise<[string, SurveyedNode]> => {
-      const held = own === undefined || own.inDoubt ? undefined : await heldAt(admin, peers, ids)
+      const held = own === undefined || own.inDoubt ? undefined : await heldAt(admin, peers)
       const isActive = nodeNamed(fromHex(peerId), registry) !== undefined
       return [peerId, { held, trailFrom: own?.trailFrom ?? 0, damagedTiles: own?.trails?.damagedTiles, isActive }]
     }),
@@ -65,22 +64,15 @@ export async function surveyGroups({ view }: Cipherlog, admin: ClusterAdmin): Pr
   return { groups, nodes: new Map(nodes), membersMin: registry.groups?.membersMin ?? 1 }
 }
 
-/**
- * @param assumed - the groups that a node counts as having if its software is too old to say.
- * @returns undefined if the node does not answer.
- */
-export async function heldAt(
-  admin: ClusterAdmin,
-  address: string,
-  assumed: readonly string[] = [],
-): Promise<Held | undefined> {
+/** @returns undefined if the node does not answer. */
+export async function heldAt(admin: ClusterAdmin, address: string): Promise<Held | undefined> {
   const replica = await admin.replicaAt(address)
   try {
     const answer = await replica?.backup('/held')
     if (answer === undefined) return undefined
     if (answer.status === 200) return heldSchema.safeParse(await json(answer.body)).data
     await buffer(answer.body)
-    return { serving: [...assumed], whole: [...assumed] }
+    return undefined
   } catch (error) {
     if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
     return undefined
@@ -93,7 +85,7 @@ export const isMajority = (some: readonly unknown[], all: readonly unknown[]): b
 
 /** Says what a member that answers still lacks of a group; undefined if it lacks nothing. */
 export function lackOf({ nodes }: Survey, group: string, peerId: string): string | undefined {
-  const { serving, whole, voting = serving } = nodes.get(peerId)!.held!
+  const { serving, whole, voting } = nodes.get(peerId)!.held!
   if (!serving.includes(group)) return `node ${peerId} lacks the state of group ${group}`
   if (!whole.includes(group)) return `node ${peerId} lacks the history of group ${group}`
   return voting.includes(group) ? undefined : `group ${group} has not finished its change of members on node ${peerId}`

@@ -27,7 +27,7 @@ export async function copyModules({ view }: Cipherlog, admin: ClusterAdmin, node
 export async function ensureSnapshot(log: Cipherlog): Promise<void> {
   const hasLeaf = async (): Promise<boolean> => (await log.view.refresh()).checkpoint.size > firstBatchSize
   if ((await log.view.refresh()).policy.generation === 0 || (await hasLeaf())) return
-  // With many logs, the root log soon records its groups. A leader of release 0.3.0 can take a minute for that.
+  // With many logs, the root log soon records its groups.
   if (!log.view.logs.areMany) await log.lowLevel.openSession()
   if (await pollUntil(systemClock, { msMax: 90_000, pollMs: 100 }, hasLeaf)) return
   throw new CipherlogError(

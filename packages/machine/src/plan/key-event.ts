@@ -60,7 +60,7 @@ export function planKeyEvent(
   return {
     outcome: 'accepted',
     proofs: [],
-    // The leader does not ask whether all nodes know rules 6, because nodes of 0.4.0 apply them but report only 5.
+    // The leader does not ask whether all nodes know rules 6, because it accepts no peer that lacks them.
     admission:
       operation.type === 'setRules' && operation.rulesVersion !== rescueRules
         ? { ...operatorsWork, rulesVersion: operation.rulesVersion }

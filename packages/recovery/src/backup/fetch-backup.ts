@@ -90,8 +90,8 @@ export interface FetchedBackup {
   readonly olderGenerations: readonly number[]
   /** Files that no earlier backup had. */
   readonly newFiles: number
-  /** Whether a quorum confirmed that the source had every acknowledged write. Undefined for an older node. */
-  readonly hasCaughtUp: boolean | undefined
+  /** Whether a quorum confirmed that the source had every acknowledged write. */
+  readonly hasCaughtUp: boolean
   readonly groups?: { readonly event: number; readonly copied: readonly string[]; readonly missing: readonly string[] }
 }
 
@@ -162,7 +162,7 @@ async function fetchRound(first: Source, copy: Copy, options: FetchOptions, last
   const manifest: Manifest = {
     version: 1,
     time,
-    ...(hasCaughtUp === false && { mayLag: true }),
+    ...(!hasCaughtUp && { mayLag: true }),
     encryptedTo: [],
     logs: logs.map(({ folder: logFolder, size, checkpoint, group }) => ({
       folder: logFolder,
@@ -242,8 +242,8 @@ async function planOf(source: Source): Promise<BackupPlan> {
     throw new CipherlogError(code, message)
   }
   throw new CipherlogError(
-    'ERR_UNIMPLEMENTED',
-    'This replica runs a version that cannot be backed up while it serves; stop it, or update it.',
+    'ERR_UNAVAILABLE',
+    `The replica answers a request for a backup with HTTP ${status}; check its log.`,
   )
 }
 
@@ -257,15 +257,14 @@ function withSafeFolders(plan: BackupPlan): BackupPlan {
 /**
  * Waits until the replica has applied every entry of the root log that was acknowledged before this call. A replica
  * that has just restarted, or that was cut off, lacks the newest ones.
- * @returns false if no quorum confirms that in time; undefined if the node's version cannot be asked.
+ * @returns false if no quorum confirms that in time.
  */
-async function catchUp(source: Source, electionMsMax: number): Promise<boolean | undefined> {
+async function catchUp(source: Source, electionMsMax: number): Promise<boolean> {
   const barrier = await pollUntil(systemClock, { msMax: electionMsMax, pollMs }, async () => {
     const { status, body } = await source.backup('/barrier')
     const text = (await buffer(body)).toString()
-    return status === 200 ? Number(text) : status === 404 && 'unsupported'
+    return status === 200 ? Number(text) : undefined
   })
-  if (barrier === 'unsupported') return undefined
   if (barrier === undefined) return false
   const hasApplied = async (): Promise<boolean> => (await source.status()).appliedIndex >= barrier
   return (await pollUntil(systemClock, { msMax: publishMsMax, pollMs }, hasApplied)) ?? false

@@ -18,11 +18,7 @@ const newSeries = 'No backup was removed. If the loss is accepted, begin a new s
  * @param hasCaughtUp - a quorum has confirmed that its replica lacked nothing.
  * @throws CipherlogError `ERR_BACKUP_SERIES`
  */
-export async function requireExtends(
-  made: string,
-  earlier: readonly string[],
-  hasCaughtUp: boolean | undefined,
-): Promise<void> {
+export async function requireExtends(made: string, earlier: readonly string[], hasCaughtUp: boolean): Promise<void> {
   const { logs } = (await readableManifest(made))!
   for (const previous of earlier) {
     const manifest = await readableManifest(previous)
@@ -58,7 +54,7 @@ export async function requireExtends(
         )
       if (log.size >= old.size) continue
       const sizes = `it has ${log.size} leaves of ${log.origin}, and the previous one has ${old.size}`
-      throw hasCaughtUp === true
+      throw hasCaughtUp
         ? refused(
             `${sizes}. A quorum has confirmed that, so the log was set back; restore the previous backup to get the lost writes`,
             'set back',

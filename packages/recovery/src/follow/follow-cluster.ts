@@ -40,7 +40,7 @@ export interface Followed {
   readonly leaves: number
 }
 
-/** @throws CipherlogError `ERR_LOCKED`, `ERR_UNIMPLEMENTED`; with `once` also `ERR_UNAVAILABLE`, `ERR_BACKUP_TRAIL`. Errors of the disk end it too. */
+/** @throws CipherlogError `ERR_LOCKED`; with `once` also `ERR_UNAVAILABLE`, `ERR_BACKUP_TRAIL`. Errors of the disk end it too. */
 export async function followCluster(path: string, options: FollowOptions): Promise<void> {
   const warnedAt = new BoundedCache<string, number>(256)
   const warn = (sentence: string): void => {
@@ -115,11 +115,6 @@ async function followUntilRestore(
     for (let round = 1; !signal.aborted; round++) {
       const [time, start] = [Date.now(), performance.now()]
       const found = await viewer.look()
-      if (round === 1 && nodes.areOutdated)
-        throw new CipherlogError(
-          'ERR_UNIMPLEMENTED',
-          'The nodes run a version before 0.3.0, which cannot be followed. Upgrade them, or back up without --follow.',
-        )
       const isOlder = found !== undefined && found.policy.generation < (folder.manifest.followed.generation ?? 0)
       if (isOlder) warn('The nodes that answer are from before a restore that the backup has, so they are ignored.')
       const view = isOlder || (found && isStale(folder, found)) ? undefined : found

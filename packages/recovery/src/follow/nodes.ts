@@ -43,7 +43,6 @@ export class Nodes {
   readonly #open = new Map<string, FollowedNode>()
   readonly #askedLastUntil = new Map<string, number>()
   readonly #waitedFor = new Set<FollowedNode>()
-  readonly #outdated = new WeakSet<FollowedNode>()
   readonly #lines = new WeakMap<FollowedNode, Line>()
   #connecting: Promise<void> | undefined
   #connectAt = 0
@@ -101,14 +100,8 @@ export class Nodes {
 
   async #headsOf(node: FollowedNode): Promise<FollowHeads | undefined> {
     const answer = await this.request(node, '/follow/confirmed-heads')
-    // Nodes before 0.6.0 do not know that request.
-    if (answer?.status === 404 || answer?.status === 409) return this.ask(node, 'heads', followHeads)
+    if (answer?.status === 409) return this.ask(node, 'heads', followHeads)
     return this.#decoded(node, answer, followHeads)
-  }
-
-  /** Whether all nodes run a version that cannot be followed. */
-  get areOutdated(): boolean {
-    return this.#open.size > 0 && this.all.every((node) => this.#outdated.has(node))
   }
 
   /** The order in which to ask. It rotates, so that the nodes share the work. */
@@ -121,10 +114,6 @@ export class Nodes {
   /** @returns undefined if the node has no such answer, or fails. */
   async ask<T>(node: FollowedNode, path: string, codec: Codec<T>): Promise<T | undefined> {
     const answer = await this.request(node, `/follow/${path}`)
-    if (answer?.status === 404) {
-      this.#outdated.add(node)
-      this.#warn(`${nameOf(node)} runs a version before 0.3.0, which cannot be followed; upgrade it.`)
-    }
     return this.#decoded(node, answer, codec)
   }
 

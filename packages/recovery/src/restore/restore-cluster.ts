@@ -79,6 +79,8 @@ export interface Planned
   readonly addsTail: boolean
   /** The number of erased partitions that only `settle` leaves carry, because the list has no room for them. */
   readonly unlistedPartitions: number
+  /** The rules that the restored cluster follows. */
+  readonly rulesVersion: number
   /** Set if repeating the erasure of a partition needs newer rules than the backup has. */
   readonly raisedRules: { readonly from: number; readonly to: number } | undefined
   /** The namespaces with indexes in which such an erasure is repeated. The deletions of their entries are lost. */
@@ -181,6 +183,7 @@ function plannedOf({
     receiptGrowthBytes: receiptGrowthOf(listed),
     addsTail,
     unlistedPartitions,
+    rulesVersion: isRaised ? rules : registry.rulesVersion,
     raisedRules: isRaised ? { from: registry.rulesVersion, to: rules } : undefined,
     staleIndexes: [...namespaces].filter((name) => registry.indexesOf(name)?.definitions !== undefined),
     filesLacking,

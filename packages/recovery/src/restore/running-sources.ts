@@ -26,7 +26,7 @@ export async function untilPublished(configFiles: readonly string[]): Promise<st
     await pollUntil(systemClock, limits, async () => {
       behind = trailsOf(await nodes.claims())
       const confirmed = new Set(behind.filter(({ mayLag }) => mayLag !== true).map(({ folder }) => folder))
-      const isStarting = behind.length === 0 && nodes.all.length > 0 && !nodes.areOutdated
+      const isStarting = behind.length === 0 && nodes.all.length > 0
       unconfirmed = isStarting ? rootTrailName : behind.find(({ folder }) => !confirmed.has(folder))?.folder
       return unconfirmed === undefined
     })

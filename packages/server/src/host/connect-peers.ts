@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import type { TLSSocket } from 'node:tls'
 import { equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { expiriesSince } from '@cipherlog/registry'
 import { otherMembers } from '../pipeline/membership/members.ts'
 import { NodePlacement } from '../pipeline/placement/node-placement.ts'
 import type { NodePipeline } from '../pipeline/node.ts'
@@ -58,10 +57,7 @@ export async function connectPeers(
     apiOf: (peerId: string) => knownMembers(member, context).find((other) => other.peerId === peerId)?.api ?? '',
     send: (to: string, header: PeerMessageHeader) => void network.send(to, header),
   }
-  // A peer's version is its own claim, but no node of the first release can run under rules that have groups and expiry.
-  const isMute = (peerId: string): boolean =>
-    Math.max(member.ledger.registry.rulesVersion, network.rulesVersionMax(peerId) ?? Infinity) < expiriesSince
-  const clocks = new ReplicaClocks({ ...peers, isMute, time: clock.cluster, metrics })
+  const clocks = new ReplicaClocks({ ...peers, time: clock.cluster, metrics })
   const reach = new PeerReach({ ...peers, originOf: (peerId) => network.origins.of(peerId) })
   findings.add(() => [...reach.problems(), ...clocks.problems(), ...network.origins.problems()])
   context.traces.connect({

@@ -19,8 +19,6 @@ export interface ClockQuestionsOptions {
   /** The members of the root log. */
   readonly configuration: () => Configuration
   readonly connected: (peerId: string) => boolean
-  /** Whether a peer runs the first release, which answers no such question. Default: none does. */
-  readonly isMute?: (peerId: string) => boolean
   readonly clock: Clock
   readonly time: ClusterTime
   readonly send: (to: string, header: ClockHeader) => void
@@ -45,9 +43,8 @@ export class ClockQuestions {
 
   /** Call this often. It asks the others every few seconds, and at once if this host's clock was set or has slept. */
   tick(): void {
-    const { clock, connected, time, selfId, configuration, isMute = () => false } = this.#options
-    const { voters } = configuration()
-    time.setVoters(selfId, voters, voters.some(isMute))
+    const { clock, connected, time, selfId, configuration } = this.#options
+    time.setVoters(selfId, configuration().voters)
     const now = clock.monotonic()
     const epochMs = clock.now() - now
     if (now - this.#last.at < askEveryMs && Math.abs(epochMs - this.#last.epochMs) < stepMsMin) return

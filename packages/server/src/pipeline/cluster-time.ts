@@ -68,7 +68,6 @@ export class ClusterTime {
   readonly #peers = new Map<string, PeerClock>()
   #selfId = ''
   #voters: readonly string[] = []
-  #hasMuteVoters = false
 
   /** @param steadyTimeOf - makes a peer's clock ignore brief jumps, as the peer does for its log stamps. */
   constructor(clock: SteadyClock, steadyTimeOf: (clock: Clock) => () => number = ({ now }) => now) {
@@ -76,9 +75,7 @@ export class ClusterTime {
     this.#steadyTimeOf = steadyTimeOf
   }
 
-  /** @param hasMuteVoters - some run the first release, which never tells its time. */
-  setVoters(selfId: string, voters: readonly string[], hasMuteVoters = false): void {
-    this.#hasMuteVoters = hasMuteVoters
+  setVoters(selfId: string, voters: readonly string[]): void {
     this.#selfId = selfId
     this.#voters = voters
   }
@@ -126,7 +123,7 @@ export class ClusterTime {
   /** The time that this node gives to Raft for log stamps: its own, while that is near the best estimate of {@link agreedNow}. */
   stampNow(): number {
     const [own, agreed] = [steadyNow(this.#clock), this.#agreed((peer) => peer.steadyNow())]
-    return Math.abs(own - agreed) <= errorMsMax || this.#hasMuteVoters ? own : agreed
+    return Math.abs(own - agreed) <= errorMsMax ? own : agreed
   }
 
   /**
@@ -134,7 +131,6 @@ export class ClusterTime {
    * After a pause of this host that none of its clocks has counted, all other clocks seem to have jumped.
    */
   stampMax(): number {
-    if (this.#hasMuteVoters) return Infinity
     return this.#reached(this.#clock.now(), (peer) => peer.now()) + errorMsMax
   }
 
@@ -144,7 +140,7 @@ export class ClusterTime {
    * decide the time.
    */
   isKnown(): boolean {
-    if (this.#voters.length === 0 || this.#hasMuteVoters) return true
+    if (this.#voters.length === 0) return true
     const own = steadyNow(this.#clock)
     const ownOffsetMs = own - this.#clock.monotonic()
     const known = this.#times(own, (peer) => peer.steadyNow() + Math.max(0, ownOffsetMs - peer.reading.ownOffsetMs))

@@ -10,7 +10,6 @@
  * Invariant: a record that is returned was written under its key. Any record may be missing.
  */
 import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { plainBytes, readU32, writeU32 } from '@cipherlog/core'
 import { createDirectory } from '../disk/file-disk.ts'
@@ -48,8 +47,6 @@ export async function openIndexRecords(
   await createDirectory(directory)
   // Hashes do not compress. LevelDB maps each open table into memory, so few stay open.
   const settings = { keyEncoding: 'utf8', compression: false, maxOpenFiles: 100 }
-  // With this marker file, release 0.4.0 would skip the verification after a downgrade.
-  await rm(join(directory, 'CLOSED'), { force: true })
   const level = await openLevel<string>(directory, 'all', settings, signal)
   let isUsable = false
   try {

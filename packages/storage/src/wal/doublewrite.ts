@@ -5,7 +5,7 @@
  * crash may tear both writes. So if neither copy is whole, the flush was never acknowledged. If it was acknowledged,
  * damage to one file leaves the copy in the other.
  *
- * Older versions ignore this file. The order in which segment and refs file are written, which they rely on, is kept.
+ * This file does not change the order in which segment and refs file are written.
  */
 import { crc32 } from 'node:zlib'
 import { concatBytes, equalBytes, readU32, writeU32 } from '@cipherlog/core'
@@ -102,8 +102,8 @@ export class Doublewrite {
 }
 
 /**
- * Whether a batch only adds entries or changes the HardState. An older version truncates a torn flush without reading
- * this file. If it then appends nothing, the flush is found again after the next upgrade. This is harmless for these
+ * Whether a batch only adds entries or changes the HardState. An earlier release may have truncated a torn flush without
+ * reading this file. If it then appended nothing, the flush is found again after the upgrade. This is harmless for these
  * records, but a snapshot must not appear after the replica has started without it.
  */
 function onlyGrows({ drafts }: Batch): boolean {

@@ -1,5 +1,15 @@
-/** Converts a node process into older software. Loaded with `--import`, also by every worker. */
+/**
+ * Converts a node process into older software. Loaded with `--import`, also by every worker. With `?peer` in its address, the node
+ * keeps its rules. Both kinds accept older peers, as a release does beside the one before it.
+ */
 import { registerHooks } from 'node:module'
-import { withOlderRules } from './older-software.ts'
+import { withOlderPeers, withOlderRules } from './older-software.ts'
 
-registerHooks({ load: (url, context, nextLoad) => withOlderRules(url, nextLoad(url, context)) })
+const keepsRules = import.meta.url.endsWith('?peer')
+
+registerHooks({
+  load(url, context, nextLoad) {
+    const loaded = withOlderPeers(url, nextLoad(url, context))
+    return keepsRules ? loaded : withOlderRules(url, loaded)
+  },
+})

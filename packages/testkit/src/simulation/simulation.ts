@@ -111,7 +111,7 @@ export async function runSimulation(
   const isSpread = wear && !zeros && manyLogs && seed % 3 === 0
   const drawn = zeros && manyLogs ? prng.pick([3, 4, 4, 5]) : Math.min(drawSize(prng, manyLogs), wear ? 5 : Infinity)
   const size = isSpread ? 5 : drawn
-  // Some clusters begin with rules 1 and with the software of that time.
+  // Some clusters begin with rules 5 and with the software of that time.
   const software = prng.chance(0.25) && !manyLogs && !wear ? await olderSoftware() : presentSoftware
   const blueprint = await blueprintOf(
     size,

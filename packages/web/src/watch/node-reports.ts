@@ -3,8 +3,7 @@
  */
 import type { WatchedNode } from './cluster-watch.ts'
 
-/** `absent`: the version of the node lacks the route. */
-type Outcome<Report> = { readonly report: Report } | 'absent' | 'failed'
+type Outcome<Report> = { readonly report: Report } | 'failed'
 
 /** With many nodes, each is asked less often. */
 const msPerNode = 400
@@ -20,7 +19,7 @@ export interface NodeReportsOptions<Report> {
 export interface Reported<Report> {
   /** By address, of the nodes that are reachable. */
   readonly reports: ReadonlyMap<string, Report>
-  /** Says which nodes are missing, and why; empty if none is. */
+  /** Says how many nodes are missing; empty if none is. */
   readonly note: string
 }
 
@@ -37,15 +36,15 @@ export class NodeReports<Report> {
   /** The reports so far. Asks the nodes whose turn has come. */
   of(nodes: readonly Pick<WatchedNode, 'client' | 'answer'>[]): Reported<Report> {
     const reports = new Map<string, Report>()
-    const missing = { absent: 0, failed: 0 }
+    let failed = 0
     for (const { client, answer } of nodes) {
       const isDue = performance.now() >= (this.#dueAt.get(client.address) ?? 0)
       if (answer === 'here' && isDue) void this.#ask(client, Math.max(this.#options.everyMs, msPerNode * nodes.length))
       const outcome = answer === 'silent' ? 'failed' : this.#outcomes.get(client.address)
-      if (typeof outcome === 'string') missing[outcome]++
+      if (outcome === 'failed') failed++
       else if (outcome !== undefined) reports.set(client.address, outcome.report)
     }
-    return { reports, note: noteOf(missing, nodes.length) }
+    return { reports, note: failed === 0 ? '' : `${failed} of ${nodes.length} nodes sent no usable answer.` }
   }
 
   async #ask(client: WatchedNode['client'], everyMs: number): Promise<void> {
@@ -53,23 +52,12 @@ export class NodeReports<Report> {
     this.#dueAt.set(client.address, Infinity)
     const outcome = await client
       .json(path)
-      .then((answer): Outcome<Report> => (answer === undefined ? 'absent' : { report: parse(answer) }))
+      .then((answer): Outcome<Report> => (answer === undefined ? 'failed' : { report: parse(answer) }))
       .catch(() => 'failed' as const)
     this.#outcomes.set(client.address, outcome)
     this.#dueAt.set(client.address, performance.now() + everyMs)
     onChange()
   }
-}
-
-function noteOf({ absent, failed }: { readonly absent: number; readonly failed: number }, all: number): string {
-  if (absent === all) return 'The nodes run an earlier version, which does not report these figures.'
-  const ofAll = (count: number): string => `${count} of ${all} nodes`
-  return [
-    absent === 0 ? '' : `${ofAll(absent)} ${absent === 1 ? 'runs' : 'run'} an earlier version without these figures.`,
-    failed === 0 ? '' : `${ofAll(failed)} sent no usable answer.`,
-  ]
-    .join(' ')
-    .trim()
 }
 
 /** A count or a time from a node. @throws TypeError if it is not one. */

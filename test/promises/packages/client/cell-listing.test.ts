@@ -12,9 +12,10 @@ import { contextOf, startHead, withBodies } from '../../../../packages/client/sr
 import { testGenesis, TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { circuits, prover, trapdoor } from '../../../../packages/client/src/fixtures/test-prover.fixture.ts'
 import { everything } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { olderWorld } from '../../../../packages/client/src/fixtures/older-rules.fixture.ts'
 
-async function world(rulesVersion = 3) {
-  const testLog = await TestLog.create(await testGenesis({ replicas: 1, circuits, rulesVersion }))
+async function world() {
+  const testLog = await TestLog.create(await testGenesis({ replicas: 1, circuits }))
   const keyring = new Keyring()
   keyring.addNameKey(testLog.trustPolicy.cluster, systemRandom)
   const operator = new Operator(await testLog.connect({ keyring }), { signers: [testLog.genesis.operator] })
@@ -24,6 +25,12 @@ async function world(rulesVersion = 3) {
   for (const name of ['revenue', 'costs', 'empty']) await operator.createNamespace({ name, ...counter })
   const connect = (keys = keyring) => testLog.connect({ keyring: keys, prover, readMsMax: 500 })
   return { testLog, keyring, operator, connect, log: await connect() }
+}
+
+async function olderSums() {
+  const older = await olderWorld('sums-2')
+  const connect = () => older.connect({ prover })
+  return { operator: older.operator, connect, log: await connect() }
 }
 
 let { testLog, keyring, operator, connect, log }: Awaited<ReturnType<typeof world>> = {} as never
@@ -127,7 +134,7 @@ describe('a list of sums', () => {
   })
 
   test('with a prefix reports each cell of a retired key once, over all its pages', async () => {
-    const own = await world(4)
+    const own = await world()
     const counter = own.log.counter('costs')
     const { keyset } = own.log.view.current.registry.namespace('costs')!
     for (const cell of ['eu/1', 'eu/2', 'us/1']) await counter.add(1n, { cell })
@@ -209,9 +216,7 @@ describe('the name of a cell', () => {
 })
 
 test('under older rules cells have no names, and get one from their first contribution after the rules are raised', async () => {
-  const older = await world(2)
-  await older.log.counter('revenue').add(5n, { cell: 'Bern' })
-  await older.log.counter('revenue').add(6n)
+  const older = await olderSums()
   const entries = await listed({}, older.log)
   const unnamed = entries.find(({ name }) => name !== '')!
   expect(unnamed).toEqual({
@@ -224,7 +229,7 @@ test('under older rules cells have no names, and get one from their first contri
   expect(await listed({ prefix: '0' }, older.log)).toEqual([])
   expect(emit.mock.calls).toMatchObject([[expect.stringContaining('revenue'), { code: 'unnamed-sums' }]])
   expect(await listed({ values: true }, older.log)).toContainEqual(expect.objectContaining({ ...unnamed, value: 5n }))
-  await older.operator.submit({ type: 'setRules', rulesVersion: 3 })
+  await older.operator.submit({ type: 'setRules', rulesVersion: 5 })
   const writer = await older.connect()
   await writer.counter('revenue').add(1n, { cell: 'Bern' })
   expect(namesOf(await listed({}, writer))).toEqual(['', 'Bern'])
@@ -232,14 +237,14 @@ test('under older rules cells have no names, and get one from their first contri
 })
 
 test('a list warns that the sum of an unnamed cell lacks what was added under a later name key', async () => {
-  const older = await world(2)
-  await older.log.counter('revenue').add(5n, { cell: 'Thun' })
-  for (const rulesVersion of [3, 4]) await older.operator.submit({ type: 'setRules', rulesVersion })
+  const older = await olderSums()
+  await older.operator.submit({ type: 'setRules', rulesVersion: 5 })
   await older.operator.replaceNameKey()
   const writer = await older.connect()
-  await writer.counter('revenue').add(3n, { cell: 'Thun' })
+  await writer.counter('revenue').add(3n, { cell: 'Bern' })
   const onWarning = vi.fn<(warning: Warning) => void>()
-  expect(await listed({ values: true, onWarning }, writer)).toMatchObject([{ unnamed: true, value: 5n }])
+  const entries = await listed({ values: true, onWarning }, writer)
+  expect(entries.filter(({ name }) => name !== '')).toMatchObject([{ unnamed: true, value: 5n }])
   expect(onWarning.mock.calls).toMatchObject([[{ code: 'unnamed-sums' }]])
   await writer.close()
 })

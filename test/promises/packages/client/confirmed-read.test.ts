@@ -28,7 +28,7 @@ async function reader(readMsMax = 30_000): Promise<Kv> {
 }
 
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   replicas = new ConfirmingReplicas(world.testLog)
   opened = []
   written = await reader()
@@ -112,7 +112,7 @@ describe('one replica does not block a read if it', () => {
     ['is frozen', { before: never }],
     ['never sends the value', { calls: { value: never } }],
     ['refuses', { before: failing('ERR_REQUEST_INVALID') }],
-    ['runs an older version', { before: failing('ERR_UNIMPLEMENTED') }],
+    ['claims not to know the call', { before: failing('ERR_UNIMPLEMENTED') }],
     ['says that the log has ended', { before: failing('ERR_GROUP_ENDED') }],
     ['sends bytes that are no confirmation', { calls: { confirm: () => Promise.resolve(Uint8Array.of(1)) } }],
     ['names a tree that nobody reaches', { edit: () => ({ treeSize: 2 ** 40, found: [] }) }],
@@ -193,11 +193,11 @@ describe('a confirmation does not count if it', () => {
   test('is replayed from an earlier read, or sent by a second address', async () => {
     const first = replicas.dial(world.testLog.endpoints[0]!, () => undefined)
     await written.get('a', confirmed)
-    const earlier = await first.confirm!(replicas.queries[0]!)
+    const earlier = await first.confirm(replicas.queries[0]!)
     const replaying: Conduct = { calls: { confirm: () => Promise.resolve(earlier) } }
     replicas.conduct.push(replaying, replaying, down)
     await expect(written.get('a', confirmed)).rejects.toMatchObject({ code: 'ERR_VERIFY_CONFIRMATION' })
-    replicas.conduct.splice(0, 2, {}, { calls: { confirm: (query) => first.confirm!(query) } })
+    replicas.conduct.splice(0, 2, {}, { calls: { confirm: (query) => first.confirm(query) } })
     await expectUnconfirmed((kv) => kv.get('a', confirmed))
   })
 })
@@ -267,7 +267,7 @@ test('a page takes its values from one list, and asks by key for those that the 
   const honest = dialManyValues(world.testLog, [], 1)(world.testLog.endpoints[0]!, () => undefined)
   let [lists, keys] = [0, 0]
   const calls: Conduct['calls'] = {
-    list: (query) => (lists++, honest.list!(query)),
+    list: (query) => (lists++, honest.list(query)),
     value: (query) => (keys++, honest.value(query)),
   }
   replicas.conduct.push({ calls }, { calls }, { calls })
@@ -367,20 +367,20 @@ test('a lagging quorum cannot tell a client that its own write is absent', async
   })
 })
 
-test('a read fails without a fallback if too few replicas know the call', async () => {
-  const old: Conduct = { before: failing('ERR_UNIMPLEMENTED') }
-  replicas.conduct.push({}, old, old)
-  const refused = { code: 'ERR_UNIMPLEMENTED', message: expect.stringContaining('Upgrade') as string }
+test('a read fails without a fallback if too many replicas refuse it', async () => {
+  const refusing: Conduct = { before: failing('ERR_REQUEST_INVALID') }
+  replicas.conduct.push({}, refusing, refusing)
+  const refused = { code: 'ERR_REQUEST_INVALID' }
   await expect(written.get('a', confirmed)).rejects.toMatchObject(refused)
   await expect(written.page(confirmed)).rejects.toMatchObject(refused)
 })
 
-test('one replica with two addresses does not pass for too many old ones while the others are down', async () => {
+test('one replica with two addresses does not pass for too many refusing ones while the others are down', async () => {
   const [alias, first] = ['https://alias.test', world.testLog.endpoints[0]!]
   const dial: typeof replicas.dial = (address, ...rest) => replicas.dial(address === alias ? first : address, ...rest)
   opened.push(await world.connect({ dial, readMsMax: 300 }))
   opened.at(-1)!.replicas.learn([alias])
-  replicas.conduct.push({ before: failing('ERR_UNIMPLEMENTED') }, down, down)
+  replicas.conduct.push({ before: failing('ERR_REQUEST_INVALID') }, down, down)
   await expect(opened.at(-1)!.kv('orders').page(confirmed)).rejects.toMatchObject({
     code: expect.stringMatching(/UNAVAILABLE|TIMEOUT/) as string,
   })

@@ -12,7 +12,7 @@ const options = { namespace: 'audit', offsets: 'offsets' }
 let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   await world.operator.createNamespace({
     name: 'offsets',
     machine: 'kv',

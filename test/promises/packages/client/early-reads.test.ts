@@ -36,7 +36,7 @@ interface Conduct {
 
 /** The name `a` has the unpublished value `right`, which is followed by the rejected write `wrong`. */
 async function started(hasGroups = false) {
-  const world = await testWorld(await testGenesis({ rulesVersion: 4, replicas: 3 }))
+  const world = await testWorld(await testGenesis({ rulesVersion: 5, replicas: 3 }))
   const { testLog: root } = world
   if (hasGroups) await world.operator.enableGroups()
   const data = root.groups[0] ?? root

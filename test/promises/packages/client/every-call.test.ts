@@ -85,7 +85,7 @@ const prover = { proveSealedAmount: () => Promise.resolve(new Uint8Array(128)), 
 beforeAll(async () => {
   const { verificationKey } = createTrapdoorKey(sha256(utf8('calls')))
   const circuit = { id: 'sealed-amount-32', r1cs: sha256(utf8('r1cs')), verificationKey }
-  world = await testWorld(await testGenesis({ rulesVersion: 3, circuits: [circuit] }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5, circuits: [circuit] }))
   const { operator, keyring } = world
   const [elgamal, bfv] = [suites.elgamalBjj, suites.bfv2048]
   const amounts = (await operator.createKeyset({ suite: elgamal, readers: [keyring] })).keyset

@@ -18,7 +18,7 @@ let testLog: TestLog
 let group: TestLog
 let log: Cipherlog
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   testLog = world.testLog
   await world.operator.enableGroups({ membersMin: 1 })
   group = testLog.groups[0]!
@@ -26,7 +26,7 @@ beforeEach(async () => {
 })
 afterEach(() => log.close())
 
-const directoryNow = (): Promise<Directory> => testLog.dial(testLog.endpoints[former]!, () => undefined).groups!()
+const directoryNow = (): Promise<Directory> => testLog.dial(testLog.endpoints[former]!, () => undefined).groups()
 
 /**
  * The client reaches that node alone, which answers for the group and signs its checkpoints with one that stays.

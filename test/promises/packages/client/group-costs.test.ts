@@ -84,9 +84,9 @@ test('a part of the directory counts only if it has exactly the proven lineage o
   await left.record()
   const { view } = await connect()
   const honest = testLog.dial(testLog.endpoints[0]!, () => undefined)
-  const proofsOf = async (...names: string[]) => (await honest.groups!(names.map(keyOf))).entryProofs!
+  const proofsOf = async (...names: string[]) => (await honest.groups(names.map(keyOf))).entryProofs!
   const fetch = (entryProofs: readonly Uint8Array[] | undefined) => {
-    const groups = async () => ({ ...(await honest.groups!()), entryProofs })
+    const groups = async () => ({ ...(await honest.groups()), entryProofs })
     return Directory.fetch({ ...honest, groups }, view, [keyOf('n07')])
   }
   const proofs = await proofsOf('n07')

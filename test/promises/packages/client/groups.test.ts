@@ -27,7 +27,7 @@ let world: TestWorld
 let testLog: TestLog
 let log: Cipherlog
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   testLog = world.testLog
   log = await world.connect()
 })

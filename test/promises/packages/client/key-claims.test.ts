@@ -42,7 +42,7 @@ async function started({ rulesVersion = 5, isSplit = true } = {}) {
     const dial = dialManyValues(testLog)
     const slowed = (connection: ReturnType<typeof dial>): typeof connection => ({
       ...connection,
-      inGroup: (group) => slowed(connection.inGroup!(group)),
+      inGroup: (group) => slowed(connection.inGroup(group)),
       async propose(proposal, ...rest) {
         const isHeld = proposal.kind === entryKinds.commandBundle && openSent(proposal.signed).heads.at(-1)!.op === op
         const waiting = isHeld ? pending?.() : undefined
@@ -130,14 +130,10 @@ test('a writer whose claim is delayed finds the write that was applied meanwhile
   expect(await names()).toEqual(['x'])
 })
 
-test.each([
-  ['a split', { isSplit: false }],
-  ['raising the rules', { rulesVersion: 4 }],
-])('a write that was sent without a claim before %s gets one afterwards', async (change, options) => {
-  const { synced, operator, connect, slowWorker, split, names } = await started(options)
+test('a write that was sent without a claim before a split gets one afterwards', async () => {
+  const { connect, slowWorker, split, names } = await started({ isSplit: false })
   const slow = await slowWorker('put', async () => {
-    if (change === 'a split') await split()
-    else await synced(() => operator.submit({ type: 'setRules', rulesVersion: 5 }))
+    await split()
     await (await connect()).kv('jobs').put('x', 1, { idempotencyKey })
   })
   const jobs = slow.kv('jobs')

@@ -117,7 +117,7 @@ describe('a replica that', () => {
   const lying = async (lie: (list: List, query: Parameters<List>[0]) => ReturnType<List>) => {
     const dial: Dial = (...args) => {
       const connection = dialManyValues(world.testLog)(...args)
-      const list = connection.list!
+      const list = connection.list
       return Object.assign(connection, { list: (query: Parameters<List>[0]) => lie(list, query) })
     }
     const client = await world.connect({ dial })

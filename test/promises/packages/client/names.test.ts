@@ -18,7 +18,7 @@ import { everything } from '../../../../packages/client/src/fixtures/test-world.
 
 /** A log with three clients, each with a keyring of its own. The first one is the operator's. */
 async function world() {
-  const testLog = await TestLog.create(await testGenesis({ replicas: 1, rulesVersion: 3 }))
+  const testLog = await TestLog.create(await testGenesis({ replicas: 1, rulesVersion: 5 }))
   const { cluster } = testLog.trustPolicy
   const keyrings = [new Keyring(), new Keyring(), new Keyring()]
   const nameKey = keyrings[0]!.addNameKey(cluster, systemRandom)

@@ -9,8 +9,6 @@ import {
   transfer,
   type BankWorld,
 } from '../../../../packages/client/src/fixtures/test-bank.fixture.ts'
-import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
-import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
 import type { Kv } from '../../../../packages/client/src/values/kv.ts'
 import type { Transaction } from '../../../../packages/client/src/transactions/attempt.ts'
@@ -20,7 +18,7 @@ let log: Cipherlog
 let ada: Kv<number>
 let bob: Kv<number>
 beforeEach(async () => {
-  world = await bankWorld(4, { isHasty: true })
+  world = await bankWorld(5, { isHasty: true })
   ;({ log, ada, bob } = world)
 })
 afterEach(() => world.close())
@@ -304,10 +302,4 @@ test('the outcome is unknown if no receipt proves a conflict, or if the commit g
   await expect(transferAround(() => world.other.bob.put('eur', 0).then(fail))).rejects.toMatchObject(unknown)
   failing = 'propose'
   await expect(transferAround(() => Promise.resolve())).rejects.toMatchObject(unknown)
-})
-
-test('under rules 3 a transaction fails with advice to raise the rules', async () => {
-  const older = await (await testWorld(await testGenesis({ rulesVersion: 3 }))).connect()
-  await expect(older.transaction(() => 1)).rejects.toThrow('cipherlog cluster rules 4')
-  await older.close()
 })

@@ -212,7 +212,7 @@ test('a deletion under a rule shows neither a value nor another name', async () 
   const { cluster, identity, keyring, lowLevel, random } = log
   for (const name of ['gone', 'another']) {
     const head = { ...(await lowLevel.sealPut('stock', 'gone', null)).at(-1)!.head, op: 'delete' }
-    const [contentKey, content] = [keyring.contentKey(cluster, head.envelope!)!, encodeContent(name, { n: 77 }, 4)]
+    const [contentKey, content] = [keyring.contentKey(cluster, head.envelope!)!, encodeContent(name, { n: 77 })]
     const deletion = sealContent({ cluster, client: identity!.client, head, contentKey, content, random })
     await lowLevel.proposeBundle(await lowLevel.sealBundle([deletion]))
   }

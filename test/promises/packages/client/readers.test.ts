@@ -187,30 +187,6 @@ test('a new keyset includes readers who are offline', async () => {
   expect(await (await connect({ keyring: own })).kv('later').get('a')).toMatchObject({ value: 1 })
 })
 
-test('under rules 2 a colleague reads until the next rotation, and after it with another invitation', async () => {
-  const world = await testWorld(await testGenesis({ rulesVersion: 2 }))
-  const { operator, connect, keyset, keyring } = world
-  const writer = await connect()
-  await writer.kv('orders').put('old', 1)
-  const { keyring: own, client } = await join(world, [reads])
-  const alice = await connect({ keyring: own })
-  expect(await alice.kv('orders').get('old')).toMatchObject({ value: 1 })
-  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
-  await writer.view.refresh()
-  await writer.kv('orders').put('new', 2)
-  expect(await alice.kv('orders').get('new').catch(errorCode)).toBe('ERR_KEY_MISSING')
-  expect((await join(world, [], own)).keysets).toEqual([{ keyset, keyEpochs: [1, 2] }])
-  expect(await alice.kv('orders').get('new')).toMatchObject({ value: 2 })
-  expect(await operator.removeReader(client), 'the log does not know that she reads').toMatchObject({ rotated: [] })
-
-  await operator.submit({ type: 'setRules', rulesVersion: 3 })
-  await join(world, [], own)
-  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
-  await writer.view.refresh()
-  await writer.kv('orders').put('newest', 3)
-  expect(await alice.kv('orders').get('newest'), 'under rules 3').toMatchObject({ value: 3 })
-})
-
 describe('a concurrent event that is applied first', () => {
   /** An operator whose next event is overtaken by `first`, right after it has looked at the registry. */
   async function overtaken(world: TestWorld, first: () => Promise<unknown>): Promise<Operator> {

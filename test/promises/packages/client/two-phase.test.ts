@@ -22,7 +22,7 @@ let ada: Kv<number>
 let bob: Kv<number>
 let endLocks: () => Promise<void>
 beforeEach(async () => {
-  world = await bankWorld(4, { isHasty: true })
+  world = await bankWorld(5, { isHasty: true })
   ;({ testLog, log, ada, bob } = world)
   await world.operator.enableGroups()
   endLocks = endLocksBeforeReads(testLog)

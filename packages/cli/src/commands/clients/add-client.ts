@@ -144,7 +144,7 @@ async function addClient(
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
       throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
     }
-    return changeAccess(context, (operator, log) => invite(context, operator, log, request, registration))
+    return changeAccess(context, (operator) => invite(operator, request, registration))
   }
   if (publicKey === undefined && possession === undefined) {
     if (out !== undefined) return addLocalClient(context, resolve(out), newPassphraseFile, registration)
@@ -181,20 +181,8 @@ async function withFile(added: AddedClient, isForProgram: boolean): Promise<Adde
   return { ...added, file }
 }
 
-async function invite(
-  { output }: Context,
-  operator: Operator,
-  { view }: Cipherlog,
-  request: string,
-  registration: Registration,
-): Promise<AddedClient> {
+async function invite(operator: Operator, request: string, registration: Registration): Promise<AddedClient> {
   const { event, ...invited } = await operator.invite(request, registration)
-  const { rulesVersion, readersChange } = view.current.registry
-  if (registration.reads && !readersChange) {
-    output.note(
-      `The log follows rules ${rulesVersion}: after each \`cipherlog keys rotate\` it needs a new invitation, by the same command. Once you have run \`cipherlog cluster rules 3\`, one more is enough.`,
-    )
-  }
   return event === undefined ? invited : { ...invited, number: event.number, leaf: event.leaf }
 }
 
@@ -219,7 +207,7 @@ async function addLocalClient(
     try {
       const { createKeyringFile } = await import('@cipherlog/client')
       const keyring = await createKeyringFile(file('keyring'), { passphrase, label: registration.label ?? '' })
-      const added = await inviteHere(context, operator, log, keyring, registration)
+      const added = await inviteHere(operator, log, keyring, registration)
       await replaceContent(file('trustPolicy'), await readBytes(profile.trustPolicyFile))
       const own = {
         ...profile,
@@ -251,7 +239,7 @@ async function addClientWithSecret(context: Context, registration: Registration)
     const { Keyring } = await import('@cipherlog/client')
     const { encodeSecret } = await import('@cipherlog/client/operator')
     const keyring = new Keyring()
-    const added = await inviteHere(context, operator, log, keyring, registration)
+    const added = await inviteHere(operator, log, keyring, registration)
     return {
       ...added,
       secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }),
@@ -261,7 +249,6 @@ async function addClientWithSecret(context: Context, registration: Registration)
 
 /** Has a local keyring join like a remote client. */
 async function inviteHere(
-  context: Context,
   operator: Operator,
   log: Cipherlog,
   keyring: Keyring,
@@ -270,7 +257,7 @@ async function inviteHere(
   const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
   const request = await requestToJoin(keyring, log.cluster, log.random)
   await keyring.save()
-  const { invitation, ...added } = await invite(context, operator, log, request, registration)
+  const { invitation, ...added } = await invite(operator, request, registration)
   await acceptInvitation(keyring, invitation!)
   await keyring.save()
   return added

@@ -29,7 +29,11 @@ export function addInit(program: CliCommand): void {
       initDefaults.basePort,
     )
     .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
-    .option('--rules <n>', 'start with an older rules version, for older clients; default: the newest', integer(1, 99))
+    .option(
+      '--rules <n>',
+      '5 or 7; under 5, a grant of erase does not cover whole partitions; default: 7',
+      integer(1, 99),
+    )
     .option('--token <uri>', 'keep your signing keys in this PKCS #11 token')
     .option(
       '--hosts <list>',

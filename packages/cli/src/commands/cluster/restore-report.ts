@@ -120,7 +120,12 @@ function warningsOf(planned: Planned, { hasSurvivors, goesBack }: Circumstances)
     ...(raisedRules === undefined
       ? []
       : [
-          `To repeat the erasure of a partition, the restore raises the rules from ${raisedRules.from} to ${raisedRules.to}. All nodes, clients and auditors then need Cipherlog 0.5.0 or newer.`,
+          `To repeat the erasure of a partition, the restore raises the rules from ${raisedRules.from} to ${raisedRules.to}. Every grant of erase then covers whole partitions.`,
+        ]),
+    ...(planned.rulesVersion >= 5
+      ? []
+      : [
+          `The restored cluster follows rules ${planned.rulesVersion}, under which this release reads but does not write. Once it runs, raise them with \`cipherlog cluster rules 5\`.`,
         ]),
     ...staleIndexes.map(
       (namespace) =>

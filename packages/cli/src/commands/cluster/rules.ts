@@ -67,7 +67,7 @@ async function confirmRaise(context: Context, log: Cipherlog, rulesVersion: numb
   const { replicas } = await withAdmin(context, log, readStatus)
   requireKnown(replicas, rulesVersion)
   context.output.note(
-    `All ${replicas.length} nodes know rules ${rulesVersion}. Clients and auditors of earlier versions that do not know them stop (ERR_KEY_UNPROVEN) until they are updated. This cannot be undone.`,
+    `All ${replicas.length} nodes know rules ${rulesVersion}. Clients and auditors that do not know them stop (ERR_KEY_UNPROVEN) until they are updated. This cannot be undone.`,
   )
   if (!yes && !(await confirm(context, `Raise the rules to ${rulesVersion}?`))) {
     throw new UsageError('The rules stay as they are. To raise them without a question, add --yes.')

@@ -262,7 +262,7 @@ export async function waitForErasure(
   showErased(output, { cluster: log.cluster, positions, ...found, ...status }, timeoutMs > 0)
 }
 
-/** Nodes outside a group may hold its predecessors, and members up to 0.4.0 do not name the nodes that they wait for. */
+/** Nodes outside a group may hold its predecessors, so the note names each node that is down. */
 export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): string {
   const peers = replicas.flatMap(({ status }) => status?.peers ?? [])
   const names = peers

@@ -122,7 +122,7 @@ async function check(context: Context, namespace: string, { repair }: { readonly
     )
   if (replacedBy !== undefined) {
     output.warn(
-      `Client ${toHex(replacedBy)} ${repair ? 'had' : 'has'} replaced the definitions of the indexes. Revoke it: writers of version 0.2.0 follow such definitions, and may have shown it other fields.`,
+      `Client ${toHex(replacedBy)} ${repair ? 'had' : 'has'} replaced the definitions of the indexes. Revoke it. Writers of version 0.2.0 followed such definitions, and may have shown it other fields.`,
     )
   }
   noteDuplicates(context, duplicates)

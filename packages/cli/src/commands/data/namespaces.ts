@@ -4,7 +4,7 @@ import type { Operator, WantedNamespace } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { minutesWarning } from '@cipherlog/common/retention'
 import { formatDuration, parseDuration } from '@cipherlog/common/units'
-import { CipherlogError, RefusedError, encode, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, encode, errorCode, toHex } from '@cipherlog/core'
 import {
   namespaceName,
   readPolicies,
@@ -113,7 +113,7 @@ export function addNamespaces(program: CliCommand): void {
     .option('--keyset <id>', 'the keyset that encrypts it, or `new` to create one', 'new')
     .option(
       '--circuit <id>',
-      'counter: range-32 (default), range-16, or for Groth16 sealed-amount-32 (default before rules 4), sealed-amount-16; kv: a rule from `cipherlog circuits`',
+      'counter: range-32 (default), range-16, or for Groth16 sealed-amount-32, sealed-amount-16; kv: a rule from `cipherlog circuits`',
     )
     .option('--length <n>', 'vector: the number of elements', integer(1, 8192))
     .option('--max-abs <n>', 'vector: the largest absolute value of an element', bound)
@@ -216,14 +216,14 @@ async function create(context: Context, name: string, options: CreateOptions): P
     ...parts,
   }
   const created = await changeAccess(context, async (operator, log) => {
-    const { requireFreeName, takeBackKey } = await import('@cipherlog/client/access')
+    const { requireFreeName, requireWritable, takeBackKey } = await import('@cipherlog/client/access')
     requireFreeName(log.view.current.registry, wanted)
     if (options.ifNotExists) await endIfExists(context, log, operator, wanted)
     else requireCreatable(log, name)
+    await requireWritable(log.view, 'new namespaces')
     const circuit = machine === 'counter' ? await circuitOfCounter(log, options.circuit) : undefined
     if (machine === 'kv') await requireRule(log, parts)
-    if (options.delete === false) await requireNoDeleteRules(log)
-    const isolated = own && (await isolationOf(log, own, options.isolation !== false))
+    const isolated = own && isolationOf(own, options.isolation !== false)
     const { members, ...chosen } = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
     const definition = { name, ...runs(isolated), ...chosen, ...(circuit === undefined ? {} : { circuit }), ...parts }
     await grantToOwnClient(log, operator, name, [
@@ -272,14 +272,7 @@ async function endIfExists(
   throw new CommandEnded()
 }
 
-/** Undefined under rules that isolate no machine. */
-async function isolationOf(
-  { view }: Cipherlog,
-  { runners }: LoadedMachine,
-  isWanted: boolean,
-): Promise<boolean | undefined> {
-  const { isolatedMachinesSince } = await import('@cipherlog/registry')
-  if (view.current.registry.rulesVersion < isolatedMachinesSince) return undefined
+function isolationOf({ runners }: LoadedMachine, isWanted: boolean): boolean {
   if (!isWanted || runners?.problem === undefined) return isWanted
   throw new UsageError(
     `${runners.problem.message.replace(/\.?$/, '.')} If it is deterministic and needs Node, add --no-isolation.`,
@@ -404,32 +397,18 @@ function requireCreatable({ view }: Cipherlog, name: string): void {
   }
 }
 
-/** It is checked here for the same reason. */
-async function requireNoDeleteRules({ view }: Cipherlog): Promise<void> {
-  const { noDeleteSince } = await import('@cipherlog/registry')
-  const { rulesVersion } = view.current.registry
-  if (rulesVersion >= noDeleteSince) return
-  throw new RefusedError(
-    'ERR_REGISTRY_NAMESPACE',
-    `Rules ${rulesVersion} know no namespaces without deletion; raise them with \`cipherlog cluster rules ${noDeleteSince}\`.`,
-  )
-}
-
 /** The given circuit or the default. It is checked here for the same reason. */
 async function circuitOfCounter({ view }: Cipherlog, given: string | undefined): Promise<string> {
-  const { acceptsRangeCircuit, rangeCircuits, rangeProofsSince } = await import('@cipherlog/registry')
+  const { acceptsRangeCircuit, rangeCircuits } = await import('@cipherlog/registry')
   const { registry } = view.current
   const withoutKeys = rangeCircuits.filter((each) => acceptsRangeCircuit(registry, each))
   const accepted = [...withoutKeys, ...registry.circuits.flatMap((each) => (each.rule === undefined ? [each.id] : []))]
-  const circuit = given ?? withoutKeys[0] ?? 'sealed-amount-32'
+  const circuit = given ?? rangeCircuits[0]!
   if (accepted.includes(circuit)) return circuit
-  const raise = `\`cipherlog cluster rules ${rangeProofsSince}\``
-  const message = rangeCircuits.includes(circuit)
-    ? `Rules ${registry.rulesVersion} know no circuit ${circuit}; raise them with ${raise}.`
-    : accepted.length === 0
-      ? `The cluster has no proving keys, which counters need under its rules; raise them with ${raise}, or make keys with \`cipherlog ceremony\`.`
-      : `The cluster accepts no circuit ${circuit}; it has ${accepted.join(', ')}.`
-  throw new CipherlogError('ERR_REGISTRY_UNKNOWN', message)
+  throw new CipherlogError(
+    'ERR_REGISTRY_UNKNOWN',
+    `The cluster accepts no circuit ${circuit}; it has ${accepted.join(', ')}.`,
+  )
 }
 
 /** The named keyset, whose suite decides, or a new one with this keyring as its reader. */

@@ -76,7 +76,7 @@ export function addClusterGroups(cluster: CliCommand): void {
         const isOn = log.view.current.registry.groups !== undefined
         if (!isOn) {
           context.output.note(
-            'The current log hands its data over to a group, and keeps key events only. Older clients that do not support groups can then neither read nor write (ERR_GROUP_ENDED) until they are updated. This cannot be undone.',
+            'The current log hands its data over to a group, and keeps key events only. This cannot be undone.',
           )
           if (!yes && !(await confirm(context, 'Let the cluster have many logs?'))) {
             throw new UsageError('The cluster keeps its one log. To let it have many without a question, add --yes.')

@@ -91,8 +91,7 @@ export function addPlacement(groups: CliCommand): void {
       const { found, choices } = await withAnonymousAdmin(context, async (admin, log) => {
         const group = name === undefined ? undefined : groupNamed(name, await listGroups(log)).group
         const placement = await admin.placement()
-        // Older nodes name no choice.
-        const found = about({ ...placement, choice: placement.choice || 'rendezvous' }, group)
+        const found = about(placement, group)
         return { found, choices: await admin.placementChoices() }
       })
       context.output.result({ ...printed(found), choices }, `${choiceText(found, choices)}\n\n${explained(found)}`)

@@ -7,7 +7,7 @@ import { testWorld } from '../../fixtures/test-world.fixture.ts'
 import { Operator } from '../operator.ts'
 
 test('raising the rules to 7 names each client that can then erase whole partitions, and no other', async () => {
-  const { operator, testLog, connect, keyset, identity } = await testWorld(await testGenesis({ rulesVersion: 4 }))
+  const { operator, testLog, connect, keyset, identity } = await testWorld(await testGenesis({ rulesVersion: 5 }))
   await operator.createNamespace({ name: 'sorted', machine: 'kv', suite: suites.hpkeXwing, keyset, ordered: true })
   const erasing = (namespaces: string, more = {}): Grant => ({ namespaces, operations: ['erase'], ...more })
   const grants = {
@@ -22,8 +22,6 @@ test('raising the rules to 7 names each client that can then erase whole partiti
   const warnings: Warning[] = []
   const onWarning = (warning: Warning) => void warnings.push(warning)
   const raising = new Operator(await connect(), { signers: [testLog.genesis.operator], onWarning })
-  await raising.submit({ type: 'setRules', rulesVersion: 5 })
-  expect(warnings).toEqual([])
   await raising.submit({ type: 'setRules', rulesVersion: 7 })
   expect(warnings).toEqual(
     [/janitor.* in audit,/, /future.* in tenants\/\*,/].map((text) => ({

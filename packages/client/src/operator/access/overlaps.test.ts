@@ -5,7 +5,6 @@ import { describe, expect, test } from 'vitest'
 import { testWorld } from '../../fixtures/test-world.fixture.ts'
 import { secretOfVersion } from '../../keys/key-shares.ts'
 import { Keyring } from '../../keys/keyring.ts'
-import { listing } from '../../values/rewrap.fixture.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import { Operator } from '../operator.ts'
 
@@ -20,7 +19,7 @@ async function scene() {
   const { client, invitation } = await operator.invite(request, { grants: reading('new/*') })
   await acceptInvitation(own, invitation)
   const operatorWith = async (held: Keyring) =>
-    new Operator(await world.connect({ keyring: held, dial: listing(testLog) }), {
+    new Operator(await world.connect({ keyring: held }), {
       signers: [testLog.genesis.operator],
       onWarning: () => undefined,
     })

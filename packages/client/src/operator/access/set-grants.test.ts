@@ -6,7 +6,6 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { testWorld } from '../../fixtures/test-world.fixture.ts'
 import { secretOfVersion } from '../../keys/key-shares.ts'
 import { Keyring } from '../../keys/keyring.ts'
-import { listing } from '../../values/rewrap.fixture.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import { Operator } from '../operator.ts'
 import { requestToOperate } from '../operators.ts'
@@ -36,7 +35,7 @@ async function scene(grants: Grant[]) {
     pay,
     emitted: () => emit.mock.calls.map(([, options]) => (options as { code: string }).code),
     operatorWith: async (keyring: Keyring) =>
-      new Operator(await world.connect({ keyring, dial: listing(testLog) }), { signers: [testLog.genesis.operator] }),
+      new Operator(await world.connect({ keyring }), { signers: [testLog.genesis.operator] }),
     async opened(): Promise<string[]> {
       const { registry } = testLog.ledger
       const names = []

@@ -4,7 +4,7 @@
  * Invariants: the kit is saved before an event says that it holds something. It holds copies of operator keys and no new
  * one, so nobody gains a vote.
  */
-import { CipherlogError, equalBytes, toHex, type Warning } from '@cipherlog/core'
+import { equalBytes, toHex, type Warning } from '@cipherlog/core'
 import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import type { Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
@@ -29,6 +29,7 @@ import {
   type KitEntry,
   type KitGap,
 } from './coverage.ts'
+import { requireWritable } from '../../verify/namespaces.ts'
 
 /** The result of {@link Operator.addRecoveryKit}. */
 export interface AddedKit {
@@ -51,11 +52,8 @@ export async function addRecoveryKit(
 ): Promise<AddedKit> {
   const { log } = events
   const { cluster, view, random } = log
+  if (!view.current.registry.readersChange) await requireWritable(view, 'recovery kits')
   const { registry } = await view.refresh()
-  if (!registry.readersChange) {
-    const message = `A recovery kit needs rules 3, and the log follows rules ${registry.rulesVersion}; run \`cipherlog cluster rules 3\`.`
-    throw new CipherlogError('ERR_UNIMPLEMENTED', message)
-  }
   const { client, publicKey, possession, reader } = openRequest(await requestToJoin(kit, cluster, random))
   const known = registry.client(client)
   // A restore from a backup that is older than the kit may list its reader again, without grants.

@@ -1,7 +1,6 @@
 /** Creates a namespace from its whole definition, and changes its retention. */
 import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
-import { isolatedMachinesSince } from '@cipherlog/registry'
-import { defaultCircuit } from '../../verify/namespaces.ts'
+import { defaultCircuit, requireWritable } from '../../verify/namespaces.ts'
 import { judgeCircuits, warningOf } from '../access/findings.ts'
 import { coveredByHash } from '../access/grant-warnings.ts'
 import type { EventSender } from '../event-sender.ts'
@@ -12,6 +11,7 @@ type Given = Parameters<Operator['createNamespace']>[0]
 
 /** As {@link Operator.createNamespace}. */
 export async function createNamespace(events: EventSender, given: Given, options: WaitOptions): Promise<AppliedEvent> {
+  await requireWritable(events.log.view, 'new namespaces')
   let definition!: NamespaceDefinition
   const event = await events.submit(async () => {
     definition = await withDefaults(events, given)
@@ -28,9 +28,7 @@ async function withDefaults(events: EventSender, given: Given): Promise<Namespac
   const definition = { readPolicy: readPolicies.public, ...given }
   const { application, circuit, machine } = definition
   if (application !== undefined && application.isolated === undefined) {
-    await events.log.view.fresh()
-    const canIsolate = events.registry.rulesVersion >= isolatedMachinesSince
-    return canIsolate ? { ...definition, application: { ...application, isolated: true } } : definition
+    return { ...definition, application: { ...application, isolated: true } }
   }
   if (circuit !== undefined || !['counter', 'tally'].includes(machine)) return definition
   return { ...definition, circuit: await defaultCircuit(events.log.view) }

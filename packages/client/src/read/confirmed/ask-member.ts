@@ -1,6 +1,6 @@
-/** Asks one replica for a confirmation, and verifies that a member of the log has signed it for this read. */
+/** Verifies that a member of the log has signed a confirmation for this read. */
 import type { ConfirmQuery } from '@cipherlog/api'
-import { CipherlogError, compareBytes, decode, encode, equalBytes, VerificationError } from '@cipherlog/core'
+import { compareBytes, decode, encode, equalBytes, VerificationError } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -11,7 +11,6 @@ import {
   type Confirmation,
   type CosignerMember,
 } from '@cipherlog/format'
-import type { Connection } from '../../transport/connection.ts'
 import { BehindError, olderState } from '../../transport/replicas.ts'
 import type { LogView } from '../../verify/log-view.ts'
 import { Vote } from './tally.ts'
@@ -20,17 +19,6 @@ export interface Question {
   readonly query: ConfirmQuery
   /** The smallest tree that includes everything that this client had seen when the read began. */
   readonly treeSizeMin: number
-}
-
-/** @returns the signed confirmation, which is not verified. */
-export function askMember(connection: Connection, { query }: Question): Promise<Uint8Array> {
-  return connection.confirm?.(query) ?? Promise.reject(cannotConfirm())
-}
-
-export function cannotConfirm(cause?: unknown): CipherlogError {
-  const message =
-    'Too few replicas run a version that can confirm reads. Upgrade the cluster, or read without `confirmed`.'
-  return new CipherlogError('ERR_UNIMPLEMENTED', message, { cause })
 }
 
 /**

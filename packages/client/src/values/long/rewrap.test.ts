@@ -5,19 +5,18 @@ import type { Cipherlog } from '../../cipherlog.ts'
 import type { Keyring } from '../../keys/keyring.ts'
 import { testGenesis } from '../../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
-import { listing } from '../rewrap.fixture.ts'
 
 let world: TestWorld
 const open: Cipherlog[] = []
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
 })
 afterEach(async () => {
   for (const log of open.splice(0)) await log.close()
 })
 
 async function connect(keyring: Keyring): Promise<Cipherlog> {
-  const log = await world.connect({ keyring, dial: listing(world.testLog) })
+  const log = await world.connect({ keyring })
   open.push(log)
   return log
 }

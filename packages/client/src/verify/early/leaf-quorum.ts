@@ -88,8 +88,7 @@ export class LeafQuorum {
 
   async #ask(address: string, asked: readonly HashedLeaf[]): Promise<Vote> {
     const { view, replicas } = this.#log
-    const signed = await replicas.connection(address).confirmLeaves?.(asked.map(({ leaf }) => leaf))
-    if (signed === undefined) throw new CipherlogError('ERR_UNIMPLEMENTED', 'The transport cannot confirm leaves.')
+    const signed = await replicas.connection(address).confirmLeaves(asked.map(({ leaf }) => leaf))
     const [statement, signature] = decode(signedLeafConfirmation, signed)
     const { origin, replica, leaves } = decode(leafConfirmation, statement)
     const member = view.signers.members.find(({ peerId }) => equalBytes(peerId, replica))

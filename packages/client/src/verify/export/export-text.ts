@@ -103,7 +103,7 @@ export function exportText(
     'left out',
     `${positionText(position)} of ${time(logTime)}: ${why}`,
   ]
-  // Programs read the verdict of the older versions.
+  // Programs read these words in the verdict of a plain export.
   const plain = exporter === undefined ? 'valid' : 'valid and complete against this trail'
   const verdict = verified.binding === 'committed' ? plain : `${plain}, if its writers were honest`
   const signed: Fact[] =

@@ -3,7 +3,6 @@ import { decode, VerificationError } from '@cipherlog/core'
 import { batchRecord, leafKinds, leafRecordBytesMax, type BatchRecord } from '@cipherlog/format'
 import type { OpenLog } from '../../verify/logs.ts'
 import { fetchRecord } from '../../verify/stored-command.ts'
-import { presentLeaves } from '../follow-log.ts'
 import { kindOf } from './proven-leaves.ts'
 
 const batchLeavesMax = 256
@@ -21,7 +20,7 @@ export function batchOf(
     let leaf = -1
     try {
       let count = 0
-      for await (const each of presentLeaves(connection, query, over.signal)) {
+      for await (const each of connection.readLeaves(query, over.signal)) {
         if (kindOf(each) === leafKinds.batchRecord) leaf = each.leaf
         if (leaf !== -1 || ++count > batchLeavesMax) break
       }

@@ -95,7 +95,7 @@ test('a replica that proves leaves of the log before a restore cannot make a fol
     const connection = restored.dial(...args)
     return {
       ...connection,
-      readLeaves: (query, signal) => connection.readLeaves!({ ...query, generation: 0 }, signal),
+      readLeaves: (query, signal) => connection.readLeaves({ ...query, generation: 0 }, signal),
       receipt: (leaf, waitMs) => connection.receipt(leaf, waitMs, 0),
     }
   }
@@ -131,7 +131,7 @@ test.each([0, 1, 2])('replica %i cannot hide the first record of a partition', a
     if (address !== world.testLog.endpoints[faulty]) return connection
     return {
       ...connection,
-      readLeaves: (query, signal) => connection.readLeaves!({ ...query, fromLeaf: leaf + 1 }, signal),
+      readLeaves: (query, signal) => connection.readLeaves({ ...query, fromLeaf: leaf + 1 }, signal),
     }
   }
   await using misled = await world.connect({ dial, readMsMax: 60_000 })

@@ -9,7 +9,7 @@ import { retryTransient } from '../../transport/read-retries.ts'
 import { publishingMs } from '../../transport/replicas.ts'
 import { parsePosition } from '../../verify/positions.ts'
 import { joinPositions, positionsOf } from '../cursor.ts'
-import { presentLeaves, requireSize, verifiedSize } from '../follow-log.ts'
+import { requireSize, verifiedSize } from '../follow-log.ts'
 import type { LogContext } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
@@ -23,7 +23,7 @@ export type { FollowedLeaf, FollowedScope } from './leaf-reading.ts'
 const barrierMsMax = 1000
 /** After this time, the follower checks whether the lacking parts of a transaction exist. */
 const partsMsMax = 500
-/** Up to 0.5.0, a replica that is cut off from its peers keeps a stream open and silent. Only a barrier notices that. */
+/** A faulty replica can keep a stream open and silent. Only a barrier notices that. */
 const withoutBarrierMsMax = 5000
 
 type Apply = (leaves: readonly FollowedLeaf[], cursor: string) => void | Promise<void>
@@ -260,7 +260,7 @@ export class Follower {
         async (connection) => {
           const query = { ...filters, generation, fromLeaf: this.#sizeOf(origin), lastLeaf: Number.MAX_SAFE_INTEGER }
           let size = Infinity
-          for await (const { leaf, record } of presentLeaves(connection, query, signal))
+          for await (const { leaf, record } of connection.readLeaves(query, signal))
             if (record.length === 0) size = leaf
           requireSize(size, verified)
           return { origin, size, verified }

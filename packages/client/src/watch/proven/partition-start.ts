@@ -7,7 +7,6 @@
 import { quorumRead } from '../../transport/quorum-read.ts'
 import { backupPointOf } from '../../verify/positions.ts'
 import { joinPositions } from '../cursor.ts'
-import { presentLeaves } from '../follow-log.ts'
 import type { LogContext } from '../log-entry.ts'
 import type { FollowedScope } from './leaf-reading.ts'
 
@@ -67,7 +66,7 @@ async function firstLeafOf(
   try {
     const claims = await quorumRead(context, 'quorum', async (connection) => {
       // Without a record, the only message says how far the replica has searched.
-      for await (const { leaf } of presentLeaves(connection, query, over.signal)) return leaf
+      for await (const { leaf } of connection.readLeaves(query, over.signal)) return leaf
       return 0
     })
     return Math.min(...claims)

@@ -31,7 +31,7 @@ export class Statements {
     this.#claims = claims
   }
 
-  /** Nodes before 0.4.0 have none. */
+  /** A data directory from before 0.4.0 has none. */
   static async fetch(origin: string, nodes: Nodes): Promise<Statements> {
     const answers = await Promise.all(nodes.all.map((node) => nodes.request(node, pathOf(origin))))
     const all = answers.flatMap(

@@ -68,7 +68,7 @@ export async function takeBackup(session: BackupSession, folder: string, options
       to,
       earlier,
       previous,
-      bases: async ({ hasCaughtUp }) => ({ nodes: await signers(replicas, hasCaughtUp === true, warn), warn }),
+      bases: async ({ hasCaughtUp }) => ({ nodes: await signers(replicas, hasCaughtUp, warn), warn }),
       acceptedOf: async ({ logs, lostValues }) =>
         acceptedByQuorum(await signers(replicas, true, warn), logs, lostValues),
       recipients,
@@ -95,7 +95,7 @@ export async function takeBackup(session: BackupSession, folder: string, options
     })
     requireAllBodies(path, made)
     // The alert for an old backup must fire if the job keeps copying a node that is cut off.
-    if (made.hasCaughtUp !== false) await replicas.tell(made.time)
+    if (made.hasCaughtUp) await replicas.tell(made.time)
     return { folder: path, ...made, removed, spared }
   } finally {
     await replicas.close()

@@ -196,7 +196,7 @@ async function requireNoMajority(
   stopped: Uint8Array,
 ): Promise<void> {
   const answers = await Promise.allSettled(
-    replicas.addresses.map((address) => replicas.connection(address).inGroup!(group).status()),
+    replicas.addresses.map((address) => replicas.connection(address).inGroup(group).status()),
   )
   const alive = [
     toHex(stopped),

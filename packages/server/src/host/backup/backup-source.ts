@@ -155,7 +155,7 @@ export class BackupSource {
     return parseTrailName(folder) === undefined || !isTrailPath(name) ? notFound : this.#file(folder, name, tag)
   }
 
-  /** It never answers 404, by which a follower recognises an older version. */
+  /** It never answers 404, which a follower of 0.6.0 takes for a node that cannot be followed. */
   async #follow(path: string): Promise<Answer> {
     const { dataDir, groups } = this.#options
     try {

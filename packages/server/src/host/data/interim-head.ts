@@ -1,6 +1,6 @@
 /**
  * The newest tree that this replica has signed for an interim checkpoint. A caller waits for each one, so it takes a single
- * synced write in place. It has a file of its own, because older versions stop at a signed head that is no batch record.
+ * synced write in place. It has a file of its own, because the stored signed head must be a batch record.
  */
 import { join } from 'node:path'
 import { concatBytes } from '@cipherlog/core'

@@ -1,6 +1,6 @@
 /**
  * The marker file `left` of a group that this replica has left, with the newest order that it knew then. Nothing else has that
- * number, and older releases stop at a checksum in the file, so `left.copy` holds it a second time.
+ * number, and the format of the file has no checksum, so `left.copy` holds it a second time.
  *
  * Invariant: damage to one file never lowers the number, which could bring back a replica that has forgotten its votes.
  */
@@ -25,7 +25,7 @@ export async function writeLeft(folder: string, order: number): Promise<void> {
   for (const name of names.toReversed()) await replaceFile(join(folder, name), utf8(`${order}\n`))
 }
 
-/** Older releases wrote only one file. */
+/** A data directory of an earlier release may have only one file. */
 export async function addLeftCopy(folder: string): Promise<void> {
   const left = await readLeft(folder)
   if (left !== undefined && (await readMarker(join(folder, names[1]!))) === undefined)

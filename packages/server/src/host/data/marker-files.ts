@@ -56,8 +56,8 @@ const plain = <T>(codec: Codec<T>, bytesMax?: number): MarkerFormat<T> => ({
 const digestBytes = 32
 
 /**
- * The value is followed by its SHA-256, because a flipped number would let the node skip work. Releases up to 0.4.0 write no digest,
- * and ignore a file that has one. A wrong digest fails as trailing bytes.
+ * The value is followed by its SHA-256, because a flipped number would let the node skip work. Files that releases up to 0.4.0 have
+ * stored lack the digest. A wrong digest fails as trailing bytes.
  */
 const withDigest = <T>(codec: Codec<T>): MarkerFormat<T> => ({
   parse(bytes) {

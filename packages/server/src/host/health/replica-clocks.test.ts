@@ -48,7 +48,7 @@ function worldOf(offsets: readonly number[]) {
 }
 
 /** Replica `a` of three, whose peers answer only when the test lets them. */
-function oneOfThree(arePeersMute: boolean) {
+function oneOfThree() {
   const clock = { now: () => 10 * hour, monotonic: () => 0 }
   const time = new ClusterTime(clock, (each) => steadyTimeOf(each, () => 0))
   const clocks = new ReplicaClocks({
@@ -63,7 +63,6 @@ function oneOfThree(arePeersMute: boolean) {
       autoLeave: true,
     }),
     connected: (peerId) => peerId === 'b',
-    isMute: (peerId) => arePeersMute && peerId !== 'a',
     apiOf: () => '',
     send: () => {},
     metrics: createMetrics(),
@@ -73,13 +72,12 @@ function oneOfThree(arePeersMute: boolean) {
 }
 
 describe('a replica', () => {
-  test('takes commands beside peers of the first release, which never tell their time', () => {
-    const { time } = oneOfThree(true)
-    expect([time.isKnown(), time.stampNow(), oneOfThree(false).time.isKnown()]).toEqual([true, 10 * hour, false])
+  test('does not know the time before a peer has answered', () => {
+    expect(oneOfThree().time.isKnown()).toBe(false)
   })
 
   test('says why it still refuses commands after the clock of its only peer was corrected', () => {
-    const { clocks } = oneOfThree(false)
+    const { clocks } = oneOfThree()
     const answer = (clockMs: number) => clocks.receive('b', { type: 'clockAnswer', sequence: 0, clockMs })
     for (const hours of [9, 10]) answer(hours * hour)
     expect(clocks.problems()).toMatchObject([{ severity: 'critical', says: expect.stringContaining('set forward') }])

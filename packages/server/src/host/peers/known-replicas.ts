@@ -75,7 +75,7 @@ export function checkGeneration(
   if (theirs === undefined || theirs <= generation || prevLogIndex > replicator.status().lastIndex) return
   throw new CipherlogError(
     'ERR_PEER_GENERATION',
-    `The cluster was restored and is in generation ${theirs}, but this replica's data is from generation ${generation}. A new replica waits for a snapshot, which a leader before 0.4.0 may never send; upgrade the other nodes. Replace any other replica.`,
+    `The cluster was restored and is in generation ${theirs}, but this replica's data is from generation ${generation}. A new replica waits for a snapshot. Replace any other replica.`,
     { details: { generation, theirs } },
   )
 }

@@ -54,6 +54,9 @@ export interface PeerMember {
   readonly address: Address
 }
 
+/** Releases that know fewer rules lack calls and frames on which this one relies (docs/operating/upgrade.md). */
+const peerRulesVersionMin = 7
+
 /** The last frame to a replica that is not a member of the group. */
 export type NotMember = PeerHeader & { readonly type: 'notMember' }
 
@@ -322,7 +325,7 @@ export class PeerLink {
  * @param peerIds - the peers that may be on the other side, by its TLS key. Undefined: any peer, which is then checked
  *   further.
  * @returns the peer id, lowercase hex, and the newest rules that it claims to support.
- * @throws CipherlogError `ERR_PEER_PROTOCOL`, `ERR_PEER_CLUSTER`, `ERR_PEER_KEY`
+ * @throws CipherlogError `ERR_PEER_PROTOCOL`, `ERR_PEER_CLUSTER`, `ERR_PEER_KEY`, `ERR_PEER_VERSION`
  */
 export function checkHello(
   header: PeerHeader | { readonly type: 'unknown' },
@@ -348,15 +351,22 @@ export function checkHello(
       },
     )
   }
-  return { peerId, rulesVersionMax: header.rulesVersionMax ?? 1 }
+  const { rulesVersionMax = 1 } = header
+  if (rulesVersionMax < peerRulesVersionMin) {
+    throw new CipherlogError(
+      'ERR_PEER_VERSION',
+      `The peer knows only rules ${rulesVersionMax}, so its release is too old to run beside this one. Upgrade all nodes to 0.6.0 first, or stop all nodes, install this release on each, and start them.`,
+      { details: { peerId, rulesVersionMax } },
+    )
+  }
+  return { peerId, rulesVersionMax }
 }
 
 /** The hello of this replica. `rulesVersionMax`: newest rules that it can apply. */
 export function helloOf(
   cluster: Uint8Array,
   peerId: Uint8Array,
-  rulesVersionMax = 1,
+  rulesVersionMax = peerRulesVersionMin,
 ): PeerHeader & { readonly type: 'hello' } {
-  const rules = rulesVersionMax === 1 ? {} : { rulesVersionMax }
-  return { type: 'hello', cluster, peerId, version: peerProtocolVersion, ...rules }
+  return { type: 'hello', cluster, peerId, version: peerProtocolVersion, rulesVersionMax }
 }

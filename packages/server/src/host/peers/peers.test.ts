@@ -314,15 +314,26 @@ describe('peer transport and membership', () => {
     expect(right.transport.send(a.peerId, heartbeat(2))).toBe(false)
   })
 
-  it('learns the newest rules of a peer from its hello, and assumes 1 if the hello has none', async () => {
-    const newer = await startListener({ rulesVersionMax: 3 })
+  it('learns the newest rules of a peer from its hello', async () => {
+    const newer = await startListener({ rulesVersionMax: 8 })
     const left = await start(a, () => [memberOf(b, newer.address)])
     expect(left.transport.rulesVersionMax(b.peerId)).toBeUndefined()
-    await eventually(() => expect(left.transport.rulesVersionMax(b.peerId)).toBe(3))
+    await eventually(() => expect(left.transport.rulesVersionMax(b.peerId)).toBe(8))
     await newer.close()
-    const older = await startListener({ listen: newer.address })
-    await eventually(() => expect(left.transport.rulesVersionMax(b.peerId)).toBe(1))
-    await older.close()
+    await startListener({ listen: newer.address, rulesVersionMax: 7 })
+    await eventually(() => expect(left.transport.rulesVersionMax(b.peerId)).toBe(7))
+  })
+
+  it.each([6, undefined])('refuses a peer whose hello has rules %s, and says how to upgrade', async (rules) => {
+    const { rulesVersionMax: _, ...hello } = helloOf(cluster, fromHex(b.peerId))
+    const older = await startRaw(b, (socket) =>
+      socket.write(frame({ ...hello, ...(rules && { rulesVersionMax: rules }) })),
+    )
+    const warn = vi.fn<(fields: unknown, message?: string) => void>()
+    const left = await start(a, () => [memberOf(b, older.address)], { logger: { ...silentLogger, warn } })
+    await eventually(() => expect(warn.mock.calls[0]?.[0]).toMatchObject({ error: { code: 'ERR_PEER_VERSION' } }))
+    expect(warn.mock.calls[0]![1]).toMatch(/Upgrade all nodes to 0\.6\.0 first, or stop all nodes/)
+    expect(left.states).toEqual([])
   })
 })
 
@@ -357,6 +368,7 @@ describe('peer transport, dialled', () => {
   })
 
   it.each([
+    ['of a release that lacks rules 7', frame(helloOf(cluster, fromHex(a.peerId), 6))],
     ['of another cluster', frame(helloOf(new Uint8Array(32), fromHex(a.peerId)))],
     ['with the id of a member that has another key', frame(helloOf(cluster, fromHex(b.peerId)))],
     ['that comes after another frame', concatBytes(frame(heartbeat(1)), helloA)],

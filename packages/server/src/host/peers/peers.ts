@@ -41,7 +41,7 @@ export interface PeerTransportOptions {
   }
   /** SHA-256 of the genesis, 32 bytes. */
   readonly cluster: Uint8Array
-  /** Newest rules that this replica can apply, which it tells its peers; default 1. */
+  /** Newest rules that this replica can apply, which it tells its peers. Default: the lowest number that they accept. */
   readonly rulesVersionMax?: number
   readonly listen: Address
   readonly logger: Logger

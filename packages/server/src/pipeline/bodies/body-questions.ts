@@ -12,7 +12,7 @@ import { noVerdict, type LogVerdict } from './log-verdicts.ts'
 export type BodyFrame = Extract<PeerHeader, { readonly type: 'bodyQuestion' | 'bodyAnswer' }>
 export type BodyQuestion = Extract<BodyFrame, { readonly type: 'bodyQuestion' }>
 
-/** Ticks of waiting for a peer that has answered before, for a new one, and for one that stayed silent, as releases up to 0.4.0 do. */
+/** Ticks of waiting for a peer that has answered before, for a new one, and for one that stayed silent. */
 const answerTicks = { answers: 100, unasked: 20, silent: 1 }
 const barrierTicks = 30
 /** Further questions get an empty answer. */

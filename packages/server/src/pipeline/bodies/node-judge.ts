@@ -85,7 +85,7 @@ export class NodeJudge {
     )
   }
 
-  /** Gives only the reasons that the log has, because older auditors accept no other for a body that a node has dropped. */
+  /** Gives only the reasons that the log has, because auditors accept no other for a body that a node has dropped. */
   readonly judgeForRetention: BodyJudge = async (asked) => {
     if (asked.length === 0) return []
     const [{ generation }, ledger] = [asked[0]!.bundle, this.#options.ledger()]

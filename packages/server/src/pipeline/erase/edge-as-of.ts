@@ -21,8 +21,8 @@ export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned
 /**
  * @param treeSize - the size of the tree at the batch record. The ledger may have advanced since.
  * @param isDisputed - the replicas' snapshots differ, perhaps because only some have dropped bodies. All that retention may drop
- *   are then zeros. Snapshots of 0.3.0 keep them, so this is not the rule.
- * @param judge - the snapshots still differ, so every body that is gone is zeros. Snapshots of 0.4.0 keep some of them.
+ *   are then zeros. Snapshots of 0.6.0 do that only then, so this is not the rule.
+ * @param judge - the snapshots still differ, so every body that is gone is zeros.
  */
 export function edgeAsOf(
   trail: EdgeTrail & Pick<TrailStore, 'marks' | 'damaged'>,
@@ -78,7 +78,7 @@ export function edgeAsOf(
   }
 }
 
-/** Snapshots must equal those of earlier releases, so this rule stays. It excuses nothing: an installed edge is judged. */
+/** Snapshots must equal those of 0.6.0, so this rule stays. It excuses nothing: an installed edge is judged. */
 function dropped({ retention }: Pick<Ledger, 'retention'>, { leaf, bundle }: BundleOfLeaf, body: Uint8Array): number[] {
   const commands = [...bundle.heads.keys()].filter(
     (command) => retention.wasLimited(bundle.heads[command]!) && retention.isReplaced(leaf, bundle, command),

@@ -1,7 +1,7 @@
 /**
  * Finds when the bodies in the newest leaves of a log are overdue: an hour after their retention has ended. Only a later leaf can
  * replace a value, so the leaves alone decide, and all replicas get the same result for a snapshot. A busy log leaves its
- * leaves behind within that hour, so its snapshots equal those of earlier releases.
+ * leaves behind within that hour, so its snapshots equal those of 0.6.0.
  */
 import { toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'

@@ -343,7 +343,7 @@ export class NodeTrails {
     }
   }
 
-  /** A node that joins a restored cluster with a release before 0.4.0 takes the earlier root logs from the backup. */
+  /** A node that has joined a restored cluster under a release before 0.4.0 holds the earlier root logs from the backup. */
   #countCopies(): number {
     const { find, nodes } = this.#options
     if (find(toHex(group0))!.ledger.generation > 0) for (const node of nodes()) this.#nodesSeen.add(node)

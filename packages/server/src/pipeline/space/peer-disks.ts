@@ -1,6 +1,6 @@
 /**
- * The reports that nodes send each other about their disks. A node with plenty of space is silent, and so is a node of 0.4.0
- * or older. A node without a recent report therefore counts as having room.
+ * The reports that nodes send each other about their disks. A node with plenty of space is silent.
+ * A node without a recent report therefore counts as having room.
  *
  * A report is a claim. It can only take its own sender out of a majority, which the sender could also do by stopping.
  */

@@ -416,14 +416,12 @@ describe('a trail that installs a snapshot', () => {
       expect((await reopened(node)).trail.marks.marked).toEqual(new Map([[1, 'unjudged']]))
     })
 
-    it('does not stay open if it is repaired after a restart, and then has a marker that earlier releases read', async () => {
+    it('does not stay open if it is repaired after a restart', async () => {
       const before = await withZerosAt(700, 300, 305)
       const copies = await opened(before, 'required', await nodeWith(700))
       const node = await reopened(before)
       await repaired(node, 1, copies)
       expect((await reopened(node)).trail.marks.marked).toEqual(new Map([[1, 'unjudged']]))
-      // After the digest: a map of four keys, whose key 0 is 1.
-      expect([...(await node.disk.readFile('trail-open'))!.subarray(32, 35)]).toEqual([0xa4, 0, 1])
     })
 
     it('stays open if a body that was required loses its verdict, also after a restart', async () => {

@@ -174,7 +174,7 @@ export class Mender {
       )
       return 'open'
     }
-    // Members of 0.4.0 give no verdicts. Their upgrade must not wait for a repair that has nothing to fetch, nor for zeros that
+    // Members that are silent give no verdicts. A rollout must not wait for a repair that has nothing to fetch, nor for zeros that
     // only share a tile with something that has been repaired.
     const zeros = marks.unaccepted(unjudged.zeros)
     if (zeros.some(({ leaf }) => marks.isOpenFor(tile, leaf))) return 'open'

@@ -51,7 +51,7 @@ export class OpenTiles implements TileMarks {
   readonly accepted: Map<number, number[]> = new Map()
   readonly lost: Map<number, readonly ErasedBodies[]> = new Map()
   isStored = false
-  /** By tile: the leaves that have lacked a body since it was last whole. Unknown if an earlier release opened the tile. */
+  /** By tile: the leaves that have lacked a body since it was last whole. Unknown if a marker of version 1 had the tile open. */
   readonly #lacking = new Map<number, Set<number>>()
   readonly #counts = { open: 0, unjudged: 0, intact: 0 }
 
@@ -190,9 +190,13 @@ export class OpenTiles implements TileMarks {
     const marked = [...this.marked].map(([tile, mark]): [number, number] => [tile, marks.indexOf(mark)])
     const open = [...this.#lacking].filter(([tile]) => this.marked.get(tile) === 'open')
     const lacking = open.map(([tile, leaves]): [number, number[]] => [tile, [...leaves]])
-    // Releases up to 0.5.0 read only version 1, so it is written whenever it suffices.
-    const newer = lacking.length === 0 ? { version: 1 as const } : { version: 2 as const, lacking }
-    const content = encode(marker, { ...newer, unchecked: this.unchecked, marked, accepted: [...this.accepted] })
+    const content = encode(marker, {
+      version: 2,
+      unchecked: this.unchecked,
+      marked,
+      accepted: [...this.accepted],
+      lacking,
+    })
     await replaceFile(disk, openTilesPath, concatBytes(digestOf(content), content))
     this.isStored = true
   }

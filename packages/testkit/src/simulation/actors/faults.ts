@@ -342,7 +342,8 @@ export class FaultInjector {
       // A paused replica reads when it wakes. It may fail to answer, but a stale answer ends the run.
       scheduler.after(0, replica.process, 'read', () => {
         // One group of many may have ended.
-        for (const member of replica.running?.groups.members ?? []) replica.value(anyValue, member).then(ignore, ignore)
+        for (const member of replica.running?.groups.members ?? [])
+          replica.read(anyValue, member, () => member.replica.value(anyValue)).then(ignore, ignore)
       })
     }
   }

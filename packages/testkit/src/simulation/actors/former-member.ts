@@ -65,7 +65,7 @@ export class FormerMember {
     const { living } = this.#fleet
     const dial = simulatedDial(this.#world, client.process)
     try {
-      this.#kept.push(await dial(living[turn % living.length]!.address, () => undefined).groups!())
+      this.#kept.push(await dial(living[turn % living.length]!.address, () => undefined).groups())
     } catch (error) {
       client.expected(error)
     }
@@ -105,7 +105,7 @@ export class FormerMember {
     const cutOff = (): Connection => honest('https://nowhere.simulation', () => undefined)
     const inGroup = (group: Uint8Array): Connection => {
       if (!equalBytes(group, entry.group)) return cutOff()
-      const present = honest(source, () => undefined).inGroup!(group)
+      const present = honest(source, () => undefined).inGroup(group)
       const session = () => Promise.resolve({ highWaterMark: 0, open: [], lastAnswer: undefined })
       return { ...present, session, propose: (proposal) => madeUpAnswer(liar, present, proposal) }
     }

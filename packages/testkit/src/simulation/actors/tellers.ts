@@ -181,7 +181,7 @@ export class Tellers {
       client.process.end()
       return new Promise(() => undefined)
     }
-    const dial = withCalls(simulatedDial(this.#world, client.process, { readsMany: true }), (connection) => ({
+    const dial = withCalls(simulatedDial(this.#world, client.process), (connection) => ({
       propose: async (proposal) => {
         const step = client.process.alive ? stepOf(proposal) : undefined
         const mishap = step && mishapAt(proposal)

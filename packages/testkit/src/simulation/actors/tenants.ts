@@ -52,7 +52,7 @@ export class Tenants {
     const partition = prng.pick(tenants.slice(1))
     const namespaces = prng.shuffle([wearNamespace, wearLogNamespace]).slice(prng.chance(0.7) ? 0 : 1)
     await client.persist(async () => {
-      const dial = simulatedDial(this.#world, client.process, { readsMany: true })
+      const dial = simulatedDial(this.#world, client.process)
       await using log = await client.connect({ dial, memory: inMemory() })
       await log.erasePartition(partition, { namespaces }).catch((cause: unknown) => {
         // The call reads old leaves, and all reachable replicas may still be fetching them. It must succeed once the faults end.

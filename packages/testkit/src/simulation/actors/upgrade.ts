@@ -1,5 +1,5 @@
 /**
- * A rolling upgrade during faults. Replicas with rules 1 are restarted one by one with the present software. Operators
+ * A rolling upgrade during faults. Replicas with rules 5 are restarted one by one with the present software. Operators
  * raise the rules, at first too early. Then the older software may be installed again on a replica. That replica must
  * stop before it applies anything, and continues once it is upgraded.
  */

@@ -262,10 +262,10 @@ export class Wear {
     const [everybody, alone] = [
       this.#world,
       { ...this.#world, at: (address: string) => (address === replica.address ? replica : undefined) },
-    ].map((world) => simulatedDial(world, client.process, { readsMany: true })) as [Dial, Dial]
+    ].map((world) => simulatedDial(world, client.process)) as [Dial, Dial]
     const dial: Dial = (...to) => ({
       ...alone(...to),
-      inGroup: (group) => (replica.running?.groups.find(toHex(group)) ? alone : everybody)(...to).inGroup!(group),
+      inGroup: (group) => (replica.running?.groups.find(toHex(group)) ? alone : everybody)(...to).inGroup(group),
     })
     const endpoints = mayAskOthers ? fleet.replicas.map(({ address }) => address) : [replica.address]
     client.start(async () => {

@@ -35,7 +35,6 @@ import {
   type NodePipeline,
   type PlacementHeader,
   type RaftReplicator,
-  type Replica,
   type ReplicaObserver,
 } from '@cipherlog/server/pipeline'
 import {
@@ -188,7 +187,7 @@ export class SimulatedReplica {
   rotted = false
   /** While it lacks leaves, its requests for tiles and packs are lost. */
   isBackfillHeld = false
-  /** It drops the frames that releases up to 0.4.0 do not know. */
+  /** It drops the questions about bodies, as a faulty peer may. */
   ignoresBodyQuestions = false
   /** Its memory is faulty, so it signs other roots than it computes. */
   signsWrongRoots = false
@@ -598,12 +597,12 @@ export class SimulatedReplica {
    * Answers as the API does while the replica runs. A linearizable read must include every entry that any replica had
    * applied when it began.
    */
-  async value(query: Parameters<Replica['value']>[0], member = this.running!.member): ReturnType<Replica['value']> {
+  async read<T>(query: { readonly linearizable: boolean }, member: GroupMember, ask: () => Promise<T>): Promise<T> {
     const { checkers } = this.#world
     const { group, origin } = member.ledger
     const { raft } = checkers.of(group)
     const [least, hadEnded] = [raft.appliedIndex, checkers.hasEnded(origin)]
-    const answer = await member.replica.value(query)
+    const answer = await ask()
     if (query.linearizable) {
       raft.read(this.id, member.ledger.appliedIndex, least)
       checkers.answered(this.name, origin, hadEnded)

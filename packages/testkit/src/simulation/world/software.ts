@@ -1,5 +1,5 @@
 /**
- * Two versions of the software in one process: the present one, and one that knew rules 1 only. The older one has
+ * Two versions of the software in one process: the present one, and one that knows rules 1 to 5 only. The older one has
  * modules of its own. Modules that do not depend on the rules are shared.
  */
 import { invariant } from '@cipherlog/core'

@@ -182,7 +182,7 @@ export class Zeros {
     return this.#work('read of zeros', async ({ process }) => {
       const root = simulatedDial(this.#world, process)(address, () => undefined)
       try {
-        const { withheld } = await (body.group === toHex(group0) ? root : root.inGroup!(fromHex(body.group))).leaf(
+        const { withheld } = await (body.group === toHex(group0) ? root : root.inGroup(fromHex(body.group))).leaf(
           body.leaf,
         )
         const isErased = withheld?.includes(body.command) === true
@@ -219,7 +219,7 @@ export class Zeros {
     }
     return this.#work('read of the live values', (client) =>
       client.persist(async () => {
-        await using log = await this.#connect(client, simulatedDial(this.#world, client.process, { readsMany: true }))
+        await using log = await this.#connect(client, simulatedDial(this.#world, client.process))
         for (const namespace of [wearNamespace, namespaces.kv])
           for (const partition of new Set(partitions)) await compare(log, namespace, partition)
       }),
@@ -244,7 +244,7 @@ export class Zeros {
     await this.#work('confirmed erasure', async (client) => {
       mark('begun')
       const done = await client.persist(async () => {
-        await using log = await this.#connect(client, simulatedDial(this.#world, client.process, { readsMany: true }))
+        await using log = await this.#connect(client, simulatedDial(this.#world, client.process))
         return await call(log)
       })
       mark('applied')
@@ -304,7 +304,7 @@ export class Zeros {
       const dial: Dial = (...to) => ({
         ...whole(...to),
         inGroup(group) {
-          const connection = whole(...to).inGroup!(group)
+          const connection = whole(...to).inGroup(group)
           return {
             ...connection,
             propose: (...sent) =>
@@ -411,7 +411,7 @@ export class Zeros {
     }
   }
 
-  /** Most nodes ignore questions about bodies, as releases up to 0.4.0 do, while one makes its first check after an upgrade. */
+  /** Most nodes ignore questions about bodies while one makes its first check after an upgrade. */
   async #silenceOldPeers(): Promise<void> {
     const { prng, fleet, counts } = this.#world
     const upgraded = prng.pick(fleet.living)
