@@ -42,9 +42,7 @@ describe('the manual', () => {
     expect(pagesForUsers.length).toBeGreaterThan(20)
     const upgrade = 'docs/operating/upgrade.md'
     const others = pagesForUsers.filter((page) => page !== upgrade)
-    expect(read('docs/reference/older-versions.md').match(history)).toEqual(
-      expect.arrayContaining(['`ac55792`', '0.1.0', 'Before rules']),
-    )
+    expect(read(upgrade).match(history)).toEqual(expect.arrayContaining(['rules 1', 'before rules']))
     expect(mentionsOf(history, others)).toEqual([])
   })
 
