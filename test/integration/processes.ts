@@ -1,4 +1,6 @@
-/** A cluster of real `cipherlog-node` processes, with an operator who is the writer and reader too. */
+/** A cluster in a folder, with an operator who is the writer and reader too. Its nodes are processes, or run in the test's own. */
+import assert from 'node:assert/strict'
+import { appendFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -17,7 +19,7 @@ import {
 import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'
-import { freePorts } from '../../packages/server/src/host/net/listen.ts'
+import { createLogger, freePorts, loadConfig, startNode } from '@cipherlog/server'
 
 export const passphrase = 'a passphrase of the tests'
 
@@ -67,7 +69,42 @@ async function freeBasePort(nodes: number): Promise<number> {
   return base
 }
 
-export async function startProcesses(options: ProcessOptions = {}): Promise<ProcessCluster> {
+/** Real `cipherlog-node` processes, for a test of a kill, a signal, a lock, or a command that starts or stops nodes. */
+export const startProcesses = (options: ProcessOptions = {}): Promise<ProcessCluster> =>
+  startCluster(options, { startNodes, startNodeProcess })
+
+/** The same nodes in this process, which saves each of them loading and compiling its code. They have no process id. */
+export const startInProcess = (options: Pick<ProcessOptions, 'nodes' | 'rulesVersion' | 'prepare'> = {}) =>
+  startCluster(options, { startNodes: (nodes) => Promise.all(nodes.map(startHere)), startNodeProcess: startHere })
+
+async function startHere({ number, configFile, logFile }: NodeFiles): Promise<NodeProcess> {
+  const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
+  const logger = createLogger({ ...config.log, destination: { write: (line) => appendFileSync(logFile, line) } })
+  const node = await startNode(config, {
+    logger,
+    onFatal(error) {
+      throw error
+    },
+  })
+  const needsProcess = (): never => assert.fail('This node is no process. Use startProcesses().')
+  return {
+    number,
+    apiUrl: node.apiUrl,
+    stop: node.stop,
+    kill: needsProcess,
+    get pid() {
+      return needsProcess()
+    },
+    get exited() {
+      return needsProcess()
+    },
+  }
+}
+
+async function startCluster(
+  options: ProcessOptions,
+  host: { startNodes: typeof startNodes; startNodeProcess: typeof startNodeProcess },
+): Promise<ProcessCluster> {
   const parent = await mkdtemp(join(tmpdir(), 'cipherlog-processes-'))
   const directory = join(parent, 'cluster')
   const { prepare, startWith, rulesVersion, create = createCluster } = options
@@ -99,7 +136,7 @@ export async function startProcesses(options: ProcessOptions = {}): Promise<Proc
       process.env['NODE_OPTIONS'] = before
     }
   }
-  for (const node of await watched(() => startNodes(nodes, how))) running.set(node.number, node)
+  for (const node of await watched(() => host.startNodes(nodes, how))) running.set(node.number, node)
   const stopNodes = async (): Promise<void> => {
     await Promise.all([...running.values()].map((node) => node.stop()))
     running.clear()
@@ -124,7 +161,7 @@ export async function startProcesses(options: ProcessOptions = {}): Promise<Proc
       running.delete(number)
     },
     async start(number) {
-      running.set(number, await watched(() => startNodeProcess(nodes[number - 1]!, how)))
+      running.set(number, await watched(() => host.startNodeProcess(nodes[number - 1]!, how)))
     },
     async stop(number) {
       await running.get(number)!.stop()

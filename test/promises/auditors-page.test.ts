@@ -11,7 +11,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { remoteTrail } from '../../packages/services/src/monitor/remote-trail.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../packages/testkit/src/eventually.ts'
-import { passphrase, startProcesses } from '../integration/processes.ts'
+import { passphrase, startInProcess } from '../integration/processes.ts'
 import { codeBlocksOf, outputPattern } from '../support/manual.ts'
 
 async function cipherlog(words: readonly string[], env = {}): Promise<string> {
@@ -21,7 +21,7 @@ async function cipherlog(words: readonly string[], env = {}): Promise<string> {
 }
 
 test('an outsider follows the page from the trust policy to a complete export', async () => {
-  const cluster = await startProcesses()
+  const cluster = await startInProcess()
   onTestFinished(() => cluster.close())
   const [workingDirectory, folder] = [process.cwd(), await mkdtemp(join(tmpdir(), 'cipherlog-auditor-'))]
   onTestFinished(() => {

@@ -9,7 +9,7 @@ import { verifyDisclosure } from '@cipherlog/client/verify'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { answered, description, startAgent, type Sent, type TestAgent } from '../../support/agent.ts'
-import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { createKv, passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let agent: TestAgent
@@ -21,7 +21,7 @@ async function cipherlog(...words: string[]): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   folder = dirname(cluster.directory)
   await createKv(cluster, 'shop/items')
   for (const [name, machine] of Object.entries({ orders: 'kv', events: 'log', sales: 'counter' })) {

@@ -4,13 +4,13 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { createKv, passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 const program = join(import.meta.dirname, '../../../packages/cli/bin/cipherlog.js')
 
 let cluster: ProcessCluster
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   await createKv(cluster, 'orders')
   await cluster.log.kv('orders').put('a', 1)
 })

@@ -6,11 +6,11 @@ import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
 })
 afterAll(() => cluster.close())
 

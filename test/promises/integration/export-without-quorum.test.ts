@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
-import { createKv, passphrase, startProcesses } from '../../integration/processes.ts'
+import { createKv, passphrase, startInProcess } from '../../integration/processes.ts'
 
 test('a running node that has missed an erasure passes for whole only after it has caught up', async () => {
-  const cluster = await startProcesses()
+  const cluster = await startInProcess()
   onTestFinished(() => cluster.close())
   const { log, directory } = cluster
   const list = join(directory, 'erasures')

@@ -9,7 +9,7 @@ import { errorCode } from '@cipherlog/core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Meter } from '../../../bench/size/meter.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
-import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { createKv, passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 import { startAgent } from '../../support/agent.ts'
 
 interface Car {
@@ -21,7 +21,7 @@ interface Car {
 let cluster: ProcessCluster
 let count = 0
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   await createKv(cluster, 'first')
 })
 afterAll(() => cluster.close())

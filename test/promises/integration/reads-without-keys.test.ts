@@ -14,7 +14,7 @@ import { errorCode } from '@cipherlog/core'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { applySchema } from '../../../packages/app/src/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 import { startAgent, type TestAgent } from '../../support/agent.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
@@ -75,7 +75,7 @@ async function write(name: string): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   await applySchema(
     cluster.log,
     { namespaces: { ...namespaces, offsets: { machine: 'kv' } } },

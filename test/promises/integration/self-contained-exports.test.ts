@@ -16,7 +16,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { auditExport } from '../../../packages/cli/src/export/audit-export.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 import { releases } from '../../released/releases.ts'
 import { unpackSoftware } from '../../released/software.ts'
 import { resigned, withoutRecord } from '../../support/forged-export.ts'
@@ -49,7 +49,7 @@ async function exported(handle: AppendLog, selfContained = true): Promise<string
 }
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   for (const name of ['activity', 'brief']) await cluster.operator.ensureNamespace({ name, machine: 'log' })
   const acme = tenant('acme')
   for (const n of [1, 2, 3]) await acme.append({ n }, { subject: `user-${n}` })

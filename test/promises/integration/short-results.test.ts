@@ -7,13 +7,13 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { applySchema, planSchema } from '../../../packages/app/src/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { CellNames } from '../../../packages/client/src/sums/cell-names.ts'
-import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { createKv, passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 import { startAgent } from '../../support/agent.ts'
 
 let cluster: ProcessCluster
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   for (const name of ['stock', 'seats', 'loads']) await createKv(cluster, name)
   for (const namespace of ['stock', 'seats']) {
     for (const partition of [undefined, 'east', 'west'])

@@ -6,7 +6,7 @@ import { Readable, Writable } from 'node:stream'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { run } from '../../../packages/cli/src/program.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 const flights = {
   machine: 'statistics',
@@ -43,7 +43,7 @@ const reading = (...words: string[]) => cipherlog(['read', 'flights', '--schema'
 const figures = async (...words: string[]) => JSON.parse((await reading('--json', ...words)).stdout)
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   folder = dirname(cluster.directory)
   env = { ...process.env, CIPHERLOG_DIR: cluster.directory, CIPHERLOG_PASSPHRASE: passphrase }
   const declared = { namespaces: { flights, notes: { machine: 'log' } }, clients: { site: { write: ['flights'] } } }
