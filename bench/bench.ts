@@ -34,7 +34,7 @@ export interface Choices {
   readonly nodes?: number
   /** A folder for files that outlive the bench: profiles, figures, generated data. */
   readonly out?: string
-  /** A folder in test/released, whose package runs beside the checkout. */
+  /** The newest release, whose package runs beside the checkout. */
   readonly release?: string
   /** Some of the bench's `rows`; default: all. */
   readonly only?: readonly string[]

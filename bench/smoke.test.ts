@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { newestRelease } from '../test/released/releases.ts'
 import type { CpuProfile } from './inspector.ts'
 
 const runner = fileURLToPath(new URL('./run.ts', import.meta.url))
@@ -72,7 +73,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['starts', 1],
     ['first-put', 1],
     ['agent', 1],
-    ['files', 1, '--release', 'a354453f'],
+    ['files', 1, '--release', newestRelease.name],
     ['follow', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],
     ['costs', 9],
@@ -88,18 +89,18 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['traces', 1],
     ['scale', 6, '--entries', '1000'],
     ['snapshot', 1],
-    ['groups', 5, '--release', 'e01aaf8d'],
-    ['views', 3, '--release', 'a354453f'],
+    ['groups', 5, '--release', newestRelease.name],
+    ['views', 3, '--release', newestRelease.name],
     ['queries', 1],
     ['proposals', 1],
     ['year', 1],
     ['new-values', 1],
-    ['indexes', 4, '--release', 'a354453f'],
+    ['indexes', 4, '--release', newestRelease.name],
     ['deployments', 2],
-    ['tenants', 3, '--release', 'a354453f'],
+    ['tenants', 3, '--release', newestRelease.name],
     ['exports', 1],
-    ['growth', 8, '--release', '46edb00b'],
-    ['history', 2, '--only', 'nodes', '--release', 'a354453f'],
+    ['growth', 8, '--release', newestRelease.name],
+    ['history', 2, '--only', 'nodes', '--release', newestRelease.name],
     ['history', 2, '--only', 'first-copy,follow,fast,backfill,restore,single,restore-single'],
   ]
   test.each(benches)(
@@ -141,14 +142,22 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 
   test('of million prints the rates of gets, pages and puts, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr } = await run(['million', '--quick', '--json', '--release', 'a354453f'])
+    const { stdout, stderr } = await run(['million', '--quick', '--json', '--release', newestRelease.name])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([3, 6])
   })
 
   test('of ycsb prints ratios that follow from its rates, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr } = await run(['ycsb', '--quick', '--json', '--rounds', '3', '--release', 'a354453f'])
+    const { stdout, stderr } = await run([
+      'ycsb',
+      '--quick',
+      '--json',
+      '--rounds',
+      '3',
+      '--release',
+      newestRelease.name,
+    ])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { rows } = (JSON.parse(stdout) as JsonReport).tables[0]!
@@ -170,7 +179,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 
   test('of transactions has a table for each target, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json', '--release', 'a354453f'])
+    const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json', '--release', newestRelease.name])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 2, 3, 4])
@@ -178,7 +187,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 
   test('of light loads compares with etcd, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr, rest } = await run(['light', '--quick', '--json', '--release', '88f56cd7'])
+    const { stdout, stderr, rest } = await run(['light', '--quick', '--json', '--release', newestRelease.name])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { tables } = JSON.parse(stdout) as JsonReport

@@ -28,7 +28,7 @@ interface Side {
 
 export const light: Bench = {
   name: 'light',
-  about: 'CPU of idle and lightly loaded servers, against etcd and a release from 0.5.0 on',
+  about: 'CPU of idle and lightly loaded servers, against etcd and the newest release',
   takes: ['release', 'only'],
   rows: Object.keys(loads),
   rounds: 3,

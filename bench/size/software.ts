@@ -8,7 +8,7 @@ import * as client from '@cipherlog/client'
 import * as operator from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'
 import { nodeVersion } from '@cipherlog/server'
-import { releases } from '../../test/released/releases.ts'
+import { newestRelease, type Release } from '../../test/released/releases.ts'
 import { unpackPackage, unpackSoftware } from '../../test/released/software.ts'
 import type { BenchContext } from '../bench.ts'
 
@@ -19,7 +19,6 @@ export interface Software {
   readonly client: typeof client
   readonly operator: typeof operator
   readonly cluster: typeof cluster
-  /** Fails for a release before 0.5.0. */
   readonly loadApp: () => Promise<typeof app>
   /** The script of the command `cipherlog`. */
   readonly command: string
@@ -31,13 +30,18 @@ export const checkout: Software = { name: 'checkout', client, operator, cluster,
 
 /** The checkout, and then the release that `--release` names. */
 export async function loadSoftware({ choices, folder, quick }: BenchContext): Promise<Software[]> {
-  if (choices.release === undefined) return [quick ? checkout : await packCheckout(folder)]
-  // The first release has no lists.
-  const usable = releases.slice(1)
-  const release = usable.find(({ name }) => name === choices.release)
-  if (release === undefined) throw new RangeError(`--release takes ${usable.map(({ name }) => name).join(' or ')}`)
-  const released = { name: release.name, ...(await unpackSoftware(release, join(folder, 'release'))) }
-  return [quick ? checkout : await packCheckout(folder), released]
+  const release = chosenRelease(choices)
+  const own = quick ? checkout : await packCheckout(folder)
+  if (release === undefined) return [own]
+  return [own, { name: release.name, ...(await unpackSoftware(release, join(folder, 'release'))) }]
+}
+
+/** The newest release if `--release` names it, by its version or by its folder. */
+export function chosenRelease({ release }: BenchContext['choices']): Release | undefined {
+  if (release === undefined) return undefined
+  const { name, version } = newestRelease
+  if (release !== name && release !== version) throw new RangeError(`--release takes ${version} or ${name}`)
+  return newestRelease
 }
 
 /** A package is bundled, and its speed can differ from that of its sources. So the benches measure a package. */

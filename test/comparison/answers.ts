@@ -8,14 +8,10 @@ export interface Answer {
   readonly value: unknown
   /** The right value, if the program can find it without Cipherlog. */
   readonly right?: unknown
-  /** Printed warnings, as `code: message`. They are not compared, but a row of the table can demand one. */
-  readonly warnings?: readonly string[]
 }
 
 export interface Program {
   readonly name: string
-  /** The version for which it was written. It runs on that release and on all later packages. */
-  readonly since: string
   /** Programs with the same folder share its files and its node. */
   readonly folder: string
   run(terminal: Terminal): Promise<Answer[]>

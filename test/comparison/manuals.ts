@@ -1,9 +1,9 @@
-/** The examples of a release's manual, read from its commit. Each one runs, unless `leftOut` gives a reason. */
-import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
+/** The examples of the newest release's manual, read from its commit. Each one runs, unless `leftOut` gives a reason. */
+import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { extractCommit } from '../released/packages.ts'
-import type { Release } from '../released/releases.ts'
+import { newestRelease } from '../released/releases.ts'
 import { globSync } from '../support/glob.ts'
 import { codeBlocksOf, withConnection, type CodeBlock } from '../support/manual.ts'
 import { parseOutput, type Answer, type Program } from './answers.ts'
@@ -36,35 +36,32 @@ const unordered = ['examples/billing.ts', 'examples/customers.ts']
 
 const shortForm = 'docs/coding/{failures,files,readers,receipts,schema,sql,values,watch}.md'
 
-/** The programs of these manuals. One that an earlier manual has in the same words is returned once. */
-export async function readManuals(releases: readonly Release[], parent: string): Promise<Program[]> {
-  const byCode = new Map<string, Program>()
-  for (const { version: since, commit } of releases) {
-    const cwd = join(parent, `manual-${since}`)
-    await mkdir(cwd)
-    await extractCommit(commit!, cwd, 'README.md', 'docs', 'examples')
-    const find = (...patterns: string[]) => globSync(patterns, { cwd, exclude: Object.keys(leftOut) }).toSorted()
-    const add = (path: string, code: string, run: Program['run']): void => {
-      // Only the pages of the coding guide avoid each other's namespaces.
-      const folder = `${path.startsWith('docs/coding/') ? 'guide' : basename(path)}-${since}`
-      if (!byCode.has(code)) byCode.set(code, { name: `${path} of ${since}`, since, folder, run })
-    }
-    for (const page of byForm(find(shortForm), find('README.md', 'docs/**/*.md'))) {
-      // As in the test of the guide, a `bash` block is only an illustration.
-      const blocks = (await codeBlocksOf(join(cwd, page))).filter(({ language }) => /^(?:ts|js|sh)$/.test(language))
-      if (blocks.length > 0) add(page, JSON.stringify(blocks), (terminal) => runPage(terminal, page, blocks))
-    }
-    for (const path of byForm([], find('examples/*.*', 'examples/*/main.ts'))) {
-      add(path, await readFile(join(cwd, path), 'utf8'), async (terminal) => {
-        await cp(join(cwd, 'examples'), join(terminal.folder, 'examples'), { recursive: true })
-        // The default reporter prints the duration of a test.
-        const lines = parseOutput(await terminal.outputOf(`node --test-reporter=dot ${path}`))
-        const value = unordered.includes(path) ? lines.map((line) => String(line).replace(/,$/, '')).toSorted() : lines
-        return [{ question: 'its output', value }]
-      })
-    }
+/** Extracts the manual below `parent`, and returns its programs. */
+export async function readManual(parent: string): Promise<Program[]> {
+  const programs: Program[] = []
+  const cwd = join(parent, 'manual')
+  await mkdir(cwd)
+  await extractCommit(newestRelease.commit!, cwd, 'README.md', 'docs', 'examples')
+  const find = (...patterns: string[]) => globSync(patterns, { cwd, exclude: Object.keys(leftOut) }).toSorted()
+  const add = (name: string, run: Program['run']): void => {
+    // Only the pages of the coding guide avoid each other's namespaces.
+    programs.push({ name, folder: name.startsWith('docs/coding/') ? 'guide' : name.replaceAll('/', '-'), run })
   }
-  return [...byCode.values()]
+  for (const page of byForm(find(shortForm), find('README.md', 'docs/**/*.md'))) {
+    // As in the test of the guide, a `bash` block is only an illustration.
+    const blocks = (await codeBlocksOf(join(cwd, page))).filter(({ language }) => /^(?:ts|js|sh)$/.test(language))
+    if (blocks.length > 0) add(page, (terminal) => runPage(terminal, page, blocks))
+  }
+  for (const path of byForm([], find('examples/*.*', 'examples/*/main.ts'))) {
+    add(path, async (terminal) => {
+      await cp(join(cwd, 'examples'), join(terminal.folder, 'examples'), { recursive: true })
+      // The default reporter prints the duration of a test.
+      const lines = parseOutput(await terminal.outputOf(`node --test-reporter=dot ${path}`))
+      const value = unordered.includes(path) ? lines.map((line) => String(line).replace(/,$/, '')).toSorted() : lines
+      return [{ question: 'its output', value }]
+    })
+  }
+  return programs
 }
 
 /** The `ts` blocks are one program, which runs once its namespaces exist. A `js` block is a file that its first line names. */

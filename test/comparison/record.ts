@@ -1,57 +1,51 @@
-/** Runs every program on every package that it applies to, and collects the answers. */
+/** Runs every program on the newest release and on the checkout, and collects the answers. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
-import { releases } from '../released/releases.ts'
+import { newestRelease, type Release } from '../released/releases.ts'
 import { dividePorts } from '../support/ports.ts'
 import type { Answer, Program } from './answers.ts'
 import { runImports, runLocalNode, runPipes, runTargets } from './commands.ts'
 import { install, Terminal } from './installation.ts'
-import { readManuals } from './manuals.ts'
+import { readManual } from './manuals.ts'
 
-const compared = releases.filter(({ commit }) => commit !== undefined)
+/** Each question begins with the name of its program. */
+export type Recording = Readonly<Record<'release' | 'checkout', readonly Answer[]>>
 
-/** The oldest first. */
-export const packages: readonly string[] = [...compared.map(({ version }) => version), 'checkout']
-
-/** The answers of each package, the oldest first. Each question begins with the name of its program. */
-export type Recording = ReadonlyMap<string, readonly Answer[]>
-
-/** A file in `programs`, which gets `since` as its argument and prints each answer as a line of JSON. */
-function script(file: string, since: string, name = file): Program {
-  const line = `CIPHERLOG_SEED=${seed} CIPHERLOG_LONG_TESTS=${byForm(0, 1)} node "${join(import.meta.dirname, 'programs', file)}.ts" ${since}`
+/** A file in `programs`, which prints each answer as a line of JSON. */
+function script(name: string): Program {
+  const line = `CIPHERLOG_SEED=${seed} CIPHERLOG_LONG_TESTS=${byForm(0, 1)} node "${join(import.meta.dirname, 'programs', name)}.ts"`
   const run = async (terminal: Terminal) =>
     (await terminal.outputOf(line))
       .trim()
       .split('\n')
       .map((json) => JSON.parse(json) as Answer)
-  return { name, since, folder: 'generated', run }
+  return { name, folder: 'generated', run }
 }
 
 const generated: readonly Program[] = [
-  ...['times', 'search', 'consumers', 'grants', 'options'].map((file) => script(file, '0.4.0')),
-  script('grants', '0.5.0', 'grants with options'),
-  { name: 'imports', since: '0.4.0', folder: 'generated', run: runImports },
-  { name: 'pipes', since: '0.4.0', folder: 'generated', run: runPipes },
-  { name: 'targets', since: '0.4.0', folder: 'targets', run: runTargets },
-  { name: 'local node', since: '0.5.0', folder: 'targets', run: runLocalNode },
+  ...['times', 'search', 'consumers', 'grants', 'options'].map(script),
+  { name: 'imports', folder: 'generated', run: runImports },
+  { name: 'pipes', folder: 'generated', run: runPipes },
+  { name: 'targets', folder: 'targets', run: runTargets },
+  { name: 'local node', folder: 'targets', run: runLocalNode },
 ]
 
-/** Records the packages up to `candidate`, with the programs whose names match `only`. */
-export async function record(candidate = 'checkout', only = /^/): Promise<Recording> {
+/** Records both packages, with the programs whose names match `only`. */
+export async function record(only = /^/): Promise<Recording> {
   const parent = await mkdtemp(join(tmpdir(), 'cipherlog-comparison-'))
   try {
-    const programs = [...generated, ...(await readManuals(compared, parent))].filter(({ name }) => only.test(name))
-    const runs = packages.slice(0, packages.indexOf(candidate) + 1).map(async (name, at) => {
-      await install(join(parent, name), compared[at])
-      const own = programs.filter(({ since }) => packages.indexOf(since) <= at)
-      return [name, await runPrograms(own, join(parent, name), dividePorts(at, packages.length))] as const
-    })
-    // After a failure, the other runs must still stop their nodes.
-    await Promise.allSettled(runs)
-    return new Map(await Promise.all(runs))
+    const programs = [...generated, ...(await readManual(parent))].filter(({ name }) => only.test(name))
+    const run = async (name: string, lane: number, release?: Release): Promise<Answer[]> => {
+      await install(join(parent, name), release)
+      return runPrograms(programs, join(parent, name), dividePorts(lane, 2))
+    }
+    const [release, checkout] = [run('release', 0, newestRelease), run('checkout', 1)]
+    // After a failure, the other run must still stop its nodes.
+    await Promise.allSettled([release, checkout])
+    return { release: await release, checkout: await checkout }
   } finally {
     await rm(parent, { recursive: true, force: true })
   }

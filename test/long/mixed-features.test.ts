@@ -10,12 +10,10 @@ import { seed } from '@cipherlog/testkit/seed'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { passphrase } from '../integration/processes.ts'
-import { releases } from '../released/releases.ts'
 import { startAgent } from '../support/agent.ts'
 import { MixedCluster } from '../support/mixed-cluster.ts'
 import { startNats } from '../support/nats.ts'
 
-const release = releases.find(({ name }) => name === '46edb00b')!
 const patient = { timeout: 120_000, interval: 500 }
 
 test(`the agent and the bridge write through an upgrade, with retention (seed ${seed})`, async () => {
@@ -24,7 +22,7 @@ test(`the agent and the bridge write through an upgrade, with retention (seed ${
   onTestFinished(() => connection.close())
   const manager = await jetstreamManager(connection)
   await manager.streams.add({ name: 'EVENTS', subjects: ['events.>'] })
-  const mixed = await MixedCluster.start(release, seed)
+  const mixed = await MixedCluster.start(seed)
   onTestFinished(() => mixed.close())
   await mixed.split()
   for (const name of ['events', 'visits'])

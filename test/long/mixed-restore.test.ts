@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { Prng } from '../../packages/testkit/src/prng.ts'
 import { report, runJob } from '../model/runner.ts'
 import type { Step } from '../model/scenario.ts'
-import { releases } from '../released/releases.ts'
+import { newestRelease } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
 
 const runMsMax = 600_000
@@ -49,14 +49,11 @@ test.each([
   { seed: 1, fast: false },
   { seed: 2, fast: true },
 ])(
-  'three damaged sources give every value and no erased one, 0.3.0 audits the result, and no source is needed later (fast: $fast)',
+  'three damaged sources give every value and no erased one, the newest release audits the result, and no source is needed later (fast: $fast)',
   async ({ seed, fast }) => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-auditor-'))
     onTestFinished(() => rm(folder, { recursive: true }))
-    const { command: auditor } = await unpackSoftware(
-      releases.find(({ name }) => name === 'a354453f')!,
-      folder,
-    )
+    const { command: auditor } = await unpackSoftware(newestRelease, folder)
     const runs = [{ nodes: 3, rules: 5, steps: stepsOf(seed, fast) }]
     const without = ['restored', 'keptKeyring', 'export', 'kit']
     for await (const result of runJob({ runs, auditor, without })) {

@@ -1,9 +1,10 @@
-/** Programs get the answers from this checkout that they got from the releases. test/comparison/README.md describes the comparison. */
+/** Programs get the answers from this checkout that they got from the newest release. test/comparison/README.md describes the comparison. */
 import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { keeps, parseOutput, type Answer } from '../comparison/answers.ts'
 import { compare, describeFault } from '../comparison/compare.ts'
 import { differences } from '../comparison/differences.ts'
+import { readUnreleased } from '../released/changelog.ts'
 import { record, type Recording } from '../comparison/record.ts'
 
 describe(`with the seed ${seed}`, () => {
@@ -12,44 +13,29 @@ describe(`with the seed ${seed}`, () => {
     recording = await record()
   }, 3_600_000)
 
-  test('the checkout answers as each release did, unless the table gives a reason', () => {
-    expect(compare(recording, 'checkout').faults.map(describeFault).join('\n\n')).toBe('')
+  test('the checkout answers as the release did, unless the table gives an upgrade step', () => {
+    expect(compare(recording).faults.map(describeFault).join('\n\n')).toBe('')
   })
 
-  test('the checkout gives each answer that its program knows, also where the releases agree on a wrong one', () => {
-    const wrong = recording.get('checkout')!.filter(({ right, value }) => right !== undefined && !keeps(right, value))
+  test('the checkout gives each answer that its program knows, also where the release gives a wrong one', () => {
+    const wrong = recording.checkout.filter(({ right, value }) => right !== undefined && !keeps(right, value))
     expect(wrong).toMatchObject([{ question: expect.stringMatching(/^times: without a unit /) as string }])
   })
 
-  test('each row of the table explains a difference from each release that it names', () => {
-    const table = differences.flatMap((row) => row.from.map((release) => ({ ...row, from: [release] })))
-    const spare = { ...table[0]!, question: /^no program:/ }
-    expect(compare(recording, 'checkout', [...table, spare]).unused).toEqual([spare])
+  test('each row of the table explains a difference', () => {
+    const spare = { step: '', question: /^no program:/, when: () => true }
+    expect(compare(recording, [...differences, spare]).unused).toEqual([spare])
   })
 
   test.for([[['other rows']], [{ error: 'ERR_OTHER' }]])('no row excuses the answer %j', ([value]) => {
-    const wrong = recording.get('checkout')!.map((answer) => ({ ...answer, value }))
-    expect(compare(new Map([...recording, ['checkout', wrong]]), 'checkout').unused).toEqual(differences)
+    const wrong = recording.checkout.map((answer) => ({ ...answer, value }))
+    expect(compare({ ...recording, checkout: wrong }).unused).toEqual(differences)
   })
+})
 
-  test.for([
-    ['pages by time lose rows', /^times: pages of .*'go'/],
-    ['a stopped consumer loses its entry', /^consumers: .* after an abort in the handler/],
-    ['a grant returns without its key or a warning', /^grants: .* none, both: get a new value/],
-    ['a search text beside a date is refused', /^times: .* name = \? or date\(due\) = \?/],
-    ['a day beside a number is refused', /^times: .* or n = \?/],
-    ['a range up to 24:00:00 is empty', /^times: .* 24:00:00/],
-    ['the lookup of a day uses no index', /^times: explain /],
-    ['excerpts are garbled', /^search: select highlight.* with Engine/],
-    ['a direct FTS5 query misses its word', /^search: select n .* with "Hauptstraße"$/],
-    ['addClients() refuses a harmless field', /^options: addClients with the field memberNo/],
-    ['verifyReceipt() refuses a harmless field', /^options: verifyReceipt with the field orderNo/],
-    ['a pipe from log into head fails', /^pipes: .* cipherlog log /],
-  ] as const)('with 0.5.0 in place of the checkout, the comparison finds that %s', ([, question]) => {
-    expect(compare(recording, '0.5.0').faults.map(({ old }) => old.question)).toContainEqual(
-      expect.stringMatching(question),
-    )
-  })
+test('the section Unreleased of the changelog has the upgrade step of each difference', () => {
+  const text = readUnreleased()
+  expect(differences.map(({ step }) => step).filter((step) => step === '' || !text.includes(step))).toEqual([])
 })
 
 test('parseOutput() masks the size of a checkpoint, and keeps the size of a file', () => {
@@ -61,7 +47,7 @@ test('parseOutput() masks the size of a checkpoint, and keeps the size of a file
 describe('compare()', () => {
   const old = { question: 'q', value: { rows: [{ a: 1 }], next: null } }
   const countFaults = (before: Answer, now: Answer[], table = differences) =>
-    compare(new Map(Object.entries({ old: [before], now })), 'now', table).faults.length
+    compare({ release: [before], checkout: now }, table).faults.length
 
   test.for([
     ['allows an added field', { rows: [{ a: 1, b: 2 }], next: null }, 0],
@@ -73,7 +59,7 @@ describe('compare()', () => {
   })
 
   test('lets no row excuse a missing answer, or the change of a right one', () => {
-    const table = [{ why: '', from: ['old'], question: /q/, when: () => true }]
+    const table = [{ step: '', question: /q/, when: () => true }]
     const changed = [{ ...old, value: 2 }]
     expect(countFaults(old, changed, table)).toBe(0)
     expect(countFaults(old, [], table)).toBe(1)

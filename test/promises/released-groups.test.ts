@@ -54,7 +54,7 @@ test.each([firstRelease])(
       return entries.at(-1)!.resume
     })
 
-    await command('cluster', 'rules', '3', '--yes')
+    await command('cluster', 'rules', '5', '--yes')
     await command('cluster', 'groups', 'on', '--yes')
     const first = (await command<Group[]>('cluster', 'groups')).find(({ successors }) => successors.length === 0)
     const between = await as((log) => log.kv('orders').put('between', 1))

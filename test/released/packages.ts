@@ -1,6 +1,6 @@
 /**
- * The package of each release. The first five are stored in their folders. A later one is built from its commit, with the
- * lockfile of that commit, and is then cached. `node test/released/packages.ts` builds all that the cache lacks.
+ * The package of the newest release. It is built from its commit, with the lockfile of that commit, and is then cached.
+ * `node test/released/packages.ts` builds it if the cache lacks it.
  */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -9,16 +9,16 @@ import { homedir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { npmCommand } from '../../scripts/pack/npm.ts'
-import { releases, type Release } from './releases.ts'
+import { newestRelease, type Release } from './releases.ts'
 
 const execute = promisify(execFile)
 
 /** It is outside the checkout, so that it outlasts `npm ci` and a build cannot find the checkout's libraries. */
 const cache = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'cipherlog-releases')
 
-/** Returns the path of a release's tarball. A build needs the git history and npm's registry, and takes a minute or two. */
-export async function obtainPackage({ directory, version, commit }: Release): Promise<string> {
-  if (commit === undefined) return join(directory, 'software.tgz')
+/** Returns the path of a release's tarball. A build needs the git history and npm's registry. */
+export async function obtainPackage({ version, commit }: Release): Promise<string> {
+  if (commit === undefined) throw new RangeError(`No test runs the software of ${version} any more.`)
   const tarball = join(cache, `${commit}.tgz`)
   if (existsSync(tarball)) return tarball
   await mkdir(cache, { recursive: true })
@@ -58,4 +58,4 @@ async function pack(cwd: string): Promise<void> {
   await npm('pack', '--pack-destination', cwd)
 }
 
-if (import.meta.main) for (const release of releases) await obtainPackage(release)
+if (import.meta.main) await obtainPackage(newestRelease)

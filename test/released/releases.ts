@@ -1,7 +1,4 @@
-/**
- * What is kept of each release, in a folder beside this file: data that it wrote, what must read back, the
- * names it promised and programs that use them. README.md says how a release gets its folder.
- */
+/** The releases, each with a folder beside this file: data that it wrote, and a program that reads it. README.md describes them. */
 import { execFile } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -14,7 +11,7 @@ export interface Release {
   readonly name: string
   readonly directory: string
   readonly version: string
-  /** The whole hash of the commit from which its package is built. Without one, its folder has the package. */
+  /** The whole hash of the commit from which its package is built. Only the newest release has one. */
   readonly commit?: string
   /** Its program makes at least so many checks. This number never falls. */
   readonly checksMin: number
@@ -34,9 +31,9 @@ export const releases: readonly Release[] = [
   { name: '46edb00b', version: '0.1.0', checksMin: 60 },
   { name: 'e01aaf8d', version: '0.2.0', checksMin: 75 },
   { name: 'a354453f', version: '0.3.0', checksMin: 43 },
-  { name: '153edda4', version: '0.4.0', checksMin: 41, commit: '153edda4a073f16a963623c31742dde6ea2dd808' },
-  { name: '88f56cd7', version: '0.5.0', checksMin: 30, commit: '88f56cd76103f4605290c4210d66b61d4c6c472a' },
-  { name: 'd2e87c84', version: '0.6.0', checksMin: 50, commit: 'd2e87c84d8e7f945346c900991d12e155bfd710c' },
+  { name: '153edda4', version: '0.4.0', checksMin: 41 },
+  { name: '88f56cd7', version: '0.5.0', checksMin: 30 },
+  { name: 'd2e87c84', version: '0.6.0', checksMin: 55, commit: 'd2e87c84d8e7f945346c900991d12e155bfd710c' },
 ].map((release) => ({ ...release, directory: join(import.meta.dirname, release.name) }))
 
 /** Programs that follow its manual must keep working, and its nodes run beside those of this checkout. */
@@ -109,7 +106,7 @@ export async function extractData(directory: string, to: string): Promise<void> 
 }
 
 /** Unpacks the data into a folder. Its clusters get free ports, since those of then may be taken. */
-export async function unpackData({ directory }: Release, to: string): Promise<void> {
+export async function unpackData({ directory }: Pick<Release, 'directory'>, to: string): Promise<void> {
   await extractData(directory, to)
   const entries = await readdir(to, { recursive: true, withFileTypes: true })
   const files = entries

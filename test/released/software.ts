@@ -25,7 +25,6 @@ export interface ReleasedSoftware {
   readonly client: typeof client
   readonly operator: typeof operator
   readonly cluster: typeof cluster
-  /** Fails for a release before 0.5.0. */
   readonly loadApp: () => Promise<typeof app>
   /** The script of its command `cipherlog`. */
   readonly command: string
@@ -60,12 +59,8 @@ export async function unpackPackage(tarball: string, to: string): Promise<Releas
     })
   }
   const { bin, exports } = await readManifest(root)
-  // The first release offered its parts under other names.
-  const load = async <T>(...names: readonly string[]): Promise<T> => {
-    const entry = exports[names.find((name) => name in exports) ?? '']
-    if (entry === undefined) throw new RangeError(`this release has no entry ${names[0]}`)
-    return (await import(/* @vite-ignore */ pathToFileURL(join(root, entry.default)).href)) as T
-  }
+  const load = async <T>(entry: string): Promise<T> =>
+    (await import(/* @vite-ignore */ pathToFileURL(join(root, exports[entry]!.default)).href)) as T
   return {
     // The words that follow start a node of the present version: all before `run` are dropped.
     startWith: [
@@ -78,7 +73,7 @@ export async function unpackPackage(tarball: string, to: string): Promise<Releas
     command: join(root, bin['cipherlog']!),
     client: await load('.'),
     operator: await load('./operator'),
-    cluster: await load('./cluster', './cli/cluster'),
+    cluster: await load('./cluster'),
     loadApp: () => load('./app'),
   }
 }

@@ -10,10 +10,26 @@ import type { ClusterLosses } from '../../packages/cluster/src/losses.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { placeOf } from '../../packages/testkit/src/simulation/zeros/body-record.ts'
 import { passphrase } from '../integration/processes.ts'
+import { unpackData } from '../released/releases.ts'
 import { quickenKeyring } from './quick-keyring.ts'
 
 /** A cluster that has not started yet. */
 export async function clusterOf(nodes: number, ...initOptions: string[]) {
+  const cluster = emptyFolder()
+  await cluster.cipherlog('init', '--nodes', String(nodes), '--base-port', '0', ...initOptions)
+  await quickenKeyring(cluster.directory, passphrase)
+  return cluster
+}
+
+/** The stopped cluster in a folder of test/released, with its `expected.json`. */
+export async function storedCluster<Expected>(name: string) {
+  const cluster = emptyFolder()
+  const directory = join(import.meta.dirname, '../released', name)
+  await unpackData({ directory }, cluster.folder)
+  return { ...cluster, expected: JSON.parse(fs.readFileSync(join(directory, 'expected.json'), 'utf8')) as Expected }
+}
+
+function emptyFolder() {
   const folder = fs.mkdtempSync(join(tmpdir(), 'cipherlog-lost-values-'))
   const directory = join(folder, 'cluster')
   const env = {
@@ -35,8 +51,6 @@ export async function clusterOf(nodes: number, ...initOptions: string[]) {
     await attempt('down')
     fs.rmSync(folder, { recursive: true })
   })
-  await cipherlog('init', '--nodes', String(nodes), '--base-port', '0', ...initOptions)
-  await quickenKeyring(directory, passphrase)
   function trailOf(node: number, group: string, generation: number): string {
     if (!/^0+$/.test(group)) return ofNode(node, 'data/groups', group, 'trail')
     const older = ofNode(node, `data/trail-${generation}`)

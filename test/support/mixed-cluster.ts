@@ -1,5 +1,5 @@
 /**
- * Nodes of a release and of the present version in one cluster, which the release has made, under writes of clients of
+ * Nodes of the newest release and of the present version in one cluster, which the release has made, under writes of clients of
  * both. Each node changes its version as an operator does it: stop, start the other program on the same files.
  */
 import { existsSync } from 'node:fs'
@@ -13,7 +13,7 @@ import { errorCode } from '@cipherlog/core'
 import { expect } from 'vitest'
 import { cipherlog } from '../released/command.ts'
 import { replaceGenesis, shortLogSettings } from '../released/genesis.ts'
-import type { Release } from '../released/releases.ts'
+import { newestRelease } from '../released/releases.ts'
 import { unpackSoftware } from '../released/software.ts'
 import { Load } from './load.ts'
 import { allPublished, caughtUp, expectCleanAudits, statusOf, waitForLeader } from './observe.ts'
@@ -28,10 +28,6 @@ export const orders: readonly (readonly number[])[] = everyone.flatMap((first) =
     .map((second) => [first, second, everyone.find((node) => node !== first && node !== second)!]),
 )
 
-/**
- * Far enough apart that a node has its whole trail before the next snapshot: nodes of ac55792 may hang if they are
- * offered a snapshot while they still fetch the leaves before the last one.
- */
 const snapshotEveryLeaves = 300
 
 export class MixedCluster {
@@ -53,11 +49,11 @@ export class MixedCluster {
    * All nodes begin with the release; of four clients every other one uses its SDK.
    * @param shortLog - snapshots are taken often, and nothing of the log is kept beyond the newest.
    */
-  static async start(release: Release, seed: number, shortLog = false): Promise<MixedCluster> {
+  static async start(seed: number, shortLog = false): Promise<MixedCluster> {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-mixed-'))
     let cluster: ProcessCluster | undefined
     try {
-      const software = await unpackSoftware(release, folder)
+      const software = await unpackSoftware(newestRelease, folder)
       const upgraded = new Set<number>()
       cluster = await startProcesses({
         create: software.cluster.createCluster,
@@ -108,7 +104,7 @@ export class MixedCluster {
 
   /** Upgrades a node or downgrades it while the others take writes, and then makes it the leader. */
   async change(node: number): Promise<void> {
-    await this.#stop(node)
+    await this.#cluster.stop(node)
     await this.#load.progress(5)
     this.#switch(node)
     await this.#cluster.start(node)
@@ -129,7 +125,6 @@ export class MixedCluster {
     await this.#cluster.start(node)
     await caughtUp(this.#cluster, node, 90_000)
     expect(await installed()).toBeGreaterThan(before)
-    // Release ac55792 hangs if it installs a snapshot while it still fetches the trail from before the last one.
     const message = `the trail of node ${node}, which runs ${this.#upgraded.has(node) ? 'this version' : 'the release'}`
     await expect
       .poll(async () => (await statusOf(this.#cluster, node))?.trailFrom, { timeout: 90_000, message })
@@ -150,13 +145,6 @@ export class MixedCluster {
     } finally {
       admin.close()
     }
-  }
-
-  /** A released node can ignore SIGTERM while it fetches a trail, and the guide to upgrades says to kill it then. */
-  async #stop(node: number): Promise<void> {
-    const kill = (): void => this.#cluster.signal(node, 'SIGKILL')
-    const timer = this.#upgraded.has(node) ? undefined : setTimeout(kill, 30_000)
-    await this.#cluster.stop(node).finally(() => clearTimeout(timer))
   }
 
   #switch(node: number): void {

@@ -1,11 +1,11 @@
 /** An operator takes a client's grants, returns them and repeats that. After each step, the client tries to read and to write. */
 import { byForm } from '@cipherlog/testkit/long-form'
-import { ask, operating, random, sdk, startCluster, warnings } from './kit.ts'
+import { ask, operating, random, sdk, startCluster } from './kit.ts'
 
 const rights = { none: [], read: ['read'], write: ['put', 'envelope'], both: ['read', 'put', 'envelope'] }
 type Right = keyof typeof rights
 
-const choices = process.argv[2] === '0.4.0' ? [undefined] : [{}, { read: true }, { takeKeys: false }, { add: true }]
+const choices = [undefined, { read: true }, { takeKeys: false }, { add: true }]
 const drawRight = () => random.pick(Object.keys(rights) as Right[])
 const sequences: Right[][] = [
   ['both', 'none', 'both', 'both'],
@@ -35,11 +35,8 @@ for (const [at, sequence] of sequences.entries()) {
     await ask(`${steps}: put`, async () => void (await shop.kv(name).put('own', 1)))
     await shop.close()
   }
-  warnings.length = 0
   for (const right of sequence) {
     const options = random.pick(choices)
     await take(right + (JSON.stringify(options) ?? ''), () => operator.setGrants(client, grantsOf(right), options))
-    // Only a warning that comes with the return of the grant counts.
-    if (right === 'none' || right === 'write') warnings.length = 0
   }
 }

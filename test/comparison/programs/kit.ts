@@ -18,11 +18,6 @@ const testing: typeof Testing = await load('cipherlog/testing')
 /** No draw may depend on an answer, because every package must get the same questions. */
 export const random = new Prng(seed)
 
-/** The warnings that were printed since the program last emptied this list. */
-export const warnings: string[] = []
-process.removeAllListeners('warning')
-process.on('warning', ({ code, message }: NodeJS.ErrnoException) => warnings.push(`${code}: ${message}`))
-
 /** Starts a node in this process, and connects with all rights. */
 export async function startCluster(namespaces: Record<string, 'kv' | 'log'>) {
   const cluster = await testing.startTestCluster()
@@ -46,7 +41,5 @@ export async function ask(question: string, call: () => Promise<unknown>, right?
   if (asked.has(question)) return
   asked.add(question)
   const value = (await call().catch(({ code, name }: NodeJS.ErrnoException) => ({ error: code ?? name }))) ?? null
-  // Node delivers warnings in a later tick.
-  await new Promise(setImmediate)
-  console.log(JSON.stringify({ question, value, right, warnings } satisfies Answer))
+  console.log(JSON.stringify({ question, value, right } satisfies Answer))
 }

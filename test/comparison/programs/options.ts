@@ -31,7 +31,7 @@ const fields = [
   ...Array.from({ length: byForm(3, 40) }, drawField),
 ]
 for (const [name, call] of Object.entries(calls)) {
-  for (const field of fields) await ask(`${name} with the field ${field}`, () => call(field), 'accepted')
+  for (const field of fields) await ask(`${name} with the field ${field}`, () => call(field))
 }
 await ask('addClients with the demand dryRun', () => calls.addClients('dryRun'))
 for (const demand of ['maxAge', 'writerKey', 'requireWitness', 'expectedName', 'onlyApplied', 'minWitnesses']) {

@@ -5,7 +5,7 @@
 import { DatabaseSync } from 'node:sqlite'
 import { byForm } from '@cipherlog/testkit/long-form'
 import type { SqlParameter } from 'cipherlog'
-import { ask, local, random, startCluster, warnings } from './kit.ts'
+import { ask, local, random, startCluster } from './kit.ts'
 
 const [hourMs, dayMs] = [3_600_000, 86_400_000]
 const start = Date.UTC(2021, 1, 26)
@@ -80,7 +80,6 @@ async function askQuery(query: Term, kind = 'query'): Promise<void> {
     value instanceof Date ? `new Date('${value.toISOString()}')` : `'${value}'`,
   )
   const cells = (rows: readonly object[]) => rows.flatMap((row) => Object.values(row))
-  warnings.length = 0
   await ask(
     `${kind} ${query.text} with [${shown.join(', ')}]`,
     async () => cells(await view.query(query.text, query.parameters, local)),

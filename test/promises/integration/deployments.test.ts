@@ -1,4 +1,4 @@
-/** Promise to those who deploy: a start is cheap, a standby takes over, and instances of earlier releases run beside new ones. */
+/** Promise to those who deploy: a start is cheap, a standby takes over, and instances of the newest release run beside new ones. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import type { Cipherlog, CommandFacts, ConsumeOptions } from '@cipherlog/client'
 import { systemClock, timed } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, test } from 'vitest'
-import { releases } from '../../released/releases.ts'
+import { newestRelease } from '../../released/releases.ts'
 import { unpackSoftware, type ReleasedSoftware } from '../../released/software.ts'
 import { interceptedDial } from '../../support/intercept.ts'
 import { createWorld, type World } from '../../support/world.ts'
@@ -20,10 +20,7 @@ const releasedLogs: Cipherlog[] = []
 beforeAll(async () => {
   world = await createWorld({ nodes: 1, rulesVersion: 5 })
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-deployments-'))
-  released = await unpackSoftware(
-    releases.find(({ name }) => name === 'a354453f')!,
-    folder,
-  )
+  released = await unpackSoftware(newestRelease, folder)
 })
 afterAll(async () => {
   await Promise.all(releasedLogs.map((each) => each.close()))
@@ -31,8 +28,8 @@ afterAll(async () => {
   await rm(folder, { recursive: true })
 })
 
-async function connectReleased({ client } = released): Promise<Cipherlog> {
-  const { Cipherlog, Keyring } = client
+async function connectReleased(): Promise<Cipherlog> {
+  const { Cipherlog, Keyring } = released.client
   const { endpoints, trustPolicy } = world.cluster
   const keyring = new Keyring(world.keyring.entries)
   releasedLogs.push(await Cipherlog.connect({ endpoints, trustPolicy, keyring }))
@@ -123,7 +120,9 @@ describe('the cost of a start', () => {
   })
 })
 
-test('instances of 0.3.0 and new ones share a machine, its snapshots and its versions', async ({ expect }) => {
+test('instances of the newest release and new ones share a machine, its snapshots and its versions', async ({
+  expect,
+}) => {
   const [old, present] = [await connectReleased(), await world.connect()]
   const shared = { tags: new Set(['a']) }
   const diary = {
@@ -209,32 +208,9 @@ describe.concurrent('a standby', () => {
     await expect.poll(() => standby.seen, wait).toEqual([1, 3])
   })
 
-  test('leaves a busy consumer of 0.3.0 alone, and repeats nothing when it starts beside an idle one', async ({
-    expect,
-  }) => {
-    const old = await begin('mixed', await connectReleased())
-    const early = await standBy('mixed')
-    const values = Array.from({ length: 24 }, (_, i) => i + 2)
-    for (const value of values) await append('mixed', value).then(() => sleep(500))
-    await expect.poll(() => old.seen, wait).toEqual([1, ...values])
-    const owner = async () => (await world.log.kv<{ process: string }>('orders').get('mixed'))!.value.process
-    const first = await owner()
-    await early.log.close()
-    // The last save of the old consumer would count as its answer to the knock.
-    await sleep(3000)
-    const standby = await standBy('mixed')
-    await expect.poll(owner, wait).not.toBe(first)
-    await append('mixed', 99)
-    expect(await old.ended).toMatchObject({ code: 'ERR_CONSUMER_TAKEN' })
-    await expect.poll(() => standby.seen, wait).toEqual([99])
-    expect(old.seen).toEqual([1, ...values])
-  })
-
-  test('of 0.4.0 waits beside a new consumer, and each takes over from the other', async ({ expect }) => {
-    const release = releases.find(({ name }) => name === '153edda4')!
-    const software = await unpackSoftware(release, await mkdtemp(join(folder, 'release-')))
+  test('of the newest release waits beside a new consumer, and each takes over from the other', async ({ expect }) => {
     const first = await begin('both', await world.connect(), { standby: true })
-    const old = consume(await connectReleased(software), 'both', { standby: true })
+    const old = consume(await connectReleased(), 'both', { standby: true })
     await sleep(12_000)
     await append('both', 2)
     await expect.poll(() => first.seen, wait).toEqual([1, 2])

@@ -8,7 +8,7 @@ import { Cipherlog, inMemory, type OpenOptions } from '@cipherlog/client'
 import { suites } from '@cipherlog/format'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { releases } from '../../released/releases.ts'
+import { newestRelease } from '../../released/releases.ts'
 import { unpackSoftware } from '../../released/software.ts'
 import { waitForLeader } from '../../support/observe.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
@@ -110,7 +110,7 @@ test('cipherlog log prints what was written lately, newest first', async () => {
   expect(values).toEqual([{ step: 11 }, { step: 10 }])
 })
 
-for (const release of byForm(releases.slice(-2), releases))
+for (const release of byForm([], [newestRelease]))
   test(`pages and watches are the same with a node of release ${release.name}`, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-follow-'))
     const software = await unpackSoftware(release, folder)

@@ -7,14 +7,10 @@ import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { connectAs } from '@cipherlog/cluster'
 import type { Cipherlog, Identity, WatchEntry } from '@cipherlog/client'
 import { fromHex, systemRandom, toHex } from '@cipherlog/core'
 import { readPolicies, suites, type Grant } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { firstRelease } from '../../released/releases.ts'
-import { unpackSoftware } from '../../released/software.ts'
-import { passphrase, startProcesses } from '../../integration/processes.ts'
 import { amountCircuit, createWorld, everything, type World } from '../../support/world.ts'
 
 const readsStaff: Grant = { namespaces: 'staff/*', operations: ['read'] }
@@ -153,47 +149,6 @@ describe('namespaces that are read with a grant', () => {
     await expect(reader.kv('staff/pay').get('ada')).rejects.toMatchObject({ code: 'ERR_POLICY_READ' })
   })
 })
-
-test.each([firstRelease])(
-  'during an upgrade from $name, clients with the grant read from the replicas that support signed requests',
-  async (release) => {
-    const folder = await mkdtemp(join(tmpdir(), 'cipherlog-granted-'))
-    const { cluster, startWith } = await unpackSoftware(release, folder)
-    const mixed = await startProcesses({
-      create: cluster.createCluster,
-      startWith: ({ number }) => (number === 3 ? [] : startWith),
-    })
-    try {
-      const { log, operator } = mixed
-      const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers: [log.keyring] })
-      const sealed = { suite: suites.hpkeXwing, keyset }
-      await operator.createNamespace({ name: 'open', machine: 'kv', ...sealed })
-      await operator.createNamespace({ name: 'pay', machine: 'kv', ...sealed, readPolicy: readPolicies.granted })
-      await operator.setGrants(log.identity!.client, [
-        { namespaces: '*', operations: ['put', 'delete', 'append', 'add', 'envelope', 'read'] },
-      ])
-      await Promise.all([log.kv('pay').put('ada', 4200), log.kv('open').put('door', 'front')])
-      const { profile } = mixed
-      for (const first of profile.endpoints) {
-        const endpoints = [first, ...profile.endpoints.filter((endpoint) => endpoint !== first)]
-        const reader = await connectAs({ ...profile, endpoints }, passphrase, { readOnly: true })
-        // A replica of the release leaves out all contents of the bundle that holds both.
-        const values = (await read(reader, {}, 2)).map(({ namespace, value }) => [namespace, value])
-        const found = await reader.kv('pay').get('ada')
-        await reader.close()
-        expect(values.toSorted()).toEqual([
-          ['open', 'front'],
-          ['pay', 4200],
-        ])
-        expect(found).toMatchObject({ value: 4200 })
-      }
-    } finally {
-      await mixed.close()
-      await rm(folder, { recursive: true })
-    }
-  },
-  300_000,
-)
 
 async function read(log: Cipherlog, options: object, count: number): Promise<WatchEntry[]> {
   const entries: WatchEntry[] = []

@@ -1,15 +1,11 @@
 /** Real nodes tell lost values from erased and expired ones: after an upgrade, during replacements, and after half an erasure. */
-import { execFile } from 'node:child_process'
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { promisify } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import { Writer } from '../../../packages/client/src/write/writer.ts'
 import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
-import { releases } from '../../released/releases.ts'
-import { unpackSoftware } from '../../released/software.ts'
-import { clusterOf } from '../../support/lossy-cluster.ts'
+import { clusterOf, storedCluster } from '../../support/lossy-cluster.ts'
 
 const timeout = 600_000
 
@@ -17,40 +13,12 @@ test(
   'a cluster that 0.4.0 has damaged is upgraded, reports the loss, and heals from the folder of a replaced node',
   { timeout },
   async () => {
-    const { folder, directory, env, ofNode, attempt, cipherlog, bodyAt, open, split, losses, finding } =
-      await clusterOf(3, '--rules', '5')
-    const { command } = await unpackSoftware(
-      releases.find(({ name }) => name === '153edda4')!,
-      join(folder, 'old'),
-    )
-    const old = (...words: string[]) =>
-      promisify(execFile)(process.execPath, [command, '--dir', directory, ...words], {
-        env: { PATH: process.env['PATH'], ...env },
-      })
-    fs.appendFileSync(ofNode(1, 'node.toml'), '\n[storage]\nscrub_bytes_per_second = 1000000000\n')
-    await old('up', '--detach')
-    await cipherlog('namespaces', 'create', 'patients', '--machine', 'kv', '--keep', '90d')
-    await cipherlog('cluster', 'groups', 'on', '--yes')
-    const written: string[] = []
-    {
-      await using log = await open()
-      while (written.length < 520)
-        written.push((await log.kv('patients').put(`p${written.length}`, written.length)).position)
-    }
-    await split('patients')
-    // A new node asks its peers in turn, so one of two packs comes from node 1.
-    for (const at of [100, 350]) bodyAt(1, written[at]!).overwrite(Buffer.alloc(4096), 30)
-    await expect
-      .poll(() => fs.readFileSync(ofNode(1, 'node.log'), 'utf8').split('were repaired').length)
-      .toBeGreaterThan(2)
-    for (const node of ['2', '3']) await old('cluster', 'replace', node)
-    const lost = written.filter((position) => [1, 2, 3].every((node) => bodyAt(node, position).isZeros))
-    expect(lost.length).toBeGreaterThan(10)
+    const { expected, ofNode, attempt, cipherlog, bodyAt, open, losses, finding } =
+      await storedCluster<Record<'written' | 'lost', string[]>>('153edda4-lost-values')
+    const { written, lost } = expected
+    expect(written.filter((position) => [1, 2, 3].every((node) => bodyAt(node, position).isZeros))).toEqual(lost)
 
-    for (const node of ['3', '2', '1']) {
-      await cipherlog('down', '--node', node)
-      await cipherlog('up', '--detach')
-    }
+    await cipherlog('up', '--detach')
     await expect.poll(async () => (await losses()).positions, { timeout: 90_000 }).toEqual(lost)
     const [waited, replaced] = await Promise.all([
       attempt('cluster', 'status', '--wait'),

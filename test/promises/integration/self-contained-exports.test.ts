@@ -17,8 +17,6 @@ import { auditExport } from '../../../packages/cli/src/export/audit-export.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
-import { releases } from '../../released/releases.ts'
-import { unpackSoftware } from '../../released/software.ts'
 import { resigned, withoutRecord } from '../../support/forged-export.ts'
 
 const execute = promisify(execFile)
@@ -166,17 +164,6 @@ describe('a self-contained export', () => {
     await expect(first).rejects.toMatchObject({
       code: 'ERR_IDENTITY_MISSING',
       message: expect.stringContaining('self-contained export is signed') as string,
-    })
-  })
-
-  test('is refused by the verifier of 0.5.0', { timeout: 600_000 }, async () => {
-    const release = releases.find(({ version }) => version === '0.5.0')!
-    const { command } = await unpackSoftware(release, file('release'))
-    const audit = (name: string) =>
-      execute(process.execPath, [command, '--dir', cluster.directory, '--json', ...againstTrail(name).split(' ')])
-    await expect(audit('acme')).rejects.toMatchObject({
-      code: 1,
-      stderr: expect.stringContaining('ERR_EXPORT_FORMAT') as string,
     })
   })
 })

@@ -155,7 +155,7 @@ export class Folder {
   async reachRules5(): Promise<void> {
     const rulesVersion = async (): Promise<number> => (await this.cli('cluster', 'rules'))['rulesVersion']
     const before = await rulesVersion()
-    if (before < 5) await this.cli('cluster', 'rules', '5')
+    if (before < 5) await this.cli('cluster', 'rules', '5', '--yes')
     same('the rules', before < 5 ? await rulesVersion() : before, Math.max(before, 5))
   }
 
