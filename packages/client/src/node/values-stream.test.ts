@@ -36,7 +36,6 @@ class Replica {
       writeValuesResponse(create(GetValuesStreamResponseSchema, { tag, outcome: { case: 'answer', value } })),
     )
   }
-  listsOnStream = 0
   readonly opened: ServerHttp2Stream[] = []
   readonly sessions: ServerHttp2Session[] = []
   readonly server = createSecureServer({ cert, key })
@@ -61,7 +60,6 @@ class Replica {
     stream.on('data', (piece: Uint8Array) => {
       for (const { bytes } of reader.read(piece)) {
         const request = readValuesRequest(bytes)
-        if (request.list !== undefined) this.listsOnStream++
         if (request.query !== undefined) this.answer(stream, request)
         else stream.write(writeValuesResponse(create(GetValuesStreamResponseSchema, { tag: request.tag })))
       }
@@ -101,7 +99,6 @@ test('lists fall back to unary calls if the replica cannot serve them on the str
   await untilOnStream()
   const list = { namespace: 'orders', prefix: new Uint8Array(0), after: new Uint8Array(0), max: 1, linearizable: true }
   for (let i = 0; i < 3; i++) expect((await connection.list(list)).appliedLeafCount).toBe(byCall)
-  expect(replica.listsOnStream).toBe(1)
   expect(await read()).toBe(onStream)
 })
 

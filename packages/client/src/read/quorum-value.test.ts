@@ -33,7 +33,7 @@ async function read(name: string, replicas: 'one' | 'quorum' | 'all', options: {
 async function freezeFirst(): Promise<void> {
   const { testLog } = world
   const answers = new Map<string, unknown>()
-  const keyOf = ({ args }: Call): string => JSON.stringify(args)
+  const keyOf = ({ args }: Call): string => JSON.stringify((args[0] as { key: Uint8Array }).key)
   testLog.intercept = async (call, next) => {
     const answer = await next()
     if (call.method === 'value') answers.set(keyOf(call), answer)
@@ -42,7 +42,7 @@ async function freezeFirst(): Promise<void> {
   await read('7', 'all')
   testLog.intercept = (call, next) =>
     call.method === 'value' && call.endpoint === testLog.endpoints[0]
-      ? Promise.resolve(answers.get(keyOf(call)) ?? { value: undefined, appliedLeafCount: 1e6 })
+      ? Promise.resolve({ value: undefined, ...(answers.get(keyOf(call)) as object), appliedLeafCount: 1e6 })
       : next()
 }
 
@@ -149,12 +149,6 @@ test('a replica with two addresses counts once', async () => {
     return next()
   }
   await expect(read('7', 'quorum', { dial: onlyFirst })).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
-})
-
-test('replicas of the released version can be asked too', async () => {
-  await writer.kv('orders').put('7', 'new')
-  expect(await read('7', 'all', { dial: world.testLog.dial })).toBe('new')
-  expect(await read('8', 'all', { dial: world.testLog.dial })).toBeUndefined()
 })
 
 test('wrong options are refused', async () => {

@@ -88,10 +88,9 @@ async function synced(call: () => Promise<unknown>): Promise<void> {
 }
 const replaceNameKey = () => synced(() => world.operator.replaceNameKey())
 
-describe('under rules 5, a write that depends on a value under the earlier key', () => {
+describe('a write that depends on a value under the earlier key', () => {
   const subject = 'patient-3'
   beforeEach(async () => {
-    await synced(() => world.operator.submit({ type: 'setRules', rulesVersion: 5 }))
     await ada!.kv('orders').put('chart', 'secret', { subject })
     await replaceNameKey()
   })
