@@ -12,7 +12,7 @@ import { sealContent } from '../../../packages/client/src/keys/seal-command.ts'
 import { encodeContent } from '../../../packages/client/src/model/content.ts'
 import { startAgent } from '../../support/agent.ts'
 import { interceptedDial } from '../../support/intercept.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog
@@ -41,7 +41,7 @@ const fileOf = (name: string): string => join(dirname(cluster.directory), name)
 const tenant = (partition: string | undefined, namespace = 'audit', of = log) => of.log(namespace, { partition })
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   await cipherlog('namespaces create audit --machine log')
   log = await Cipherlog.open(cluster.directory, { passphrase })
   const id = Buffer.from(log.view.current.registry.namespace('audit')!.keyset).toString('hex')

@@ -13,7 +13,7 @@ import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { envelopeIdOf } from '../../../packages/client/src/keys/envelope-fetcher.ts'
 import { envelopeCommand, sealContent } from '../../../packages/client/src/keys/seal-command.ts'
 import { encodeContent } from '../../../packages/client/src/model/content.ts'
-import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog
@@ -33,7 +33,7 @@ async function linesOf(exporting: AsyncIterable<string>): Promise<string[]> {
 }
 
 beforeAll(async () => {
-  cluster = await startProcesses({ nodes: 1 })
+  cluster = await startInProcess({ nodes: 1 })
   await cipherlog('namespaces create activity --machine log')
   log = await Cipherlog.open(cluster.directory, { passphrase })
 })

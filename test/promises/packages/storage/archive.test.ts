@@ -3,12 +3,16 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createFileDisk } from '../disk/file-disk.ts'
-import { type Archive, archivePieceBytes, folderArchive } from './archive.ts'
-import { hasMinio, minioSecrets as secrets, startMinio } from './s3/minio.fixture.ts'
-import { signedHeaders } from './s3/requests.ts'
-import { s3Archive } from './s3/s3-archive.ts'
-import { withoutZeros } from './without-zeros.ts'
+import { createFileDisk } from '../../../../packages/storage/src/disk/file-disk.ts'
+import { type Archive, archivePieceBytes, folderArchive } from '../../../../packages/storage/src/archive/archive.ts'
+import {
+  hasMinio,
+  minioSecrets as secrets,
+  startMinio,
+} from '../../../../packages/storage/src/archive/s3/minio.fixture.ts'
+import { signedHeaders } from '../../../../packages/storage/src/archive/s3/requests.ts'
+import { s3Archive } from '../../../../packages/storage/src/archive/s3/s3-archive.ts'
+import { withoutZeros } from '../../../../packages/storage/src/archive/without-zeros.ts'
 
 const credentials = () => Promise.resolve(secrets)
 

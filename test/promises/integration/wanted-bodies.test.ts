@@ -3,8 +3,8 @@ import type { StoredLeaf, WatchedLeaf } from '@cipherlog/api'
 import type { Cipherlog, Dial, Identity } from '@cipherlog/client'
 import { readPolicies, suites } from '@cipherlog/format'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { nodeDial } from '../../packages/client/src/node/node-connection.ts'
-import { createWorld, everything, type World } from '../support/world.ts'
+import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
+import { createWorld, everything, type World } from '../../support/world.ts'
 
 const largeBytes = 50_000
 let world: World

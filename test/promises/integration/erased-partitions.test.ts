@@ -8,11 +8,11 @@ import { Operator } from '@cipherlog/client/operator'
 import { utf8 } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Layout, partBytes } from '../../packages/client/src/files/layout.ts'
-import { encodeContent } from '../../packages/client/src/model/content.ts'
-import type { Write } from '../../packages/client/src/write/write.ts'
-import { Writer } from '../../packages/client/src/write/writer.ts'
-import { createWorld, type World } from '../support/world.ts'
+import { Layout, partBytes } from '../../../packages/client/src/files/layout.ts'
+import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import type { Write } from '../../../packages/client/src/write/write.ts'
+import { Writer } from '../../../packages/client/src/write/writer.ts'
+import { createWorld, type World } from '../../support/world.ts'
 
 let world: World
 let log: Cipherlog

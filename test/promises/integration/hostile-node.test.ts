@@ -5,7 +5,7 @@
 import { CipherlogError } from '@cipherlog/core'
 import { inMemory, type Connection, type Dial } from '@cipherlog/client'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { createWorld, type World } from '../support/world.ts'
+import { createWorld, type World } from '../../support/world.ts'
 
 let world: World
 beforeAll(async () => {

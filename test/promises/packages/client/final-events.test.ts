@@ -4,11 +4,11 @@ import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, signedApplied, suites } from '@cipherlog/format'
 import { signKeyEvent } from '@cipherlog/registry'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { testGenesis } from '../fixtures/test-log.fixture.ts'
-import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
-import { nextClientKey } from './client-key.ts'
-import { Operator } from './operator.ts'
+import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
+import { nextClientKey } from '../../../../packages/client/src/operator/client-key.ts'
+import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 
 let world: TestWorld
 let keyset: Uint8Array

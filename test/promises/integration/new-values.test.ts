@@ -2,7 +2,7 @@
 import { decode } from '@cipherlog/core'
 import { leafConfirmation, signedLeafConfirmation } from '@cipherlog/format'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createWorld, type World } from '../support/world.ts'
+import { createWorld, type World } from '../../support/world.ts'
 
 let world: World
 beforeAll(async () => {

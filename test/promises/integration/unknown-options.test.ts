@@ -7,10 +7,10 @@ import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { afterAll, describe, expect, test } from 'vitest'
-import { testWorld } from '../../packages/client/src/fixtures/test-world.fixture.ts'
-import { routes } from '../../packages/services/src/agent/openapi.ts'
-import { checked } from '../../packages/services/src/agent/request.ts'
-import { publicEntries, root } from '../../scripts/pack/entries.ts'
+import { testWorld } from '../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { routes } from '../../../packages/services/src/agent/openapi.ts'
+import { checked } from '../../../packages/services/src/agent/request.ts'
+import { publicEntries, root } from '../../../scripts/pack/entries.ts'
 
 type Untyped = Record<string, (...args: unknown[]) => unknown>
 

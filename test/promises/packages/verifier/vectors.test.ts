@@ -12,13 +12,20 @@ import { ed25519, ED25519_TORSION_SUBGROUP } from '@noble/curves/ed25519.js'
 import { checkPublicKey } from '@cipherlog/crypto/signature'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
-import { isValidKey } from '../../../examples/verifier/primitives.ts'
-import { decodeContent } from '../../../examples/verifier/value.ts'
-import * as product from '../../../packages/client/src/model/content.ts'
-import { attempt, byExample, byProduct, expectOfflineOutcome, folderWith, withBuffers } from './both-verifiers.ts'
-import { makeEvidenceVectors } from './evidence-vectors.ts'
-import { makeProofVectors } from './proof-vectors.ts'
-import { makeTrailVectors } from './trail-vectors.ts'
+import { isValidKey } from '../../../../examples/verifier/primitives.ts'
+import { decodeContent } from '../../../../examples/verifier/value.ts'
+import * as product from '../../../../packages/client/src/model/content.ts'
+import {
+  attempt,
+  byExample,
+  byProduct,
+  expectOfflineOutcome,
+  folderWith,
+  withBuffers,
+} from '../../../conformance/verifier/both-verifiers.ts'
+import { makeEvidenceVectors } from '../../../conformance/verifier/evidence-vectors.ts'
+import { makeProofVectors } from '../../../conformance/verifier/proof-vectors.ts'
+import { makeTrailVectors } from '../../../conformance/verifier/trail-vectors.ts'
 import {
   bytesOf,
   exportInputOf,
@@ -27,9 +34,9 @@ import {
   joinParts,
   type ProofVectors,
   readVectors,
-} from './vectors.ts'
+} from '../../../conformance/verifier/vectors.ts'
 
-const root = join(import.meta.dirname, '../../..')
+const root = join(import.meta.dirname, '../../../..')
 const [proofs, exports] = [readVectors('proofs') as ProofVectors, readVectors('exports') as ExportVectors]
 const evidence = readVectors('evidence') as ExportVectors
 const inputs = proofs.vectors.map((vector) => ({ ...vector, file: joinParts(proofs, vector) }))

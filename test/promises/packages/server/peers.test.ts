@@ -11,11 +11,16 @@ import {
 } from '@cipherlog/format/peer-frame'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import type { Address } from '../config/config.ts'
-import { createMetrics } from '../telemetry/metrics.ts'
-import { helloOf, type PeerMember } from './peer-link.ts'
-import { createPeerTransport, type PeerHandlers, type PeerMessageHeader, type PeerTransportOptions } from './peers.ts'
-import { peerTlsOptions, pinnedTlsIdentity } from '../net/tls.ts'
+import type { Address } from '../../../../packages/server/src/host/config/config.ts'
+import { createMetrics } from '../../../../packages/server/src/host/telemetry/metrics.ts'
+import { helloOf, type PeerMember } from '../../../../packages/server/src/host/peers/peer-link.ts'
+import {
+  createPeerTransport,
+  type PeerHandlers,
+  type PeerMessageHeader,
+  type PeerTransportOptions,
+} from '../../../../packages/server/src/host/peers/peers.ts'
+import { peerTlsOptions, pinnedTlsIdentity } from '../../../../packages/server/src/host/net/tls.ts'
 
 const cluster = new Uint8Array(32).fill(0xc1)
 const group = new Uint8Array(16)
