@@ -168,14 +168,4 @@ export const transactionMutants: readonly Mutant[] = [
     seeds: 30,
     says: /Not strictly serializable/,
   },
-  {
-    name: 'skipped-group-lacks-its-part',
-    about: 'a fast restore steps back before a transaction with a group that has ended before the bases',
-    source: 'CLSA-115',
-    patches: [{ file: 'packages/audit/src/rescue/rescue-logs.ts', find: 'groups.has(group) && ', replace: '' }],
-    caughtBy: 'many logs',
-    firstSeed: 991_078,
-    seeds: 1,
-    says: /A rescue from bases differs/,
-  },
 ]

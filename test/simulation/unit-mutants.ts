@@ -372,6 +372,12 @@ const recoveryMutants: readonly UnitMutant[] = [
     model,
     'on a surviving member',
   ),
+  audit(
+    'skipped-group-lacks-its-part',
+    ['rescue/rescue-logs', 'groups.has(group) && ', ''],
+    'rescue/rescue-logs',
+    'ended before the bases',
+  ),
   audit('fast-restore-erases-again', [planner, 'this.#roots.has(log) || ', ''], model, 'came before the groups'),
 ]
 

@@ -1,4 +1,4 @@
-/** A stored cluster of one node and rules 4, which release 0.6.0 has written (scripts/older-rules.ts). */
+/** A stored cluster of one node and rules 4, which release 0.6.0 has written (test/support/make-older-rules.ts). */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readProfile } from '@cipherlog/client/profile'

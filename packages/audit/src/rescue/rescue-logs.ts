@@ -256,7 +256,7 @@ const stepBackSince = ({ current }: ClusterReplay, until: number | undefined): n
   (until ?? Math.max(...current.map(({ ledger }) => ledger.logTime))) - stepBackMsMax
 
 /** Lowers the sizes until no group has applied a recent transaction whose other parts lie beyond them. */
-function stepBack(cluster: ClusterReplay, sizes: Map<RebuiltLog, number>, until: number | undefined): void {
+export function stepBack(cluster: ClusterReplay, sizes: Map<RebuiltLog, number>, until: number | undefined): void {
   const { groups, starts, logs, transactions } = cluster
   const since = stepBackSince(cluster, until)
   const recent = []

@@ -1,21 +1,21 @@
 /**
  * Made the stored logs of rules 2 to 4 that tests read, because this SDK does not write under those rules. It needs an installed
- * checkout of 0.6.0: `node scripts/older-rules.ts CHECKOUT`. The results are stored data, and never change.
+ * checkout of 0.6.0: `node test/support/make-older-rules.ts CHECKOUT`. The results are stored data, and never change.
  */
 import { execFileSync } from 'node:child_process'
 import { writeFile } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
-import type * as Cli from '../packages/cli/src/index.ts'
-import type * as Streams from '../packages/cli/src/streams.fixture.ts'
-import type * as Logs from '../packages/client/src/fixtures/test-log.fixture.ts'
-import type * as Provers from '../packages/client/src/fixtures/test-prover.fixture.ts'
-import type * as Worlds from '../packages/client/src/fixtures/test-world.fixture.ts'
-import type * as Keyrings from '../packages/client/src/keys/keyring.ts'
-import type * as Operators from '../packages/client/src/operator/index.ts'
-import type * as Invitations from '../packages/client/src/operator/invitation.ts'
-import type * as Processes from '../test/integration/processes.ts'
+import { join, resolve } from 'node:path'
+import type * as Cli from '../../packages/cli/src/index.ts'
+import type * as Streams from '../../packages/cli/src/streams.fixture.ts'
+import type * as Logs from '../../packages/client/src/fixtures/test-log.fixture.ts'
+import type * as Provers from '../../packages/client/src/fixtures/test-prover.fixture.ts'
+import type * as Worlds from '../../packages/client/src/fixtures/test-world.fixture.ts'
+import type * as Keyrings from '../../packages/client/src/keys/keyring.ts'
+import type * as Operators from '../../packages/client/src/operator/index.ts'
+import type * as Invitations from '../../packages/client/src/operator/invitation.ts'
+import type * as Processes from '../integration/processes.ts'
 
-const repository = dirname(import.meta.dirname)
+const repository = resolve(import.meta.dirname, '../..')
 const load = <Module>(path: string) => import(resolve(process.argv[2]!, path)) as Promise<Module>
 const { TestLog, testGenesis } = await load<typeof Logs>('packages/client/src/fixtures/test-log.fixture.ts')
 const { circuits, prover } = await load<typeof Provers>('packages/client/src/fixtures/test-prover.fixture.ts')
