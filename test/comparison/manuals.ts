@@ -34,7 +34,7 @@ export const linesLeftOut =
 /** These list names in the order of their blinded forms, which differs between clusters. Their lines are sorted. */
 const unordered = ['examples/billing.ts', 'examples/customers.ts']
 
-const shortForm = 'docs/coding/{failures,files,readers,receipts,schema,sql,values,watch}.md'
+const shortForm = 'docs/coding/{readers,schema,values,watch}.md'
 
 /** Extracts the manual below `parent`, and returns its programs. */
 export async function readManual(parent: string): Promise<Program[]> {

@@ -25,13 +25,18 @@ function script(name: string): Program {
   return { name, folder: 'generated', run }
 }
 
-const generated: readonly Program[] = [
-  ...['times', 'search', 'consumers', 'grants', 'options'].map(script),
+const inShortForm: readonly Program[] = [
+  ...['times', 'options'].map(script),
   { name: 'imports', folder: 'generated', run: runImports },
+]
+const inLongForm: readonly Program[] = [
+  ...inShortForm,
+  ...['search', 'consumers', 'grants'].map(script),
   { name: 'pipes', folder: 'generated', run: runPipes },
   { name: 'targets', folder: 'targets', run: runTargets },
   { name: 'local node', folder: 'targets', run: runLocalNode },
 ]
+const generated = byForm(inShortForm, inLongForm)
 
 /** Records both packages, with the programs whose names match `only`. */
 export async function record(only = /^/): Promise<Recording> {

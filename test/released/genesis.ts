@@ -4,7 +4,7 @@
  */
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { clusterFiles, listNodes, readProfile } from '@cipherlog/cli/cluster'
+import { clusterFiles, listNodes, readProfile } from '@cipherlog/cluster'
 import { createKeyringFile, openKeyringFile } from '@cipherlog/client'
 import { createGenesis as create, readerOf } from '@cipherlog/client/operator'
 import { systemRandom } from '@cipherlog/core'

@@ -4,7 +4,7 @@
  */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -55,6 +55,10 @@ async function pack(cwd: string): Promise<void> {
   const env = { ...process.env, NODE_OPTIONS: '', PATH: dirname(process.execPath) + delimiter + process.env['PATH'] }
   const npm = (...words: string[]) => execute(...npmCommand([...words, '--loglevel=error']), { cwd, env })
   await npm('ci', '--include=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund')
+  // No test uses the release's prover or its type declarations, which would be most of the work.
+  await npm('pkg', 'delete', 'scripts.postpack')
+  const emit = join(cwd, 'scripts/pack/emit.ts')
+  await writeFile(emit, (await readFile(emit, 'utf8')).replace('declaration: true', 'declaration: false'))
   await npm('pack', '--pack-destination', cwd)
 }
 

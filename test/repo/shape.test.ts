@@ -44,7 +44,6 @@ const commandFolders = [
   'kubernetes',
   'commands',
   'help',
-  'entries',
 ]
 const commandLinesMax = 19_000
 const belowCommand = /^packages\/(?:common|cluster|recovery|services|app)\//

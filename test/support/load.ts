@@ -48,6 +48,8 @@ export interface LoadOptions {
   readonly name: string
   /** Writers and readers, each with keys of its own; default 3. */
   readonly clients?: number
+  /** A further pause after each call, for a test that needs no full load; default 0. */
+  readonly pauseMs?: number
   /** The SDK of each client, by its number; default: the present version. */
   readonly sdkOf?: (client: number) => Sdk
 }
@@ -59,6 +61,7 @@ export class Load {
   readonly #name: string
   readonly #clients: Cipherlog[]
   readonly #random: Prng
+  readonly #pauseMs: number
   readonly #history = new Map<string, RegisterOperation[]>(registers.map((name) => [name, []]))
   readonly #appends: { readonly value: string; known: boolean; readonly calledAt: number; returnedAt: number }[] = []
   #running = true
@@ -66,11 +69,12 @@ export class Load {
   #failure: Error | undefined
   readonly #lanes: Promise<void>[]
 
-  private constructor(cluster: ProcessCluster, name: string, clients: Cipherlog[], random: Prng) {
+  private constructor(cluster: ProcessCluster, name: string, clients: Cipherlog[], random: Prng, pauseMs: number) {
     this.#cluster = cluster
     this.#name = name
     this.#clients = clients
     this.#random = random
+    this.#pauseMs = pauseMs
     this.#lanes = clients.map((client, n) => this.#lane(`client ${n}`, client))
     this.#lanes.push(this.#appendLane(clients[0]!))
   }
@@ -78,7 +82,7 @@ export class Load {
   /** Namespaces and clients are made first, so the cluster must be healthy. */
   static async start(
     cluster: ProcessCluster,
-    { seed, name, clients = 3, sdkOf = () => present }: LoadOptions,
+    { seed, name, clients = 3, pauseMs = 0, sdkOf = () => present }: LoadOptions,
   ): Promise<Load> {
     const { operator, log, profile } = cluster
     const { keyring } = log
@@ -105,7 +109,7 @@ export class Load {
       // A replica that is a checkpoint behind does not know the client yet.
       while (client.view.current.registry.client(identity.client) === undefined) await client.view.refresh()
     }
-    return new Load(cluster, name, connected, new Prng(seed))
+    return new Load(cluster, name, connected, new Prng(seed), pauseMs)
   }
 
   async #lane(name: string, client: Cipherlog): Promise<void> {
@@ -122,7 +126,7 @@ export class Load {
         return {}
       })
       const returnedAt = performance.now()
-      await sleep(this.#random.between(0, 10))
+      await sleep(this.#pauseMs + this.#random.between(0, 10))
       this.#history.get(register)!.push({ client: name, input, output, calledAt, returnedAt })
     }
   }
@@ -137,6 +141,7 @@ export class Load {
       append.known = true
       append.returnedAt = performance.now()
       this.acknowledged++
+      if (this.#pauseMs > 0) await sleep(this.#pauseMs)
     }
   }
 

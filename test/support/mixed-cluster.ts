@@ -10,6 +10,7 @@ import { openAdmin, peerIdOf } from '@cipherlog/cluster'
 import * as present from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { expect } from 'vitest'
 import { cipherlog } from '../released/command.ts'
 import { replaceGenesis, shortLogSettings } from '../released/genesis.ts'
@@ -69,7 +70,13 @@ export class MixedCluster {
         startWith: ({ number }) => (upgraded.has(number) ? [] : software.startWith),
       })
       const sdkOf = (client: number) => (client % 2 === 0 ? software.client : present)
-      const load = await Load.start(cluster, { seed, name: 'upgrade', clients: 4, sdkOf })
+      const load = await Load.start(cluster, {
+        seed,
+        name: 'upgrade',
+        clients: 4,
+        pauseMs: shortLog ? 0 : byForm(150, 0),
+        sdkOf,
+      })
       await load.progress()
       return new MixedCluster(folder, cluster, upgraded, load)
     } catch (error) {

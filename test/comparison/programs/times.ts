@@ -182,7 +182,7 @@ for (const { text: at } of [...[...Object.keys(withZone), 'date'].map(field), du
   }
 }
 
-for (let i = 0; i < byForm(400, 8000); i++) await askQuery(random.pick(shapes)(random.pick(stored)))
+for (let i = 0; i < byForm(100, 8000); i++) await askQuery(random.pick(shapes)(random.pick(stored)))
 await view.close()
 
 async function readPages(page: string, first: string): Promise<number[]> {
