@@ -21,10 +21,10 @@ test.each([
     name: 'true',
     client: 'second',
   },
-  { rules: 4, release: '46edb00b', path: 'cluster', namespace: 'bridged', name: undefined, client: 'cy' },
+  { rules: 4, release: '46edb00b', path: 'cluster', namespace: 'east', name: 'account', client: 'cy' },
 ])(
   'under rules $rules a cluster is read, erased, revoked from, backed up, audited and restored, and writes after the raise',
-  async ({ rules, release, path, namespace, client, ...known }) => {
+  async ({ rules, release, path, namespace, name, client }) => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-older-rules-'))
     const [directory, backup] = [join(folder, path), join(folder, 'new-backup')]
     if (rules === 4) vi.stubEnv('CIPHERLOG_MACHINES_DIR', join(folder, 'files/machines'))
@@ -41,7 +41,6 @@ test.each([
     await quickenKeyring(directory, passphrase)
     await run('up', '--detach')
     expect(await run('cluster', 'rules')).toMatchObject({ rulesVersion: rules })
-    const { name } = known.name === undefined ? await run<{ name: string }>('list', namespace) : { name: known.name }
     await run('get', namespace, name)
 
     const refusal = /ERR_POLICY_RULES.*cipherlog cluster rules 5/s
