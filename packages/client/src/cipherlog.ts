@@ -81,7 +81,7 @@ import { eraseSubject } from './values/subject.ts'
 import { EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
 import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
-import { requireWritable } from './verify/namespaces.ts'
+import { requireRulesForWrites } from './verify/namespaces.ts'
 import { RegistryView } from './verify/registry-view.ts'
 import { inMemory } from './verify/trusted-state.ts'
 import type { StreamContext } from './watch/changes.ts'
@@ -376,8 +376,8 @@ export class Cipherlog {
 
   /**
    * Reads and writes names of any `kv` namespaces and partitions as if nothing else ran at the same time. All writes are
-   * applied, or none. After a conflict the callback runs again, so it must have no other effects. It requires, across
-   * groups the grant `transact`.
+   * applied, or none. After a conflict the callback runs again, so it must have no other effects. Across groups, it
+   * requires the grant `transact`.
    * @param options.timeoutMs - the timeout of all attempts together. Default: `proposeMsMax` for the attempts, and as long
    *   for each run of the callback.
    * @throws the callback's exception, if its reads show one moment. Nothing is written then.
@@ -680,7 +680,7 @@ export class Cipherlog {
     checkArgument('the keyset', keyset, 'Uint8Array')
     const { rewrapKeyset, rewrapOptionKinds } = await import('./values/rewrap.ts')
     checkOptions('rewrap', options, rewrapOptionKinds)
-    await requireWritable(this.view)
+    await requireRulesForWrites(this.view, 'rewraps')
     return rewrapKeyset(this, keyset, options)
   }
 

@@ -29,6 +29,10 @@ describe.each([2, 3, 4] as const)('under rules %i', (rules) => {
       consume: () => log.consume('worker', { namespace: 'audit', offsets: 'letters' }).next(),
       rewrap: () => log.rewrap(keyset),
       invite: async () => operator.invite(await requestToJoin(new Keyring(), log.cluster), { grants: [] }),
+      addClients: async () => {
+        const request = await requestToJoin(new Keyring(), log.cluster)
+        return operator.addClients([{ request }], { grants: [] })
+      },
       createKeyset: () => operator.createKeyset({ suite, readers: [keyring] }),
       createNamespace: () => operator.createNamespace({ name: 'new', machine: 'kv', suite, keyset }),
       ensureNamespace: () => operator.ensureNamespace({ name: 'new', machine: 'kv' }),
@@ -119,6 +123,17 @@ test('under rules 4 a file is read and erased, and a transaction reads', async (
   expect(await allOf((await log.files('letters').get('scan'))!.stream())).toEqual([new Uint8Array(100).fill(7)])
   await log.files('letters').erase('scan')
   expect(await log.files('letters').get('scan')).toBeUndefined()
+})
+
+test('under rules 4 a transaction checks a value with a subject from before a new name key', async () => {
+  const { operator, connect } = await olderWorld('values-4')
+  await operator.replaceNameKey()
+  await using log = await connect()
+  const orders = log.kv('orders')
+  const read = await log.transaction(async (tx) => {
+    return [await tx.get(orders, '1'), await tx.get(orders, 'none'), await tx.get(orders, 'other')]
+  })
+  expect(read.value).toMatchObject([{ value: 'old' }, undefined, undefined])
 })
 
 test('rules 2 know no erasure, and the error names the rules that also allow writes', async () => {

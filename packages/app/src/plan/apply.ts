@@ -6,7 +6,7 @@
  */
 import type { Cipherlog, Warning } from '@cipherlog/client'
 import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
-import { checkOptions, requireWritable, type OptionKinds } from '@cipherlog/client/schema'
+import { checkOptions, requireRulesForWrites, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError, emitWarning } from '@cipherlog/core'
 import { requestedEventsMax } from '@cipherlog/format/signing-request'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
@@ -58,7 +58,7 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     throw new TypeError('the phase before takes no destructive step; leave out allowDestructive')
   const checked = checkSchema(schema)
   const { steps, undeclared, ofPhase } = await planPhase(log, checked, options)
-  if (steps.length > 0) await requireWritable(log.view, 'changes of a schema')
+  if (steps.length > 0) await requireRulesForWrites(log.view, 'changes of a schema')
   const obstacles = obstaclesOf(phase, ofPhase.data)
   if (obstacles.length > 0)
     throw dataError('The stored data does not fit the schema, so nothing was changed', obstacles)

@@ -132,7 +132,7 @@ export async function runImport<R extends SourceRecord>(
     const togetherMax = await begin?.(log, count, proofThreads)
     if (id !== undefined && !isNamed) {
       throw new UsageError(
-        '--idempotency-key needs rules 3 and a name key, so a repeated import would write twice. Raise the rules and get that key, or leave the option out.',
+        '--idempotency-key needs a name key, without which a repeated import would write twice. Get that key from an operator, or leave the option out.',
       )
     }
     const imported = await importRecords(records(), {

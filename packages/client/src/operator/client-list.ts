@@ -11,6 +11,7 @@ import { possessionOf, resolveGrants, type Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { checkArgument } from '../model/arguments.ts'
+import { requireRulesForWrites } from '../verify/namespaces.ts'
 import { grantWarnings, unknownNamespaces } from './access/grant-warnings.ts'
 import type { JoinRequest } from '@cipherlog/format/invitation'
 import { checkRequest } from './check-request.ts'
@@ -76,6 +77,7 @@ export async function addClients(
   for (const [index, listed] of list.entries()) await advance('check', candidates.push(candidateOf(listed, index, log)))
   checkDistinct(candidates)
   await view.refresh()
+  if (candidates.some(({ request }) => request !== undefined)) await requireRulesForWrites(view, 'invitations')
   const grants = resolveGrants(events.registry, named)
   let missing = findMissing(events.registry, candidates, grants)
   events.warn(...grantWarnings(events.registry, grants), ...unknownNamespaces(events.registry, grants))

@@ -16,7 +16,7 @@ import { definitionsPartition } from '../indexes/stored-definitions.ts'
 import type { Value } from '../model/content.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import { groupsSynced } from '../verify/following.ts'
-import { findNamespace, requireWritable } from '../verify/namespaces.ts'
+import { findNamespace, requireRulesForWrites } from '../verify/namespaces.ts'
 import { lockedOutByIndex } from './access/held-keys.ts'
 import type { EventSender } from './event-sender.ts'
 import { checkedFields, shapeOf } from './schema/index-shape.ts'
@@ -147,7 +147,7 @@ export class IndexAdmin {
   async #begin(): Promise<Definitions> {
     const { view } = this.#events.log
     await findNamespace(view, this.#namespace, 'kv')
-    await requireWritable(view, 'indexes')
+    await requireRulesForWrites(view, 'indexes')
     return this.#definitions()
   }
 

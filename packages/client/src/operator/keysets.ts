@@ -30,7 +30,7 @@ import {
   signingKeyOf,
   type LocalReader,
 } from './reader-keys.ts'
-import { requireWritable, writesSince } from '../verify/namespaces.ts'
+import { requireRulesForWrites, writesSince } from '../verify/namespaces.ts'
 
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64
@@ -50,7 +50,7 @@ export async function createKeyset(
   const { log } = events
   const { random, cluster } = log
   await log.view.refresh()
-  await requireWritable(log.view, 'new keysets')
+  await requireRulesForWrites(log.view, 'new keysets')
   const keyset = random.bytes(16)
   const members = await Promise.all(keyrings.map((keyring) => memberOf(keyring, cluster, random)))
   members.push(...withoutRemoved(events.registry, keyrings, others))
@@ -79,7 +79,7 @@ export async function rotateKey(
   const { keyset, readers, graceMs } = options
   const { view } = events.log
   if (view.current.registry.rulesVersion < writesSince && isRoutine((await view.refresh()).registry, options))
-    await requireWritable(view, 'routine rotations')
+    await requireRulesForWrites(view, 'routine rotations')
   let [keyEpoch, follows] = [0, 0]
   // Called again if another operator was faster, because that operator may have added a reader.
   const addNext = async () => {

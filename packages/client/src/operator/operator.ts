@@ -314,7 +314,7 @@ export class Operator {
    * @param options.readers - the keyrings of its readers. Each receives its secrets and is saved before anything is
    *   sent.
    * @param options.members - further readers, whose keyrings are elsewhere. They get the key as a share, unless their
-   *   client is revoked before the key is active. Requires rules 3.
+   *   client is revoked before the key is active.
    * @param options.readyMin - number of readers that must have checked a version before use; default 1.
    * @returns the keyset's id, 16 bytes, and the event that activated it.
    */
@@ -529,7 +529,7 @@ export class Operator {
   }
 
   /**
-   * Puts a key that trustees have made on the log, for polls. If the call ends early, repeat it. Requires rules 4.
+   * Puts a key that trustees have made on the log, for polls. If the call ends early, repeat it.
    * @param text - the complete result of `contributeToTrusteesKey`.
    * @throws CipherlogError `ERR_TRUSTEES` if the text is damaged or a trustee has not signed it.
    */
@@ -543,8 +543,7 @@ export class Operator {
   }
 
   /**
-   * Creates a poll. Its voters are the clients with the grant `vote`, and its trustees need the grant `open`. Requires
-   * rules 4.
+   * Creates a poll. Its voters are the clients with the grant `vote`, and its trustees need the grant `open`.
    * @throws RangeError if no ballot could be cast; RefusedError `ERR_REGISTRY_*`.
    */
   async createPoll(poll: NewPoll, options: CallOptions = {}): Promise<AppliedEvent & Warned> {
@@ -715,10 +714,8 @@ export class Operator {
 
   /**
    * Enables many logs in the cluster, which cannot be undone, or changes their settings. The existing log hands its
-   * data over to a group and keeps only key events. Clients whose software does not support groups are refused from
-   * then on. Requires rules 3.
-   * @throws RefusedError
-   *   `ERR_REGISTRY_*`.
+   * data over to a group and keeps only key events. Requires rules 3.
+   * @throws RefusedError `ERR_REGISTRY_*`.
    */
   async enableGroups(options: GroupsOptions & CallOptions = {}): Promise<AppliedEvent> {
     checkOptions('enableGroups', options, optionsOf.enableGroups)

@@ -4,7 +4,7 @@ import { pollOptionsMax } from '@cipherlog/format/poll'
 import { pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { checkArgument } from '../model/arguments.ts'
-import { requireWritable } from '../verify/namespaces.ts'
+import { requireRulesForWrites } from '../verify/namespaces.ts'
 import { millisecondsOf } from '../watch/log-time.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { visibleName, RefusedError } from '@cipherlog/core'
@@ -45,7 +45,7 @@ export async function createPoll(operator: Operator, { view, clock }: Cipherlog,
   requireCount('ballotsMin', ballotsMin, 1, 0xffff_ffff)
   const closesAt = Math.ceil(millisecondsOf('closesAt', poll.closesAt))
   if (closesAt <= clock.now()) throw new RangeError('the poll would be closed already; choose a later close')
-  await requireWritable(view, 'polls')
+  await requireRulesForWrites(view, 'polls')
   const { logTime } = (await view.fresh()).batchRecord
   requireLiveTrustees(view.current.registry, keyset)
   const opensAt = Math.ceil(millisecondsOf('opensAt', poll.opensAt ?? logTime - leadMs))

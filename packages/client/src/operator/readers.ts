@@ -38,7 +38,7 @@ import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { isKit } from './kit/coverage.ts'
 import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
-import { requireWritable } from '../verify/namespaces.ts'
+import { requireRulesForWrites } from '../verify/namespaces.ts'
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]
@@ -188,7 +188,7 @@ export async function invite(
   options: InviteOptions,
 ): Promise<Invited> {
   const { log } = events
-  await requireWritable(log.view, 'invitations')
+  await requireRulesForWrites(log.view, 'invitations')
   for (let attempt = 1; ; attempt++) {
     const { number } = log.view.current.registry.head
     try {

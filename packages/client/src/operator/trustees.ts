@@ -34,7 +34,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import type { Entry } from '../keys/keyring.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
-import { requireWritable } from '../verify/namespaces.ts'
+import { requireRulesForWrites } from '../verify/namespaces.ts'
 import { optionsOf } from './calls/definition-fields.ts'
 import { decodeLine } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
@@ -247,7 +247,7 @@ function checkDealing(
 }
 
 async function clientsOf({ view }: Cipherlog, { trustees }: TrusteesPlan): Promise<OpenedFile['clients']> {
-  await requireWritable(view, 'keys of trustees')
+  await requireRulesForWrites(view, 'keys of trustees')
   await view.refresh()
   // One replica may not have published a trustee that was added a moment ago.
   await view.find((each) => trustees.every((id) => each.registry.client(id) !== undefined) || undefined)

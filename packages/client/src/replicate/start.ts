@@ -8,7 +8,7 @@ import type { StoredFile } from '../files/files.ts'
 import { withDeadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { AppendLog, AppendLogContext } from '../values/append-log.ts'
-import { findNamespace, requireWritable } from '../verify/namespaces.ts'
+import { findNamespace, requireRulesForWrites } from '../verify/namespaces.ts'
 import { generationOfOrigin, parsePosition } from '../verify/positions.ts'
 import { positionsOf } from '../watch/cursor.ts'
 import { logOfPartition, timeOfErasure, timeOfListedErasure } from '../watch/partition-history.ts'
@@ -45,7 +45,7 @@ export function startMachine(
     const { signal } = deadline ?? new AbortController()
     const { retention } = await retryTransient(log.replicas, { timeoutMs: options.timeoutMs, signal }, async () => {
       await log.view.refresh()
-      await requireWritable(log.view, 'replicated machines')
+      await requireRulesForWrites(log.view, 'replicated machines')
       await findNamespace(log.view, namespace, 'log')
       return log.view.current.registry.namespace(namespace)!
     })

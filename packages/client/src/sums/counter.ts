@@ -218,8 +218,7 @@ export class Counter {
    * not proven.
    * @param options.values - also reads each sum, as {@link Counter.read} does. It does not add in what earlier releases
    *   stored under another Unicode form of a name.
-   * @throws RangeError on invalid options;
-   *   otherwise as {@link Counter.read}.
+   * @throws RangeError on invalid options; otherwise as {@link Counter.read}.
    */
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>

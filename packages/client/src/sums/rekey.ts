@@ -17,7 +17,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'
-import { activeVersion, requireWritable, type MachineName } from '../verify/namespaces.ts'
+import { activeVersion, requireRulesForWrites, type MachineName } from '../verify/namespaces.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
@@ -170,7 +170,7 @@ function fillingSlices(slices: readonly OldSlice[]): Set<OldSlice> {
 
 /** The newest registry. Throws unless it allows moving the sums of the keyset. */
 async function sumsOf({ view }: CellsContext, keyset: Uint8Array): Promise<ProvenView> {
-  await requireWritable(view)
+  await requireRulesForWrites(view, 'rekeys')
   const proven = await view.refresh()
   const suite = proven.registry.keyset(keyset)?.suite
   if (suite !== undefined && (suite === suites.elgamalBjj || suite === suites.bfv4096)) return proven

@@ -5,7 +5,7 @@
 import { equalBytes, PolicyError } from '@cipherlog/core'
 import type { Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
-import { routingKeyOf } from '@cipherlog/registry'
+import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { isErasure } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
@@ -112,7 +112,8 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
   if (!isWanted) return { ...write, args: { ...args, condition: neverHolds } }
   let subject: Uint8Array | undefined
   try {
-    subject = await reader.subjectOf(put)
+    // A transaction that only reads also sends its checks under rules 4.
+    if (writer.view.current.registry.rulesVersion >= unerasedConditionsSince) subject = await reader.subjectOf(put)
   } catch (error) {
     if (isErasure(error)) return write
     throw error

@@ -257,8 +257,7 @@ export class Kv<T = Value> {
    *
    * Each value is proven, but that none is missing is only one replica's claim, unless the list is `confirmed`.
    * @param options.allPartitions - also lists the names of every partition.
-   * @throws RangeError on invalid options;
-   *   otherwise as {@link Kv.get}.
+   * @throws RangeError on invalid options; otherwise as {@link Kv.get}.
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
     checkOptions('list', options, listOptionKinds)

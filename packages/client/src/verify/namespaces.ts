@@ -185,7 +185,8 @@ export async function requireRules(view: LogView, since: number, what: string): 
  * The check before a write, and before a change that only prepares writes (docs/operating/upgrade.md "Old data").
  * @throws PolicyError `ERR_POLICY_RULES` under rules 1 to 4.
  */
-export const requireWritable = (view: LogView, what = 'writes'): Promise<void> => requireRules(view, writesSince, what)
+export const requireRulesForWrites = (view: LogView, what = 'writes'): Promise<void> =>
+  requireRules(view, writesSince, what)
 
 /** The circuit of a new counter. Undefined if the log accepts none without a set-up. */
 export function defaultCircuit(view: LogView): Promise<string | undefined> {

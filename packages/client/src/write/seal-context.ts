@@ -19,7 +19,7 @@ import {
   checkGrant,
   findNamespace,
   requireRules,
-  requireWritable,
+  requireRulesForWrites,
   usableEpoch,
   versionForErasure,
   type ActiveVersion,
@@ -168,13 +168,13 @@ export class SealContexts {
 }
 
 /**
- * Every command gets a context first, so this is where writes under rules 1 to 4 are refused. Erasures, and the checks of a
+ * Every write of a value gets a context first, so this is where rules 1 to 4 are refused. Erasures, and the checks of a
  * transaction that only reads, store no value. They need only the rules that have them.
  */
 function requireRulesFor(view: RegistryView, { machine, op }: WriteTarget): Promise<void> {
   if (machine !== 'application' && op === 'erase') return requireRules(view, erasuresSince, 'erasures')
   if (machine === 'kv' && op === checkOperation) return requireRules(view, transactionsSince, 'transactions')
-  return requireWritable(view)
+  return requireRulesForWrites(view)
 }
 
 /** Whether a command changes a record of a namespace with indexes. */

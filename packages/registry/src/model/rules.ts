@@ -21,15 +21,6 @@ export const applicationMachinesSince = 2
 /** First rules under which commands of built-in state machines may carry an idempotency key. */
 export const idempotencyKeysSince = 3
 
-/** First rules under which a write to a name may have a condition. */
-export const conditionsSince = 3
-
-/** First rules under which names may have a partition. */
-export const partitionsSince = 3
-
-/** First rules under which a value may expire. */
-export const expiriesSince = 3
-
 /**
  * First rules under which a key version may name other readers than the one before it, and a client its reader keys.
  */

@@ -216,11 +216,11 @@ async function create(context: Context, name: string, options: CreateOptions): P
     ...parts,
   }
   const created = await changeAccess(context, async (operator, log) => {
-    const { requireFreeName, requireWritable, takeBackKey } = await import('@cipherlog/client/access')
+    const { requireFreeName, requireRulesForWrites, takeBackKey } = await import('@cipherlog/client/access')
     requireFreeName(log.view.current.registry, wanted)
     if (options.ifNotExists) await endIfExists(context, log, operator, wanted)
     else requireCreatable(log, name)
-    await requireWritable(log.view, 'new namespaces')
+    await requireRulesForWrites(log.view, 'new namespaces')
     const circuit = machine === 'counter' ? await circuitOfCounter(log, options.circuit) : undefined
     if (machine === 'kv') await requireRule(log, parts)
     const isolated = own && isolationOf(own, options.isolation !== false)

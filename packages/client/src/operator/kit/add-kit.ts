@@ -29,7 +29,7 @@ import {
   type KitEntry,
   type KitGap,
 } from './coverage.ts'
-import { requireWritable } from '../../verify/namespaces.ts'
+import { requireRulesForWrites } from '../../verify/namespaces.ts'
 
 /** The result of {@link Operator.addRecoveryKit}. */
 export interface AddedKit {
@@ -52,7 +52,7 @@ export async function addRecoveryKit(
 ): Promise<AddedKit> {
   const { log } = events
   const { cluster, view, random } = log
-  if (!view.current.registry.readersChange) await requireWritable(view, 'recovery kits')
+  if (!view.current.registry.readersChange) await requireRulesForWrites(view, 'recovery kits')
   const { registry } = await view.refresh()
   const { client, publicKey, possession, reader } = openRequest(await requestToJoin(kit, cluster, random))
   const known = registry.client(client)

@@ -1,6 +1,6 @@
 /** Creates a namespace from its whole definition, and changes its retention. */
 import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
-import { defaultCircuit, requireWritable } from '../../verify/namespaces.ts'
+import { defaultCircuit, requireRulesForWrites } from '../../verify/namespaces.ts'
 import { judgeCircuits, warningOf } from '../access/findings.ts'
 import { coveredByHash } from '../access/grant-warnings.ts'
 import type { EventSender } from '../event-sender.ts'
@@ -11,7 +11,7 @@ type Given = Parameters<Operator['createNamespace']>[0]
 
 /** As {@link Operator.createNamespace}. */
 export async function createNamespace(events: EventSender, given: Given, options: WaitOptions): Promise<AppliedEvent> {
-  await requireWritable(events.log.view, 'new namespaces')
+  await requireRulesForWrites(events.log.view, 'new namespaces')
   let definition!: NamespaceDefinition
   const event = await events.submit(async () => {
     definition = await withDefaults(events, given)

@@ -17,7 +17,7 @@ import {
 import { checkDefinition, shownName } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
 import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
-import { defaultCircuit, requireWritable } from '../../verify/namespaces.ts'
+import { defaultCircuit, requireRulesForWrites } from '../../verify/namespaces.ts'
 import { logTimeOf } from '../access/findings.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
@@ -85,7 +85,7 @@ async function findOrCreate(
   await view.refresh()
   let existing = await find()
   if (existing === undefined) {
-    await requireWritable(view, 'new namespaces')
+    await requireRulesForWrites(view, 'new namespaces')
     const { keyset, members } =
       wanted.keyset === undefined ? await newKeyset(operator, events, wanted) : { keyset: wanted.keyset, members: [] }
     const { suite = (await events.keyset(keyset)).suite, readPolicy = readPolicies.public } = wanted
