@@ -94,12 +94,18 @@ describe('a replica that is busy', () => {
       world.testLog.calls.filter(({ endpoint, method }) => endpoint !== preferred && method === 'value').length
   }
 
+  /** One request for each call, whereas concurrent calls of `get` would share one. */
+  const read = ({ replicas }: Cipherlog) =>
+    replicas.read((connection) =>
+      connection.value({ namespace: 'orders', key: new Uint8Array(33), linearizable: false }),
+    )
+
   test('is given more time, and no second replica is asked', async () => {
     const log = await world.connect({ readMsMax: 10_000, clock: waitingClock(world.testLog.clock) })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').get('a')
     const asked = await busy(log)
-    await Promise.all(Array.from({ length: 200 }, () => log.kv('orders').get('a')))
+    await Promise.all(Array.from({ length: 200 }, () => read(log)))
     expect(asked()).toBe(0)
     await log.close()
   })
@@ -110,12 +116,9 @@ describe('a replica that is busy', () => {
     await log.kv('orders').get('a')
     const asked = await busy(log, (read) => read === 0)
     let isAnswered = false
-    const first = log
-      .kv('orders')
-      .get('a')
-      .finally(() => (isAnswered = true))
-    while (!isAnswered) await log.kv('orders').get('a')
-    expect((await first)?.value).toBe(1)
+    const first = read(log).finally(() => (isAnswered = true))
+    while (!isAnswered) await read(log)
+    expect((await first).appliedLeafCount).toBe(world.testLog.size)
     expect(asked()).toBe(1)
     await log.close()
   })
