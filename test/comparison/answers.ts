@@ -32,6 +32,7 @@ function mask(text: string): string {
   return text
     .replaceAll(/(?<=\/\d#|proven at )\d+(?:\.\d+)?/g, '<position>')
     .replaceAll(/20(?:2[6-9]|[3-9]\d)-\d\d-\d\dT[\d:.]+Z/g, '<time>')
+    .replaceAll(/\.[\w-]{11}AAAAA\b/g, '.<tag of a cursor>')
     .replaceAll(/\b(?:[\da-f]{8}-)?[\da-f]{16,}\b|(?<= by )[\da-f]{8}\b/g, (hex) => `<${hex.length} hex digits>`)
 }
 

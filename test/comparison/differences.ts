@@ -17,4 +17,10 @@ export const differences: readonly Difference[] = [
     question: /^options: \w+ with the field /,
     when: (old, { value }) => old === 'accepted' && keeps({ error: 'TypeError' }, value),
   },
+  {
+    step: 'Read the omissions of `import --json` from `warnings`',
+    question: /^imports: .* ,, /,
+    when: (old, { value }) =>
+      keeps(JSON.parse(JSON.stringify(old).replace(/,"notes":\["in.csv: rows without any value [^"]*"\]/, '')), value),
+  },
 ]

@@ -411,7 +411,7 @@ describe('tidy', () => {
   test('every package and source follows the rules', { timeout: tidyMsMax }, () => {
     const sources = globSync('{packages/*/{src,bin},test,bench,scripts,examples,circuits}/**/*.ts', { cwd: root })
       .map((path) => path.replaceAll('\\', '/'))
-      .filter((path) => !/(?:^|\/)(?:node_modules|gen|dist|artifacts|test\/released\/\w+)\//.test(path))
+      .filter((path) => !/(?:^|\/)(?:node_modules|gen|dist|artifacts|test\/released\/[\w-]+\/steps)\//.test(path))
       .toSorted()
       .map((path) => sourceOf(path, readFileSync(join(root, path), 'utf8')))
     expect(sources.length).toBeGreaterThan(20)

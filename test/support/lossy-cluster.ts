@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
+import { listNodes, peerIdOf } from '@cipherlog/cluster'
 import { expect, onTestFinished } from 'vitest'
 import type { ClusterLosses } from '../../packages/cluster/src/losses.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
@@ -26,6 +27,13 @@ export async function storedCluster<Expected>(name: string) {
   const cluster = emptyFolder()
   const directory = join(import.meta.dirname, '../released', name)
   await unpackData({ directory }, cluster.folder)
+  // The log has the former port of a replacement, and only an entry with its id overrides that. The end of an id counts replacements.
+  const nodes = await listNodes(cluster.directory)
+  const ids = await Promise.all(nodes.map(peerIdOf))
+  const current = (id: string): string => ids.find((each) => each.startsWith(id.slice(0, 24)))!
+  for (const { configFile } of nodes) {
+    fs.writeFileSync(configFile, fs.readFileSync(configFile, 'utf8').replaceAll(/(?<=^id = ")\w+/gm, current))
+  }
   return { ...cluster, expected: JSON.parse(fs.readFileSync(join(directory, 'expected.json'), 'utf8')) as Expected }
 }
 

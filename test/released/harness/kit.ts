@@ -91,8 +91,7 @@ export interface Outcome {
   readonly err: string
 }
 /** What a command has printed as JSON. */
-// oxlint-disable-next-line typescript/no-explicit-any -- The checks compare these fields with the expected values.
-export type Json = Record<string, any>
+export type Json = Record<string, ReturnType<typeof JSON.parse>>
 
 /** The folder of a cluster or of a client, with its passphrase. */
 export class Folder {

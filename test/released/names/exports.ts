@@ -275,8 +275,15 @@ export function listExports(checkout: string, entries: readonly string[]): Line[
   for (const [symbol, path] of types) if (isClass(symbol)) meet(path, 'out')
   drain()
   // Programs give these through type parameters, which the walk does not follow.
-  for (const name of ['NamespaceSchema', 'ClientSchema']) (meet(`cipherlog/app type ${name}`, 'in'), drain())
-  for (const path of symbols.keys()) if (!ways.has(path)) (meet(path, 'out'), drain())
+  for (const name of ['NamespaceSchema', 'ClientSchema']) {
+    meet(`cipherlog/app type ${name}`, 'in')
+    drain()
+  }
+  for (const path of symbols.keys()) {
+    if (ways.has(path)) continue
+    meet(path, 'out')
+    drain()
+  }
   return [...lines.values()]
 }
 
@@ -320,7 +327,11 @@ export function checkExports(checkout: string, entries: readonly string[], then:
       if (isOther && lacking.length > 0) problems.set(shown, `is no ${named} any more: it lacks ${lacking.join(', ')}`)
     }
     if (!children.has(was)) return
-    const places = new Map(placesIn(place, inner).map((each) => [each.path.slice(place.path.length), each]))
+    // The list has the members of an exported type under that type's name, so they do not count for a result beside it.
+    const beside = [...old.join().matchAll(/\{([^}]+)\}/g)].map(([, named]) => find(named!)?.symbol)
+    const own = inner.filter(({ symbol }) => symbol === undefined || !beside.includes(symbol))
+    const listed = place.way === 'out' && own.length > 0 ? own : inner
+    const places = new Map(placesIn(place, listed).map((each) => [each.path.slice(place.path.length), each]))
     for (const [, path] of children.get(was)!) {
       const step = path.slice(was.length)
       if (places.has(step)) compare(places.get(step)!, path, shown + step)

@@ -289,7 +289,7 @@ const fits: Readonly<Record<string, (is: string, was: string) => boolean>> = {
 
 for (const step of [loading, commands, settings, node, codes]) {
   try {
-    await step()
+    await Promise.resolve(step())
   } catch (error) {
     if (then === undefined) throw error
     problems.set(step.name, `cannot be listed: ${String(error)}`)
