@@ -1,4 +1,4 @@
-/** The whole-system simulator over the seeds of a pull request, on two processors. */
+/** The whole-system simulator over seeds that meet every kind of fault, on two processors. */
 import type { SimulationResult } from '@cipherlog/testkit/simulation'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { manyLogsKinds, missingKinds } from '../../simulation/kinds.ts'
