@@ -69,7 +69,7 @@ describe('clusters whose disks lose bodies', () => {
 
 describe('clusters that switch to many logs under faults', () => {
   // Few and short, and together they meet every kind. In the last two, the survivors of a rescue lack the end of the root log.
-  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14, 101, 103, 93_221, 93_244, 93_361]
+  const few = [4, 48, 26, 11, 557, 38, 5, 1, 16, 71, 14, 101, 103, 93_221, 93_244, 93_361]
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 
