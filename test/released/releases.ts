@@ -21,18 +21,18 @@ export interface Release {
 
 /** The oldest first. */
 export const releases: readonly Release[] = [
-  { name: 'ac55792', version: '0.1.0', checksMin: 139 },
+  { name: 'ac55792', version: '0.1.0', checksMin: 153 },
   {
     name: '62ad0f7',
     version: '0.1.0',
     checksMin: 1297,
     lanes: ['one-log-stopped', 'one-log-killed', 'sharded-stopped', 'sharded-killed'],
   },
-  { name: '46edb00b', version: '0.1.0', checksMin: 60 },
+  { name: '46edb00b', version: '0.1.0', checksMin: 61 },
   { name: 'e01aaf8d', version: '0.2.0', checksMin: 75 },
-  { name: 'a354453f', version: '0.3.0', checksMin: 43 },
-  { name: '153edda4', version: '0.4.0', checksMin: 41 },
-  { name: '88f56cd7', version: '0.5.0', checksMin: 30 },
+  { name: 'a354453f', version: '0.3.0', checksMin: 44 },
+  { name: '153edda4', version: '0.4.0', checksMin: 42 },
+  { name: '88f56cd7', version: '0.5.0', checksMin: 31 },
   { name: 'd2e87c84', version: '0.6.0', checksMin: 55, commit: 'd2e87c84d8e7f945346c900991d12e155bfd710c' },
 ].map((release) => ({ ...release, directory: join(import.meta.dirname, release.name) }))
 

@@ -27,12 +27,16 @@ export async function storedCluster<Expected>(name: string) {
   const cluster = emptyFolder()
   const directory = join(import.meta.dirname, '../released', name)
   await unpackData({ directory }, cluster.folder)
-  // The log has the former port of a replacement, and only an entry with its id overrides that. The end of an id counts replacements.
+  // The log has the former ports of replacements, so the settings must override them. The end of an id counts replacements.
   const nodes = await listNodes(cluster.directory)
   const ids = await Promise.all(nodes.map(peerIdOf))
   const current = (id: string): string => ids.find((each) => each.startsWith(id.slice(0, 24)))!
   for (const { configFile } of nodes) {
-    fs.writeFileSync(configFile, fs.readFileSync(configFile, 'utf8').replaceAll(/(?<=^id = ")\w+/gm, current))
+    const settings = fs
+      .readFileSync(configFile, 'utf8')
+      .replaceAll(/(?<=^id = ")\w+/gm, current)
+      .replace(/^\[listen\]\napi = "(.*)"\n(peers = .*)\n/m, '$&\n[advertise]\napi = "https://$1"\n$2\n')
+    fs.writeFileSync(configFile, settings)
   }
   return { ...cluster, expected: JSON.parse(fs.readFileSync(join(directory, 'expected.json'), 'utf8')) as Expected }
 }
