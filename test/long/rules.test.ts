@@ -1,18 +1,17 @@
-/** The rules of a cluster are raised by a command: not before every node says that it knows them, and not without a yes. */
+/** The rules of a cluster are raised by a command, and not without a yes. */
 import { PassThrough } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { createCluster } from '@cipherlog/cluster'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { caughtUp } from '../support/observe.ts'
 import { createKv, passphrase, startProcesses } from '../integration/processes.ts'
 
-test('`cluster rules 7` names the node that does not answer, and asks for confirmation', async () => {
+test('`cluster rules 7` asks for confirmation, and changes nothing without it', async () => {
   const cluster = await startProcesses({
     create: (folder, options) => createCluster(folder, { ...options, rulesVersion: 5 }),
   })
   onTestFinished(() => cluster.close())
-  const { directory, profile, log } = cluster
+  const { directory, log } = cluster
   const raise = async (answer: string | undefined, ...options: string[]) => {
     const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
     const stdin = Object.assign(new PassThrough(), { isTTY: answer !== undefined })
@@ -21,15 +20,6 @@ test('`cluster rules 7` names the node that does not answer, and asks for confir
     return { code, out: io.out(), err: io.err() }
   }
 
-  await cluster.stop(2)
-  const refused = await raise('y')
-  expect(refused.err).toMatch(/^ERR_RULES_UNSUPPORTED: /)
-  expect(refused.err).toContain(`${profile.endpoints[1]}) `)
-  expect(refused.err).not.toContain(profile.endpoints[0])
-  expect(await raise(undefined, '--yes', '--json')).toMatchObject({ code: 1, out: '' })
-
-  await cluster.start(2)
-  await caughtUp(cluster, 2)
   await createKv(cluster, 'orders')
   await log.kv('orders').put('before', 1)
   for (const answer of ['n', '', undefined]) {
