@@ -138,10 +138,10 @@ test(
 test('erased tenants stay erased through new keys and a restore', () => expectEachStepHolds(tenantsLeave), runMsMax)
 
 // These explore, and stand for no particular fault.
-const seeds = byForm([1, 2, 3], [1, 2, 3, 4, 5, 6])
+const seeds = byForm([1, 2], [1, 2, 3, 4, 5, 6])
 test(`the first ${seeds.length} seeds pass`, () => expectAllHold(seeds), runMsMax)
 
-const histories = [1, 2, 5, 303]
+const histories = byForm([1, 2], [1, 2, 5, 303])
 test(`${histories.length} histories of recoveries pass`, () => expectAllHold(histories, true), runMsMax)
 
 test(
