@@ -64,17 +64,17 @@ export default defineConfig({
     // Of the tests in one file that may run together: as many as two processors can use.
     maxConcurrency: 3,
     projects: [
-      // `npm test`. Many unit tests wait for clocks and disks, so they have more workers than there are processors.
-      project('integration', ['test/integration/**/*.test.ts'], { ...bundledCommands, ...step(1, 2) }),
+      // `npm test`. Many tests wait for sockets and disks, so there are more workers than processors.
+      project('integration', ['test/integration/**/*.test.ts'], { ...bundledCommands, ...step(1, 3) }),
       project('unit', ['{packages/*/src,examples,test/{conformance,model,simulation}}/**/*.test.ts'], {
         exclude: ['**/long/**', '**/node_modules/**'],
         ...sharedModules,
-        ...step(2, 3),
+        ...step(1, 3),
       }),
 
-      // `.ci/run` adds test/promises.
-      ...promises('system', 'test/promises/*.test.ts', { ...bundledCommands, isolate: true, ...step(3, 2) }),
-      ...promises('integration', 'test/promises/integration/*.test.ts', { ...bundledCommands, ...step(3, 2) }),
+      // `.ci/run` adds test/promises. Projects start in the order of their names, so the longest files come first.
+      ...promises('end-to-end', 'test/promises/*.test.ts', { ...bundledCommands, isolate: true, ...step(4, 3) }),
+      ...promises('integration', 'test/promises/integration/*.test.ts', { ...bundledCommands, ...step(4, 3) }),
       ...promises('packages', 'test/promises/packages/**/*.test.ts', { ...sharedModules, ...step(4, 3) }),
       // `npm run check` runs these three folders, and `.ci/run` begins with it.
       project('check-repo', ['test/repo/*.test.ts'], { ...sharedModules, ...step(3, 2) }),

@@ -36,6 +36,7 @@ export async function* runJob(job: Pick<Job, 'runs'> & Partial<Job>): AsyncGener
       throw new Error(`The model test ended with ${code} in ${JSON.stringify(job.runs[count])}.`)
   } finally {
     child.kill()
+    await ended
   }
 }
 

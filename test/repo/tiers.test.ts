@@ -93,15 +93,15 @@ test('the summary of times has the sums of each project, and the files above the
   const costs = [
     ['unit', 2],
     ['unit', 3],
-    ['promises-system', 30],
-    ['promises-system', 31],
+    ['promises-packages', 30],
+    ['promises-packages', 31],
     ['long', 99],
   ] as const
   const times = costs.map(([project, seconds], i) => {
     return { project, file: `${i}.test.ts`, startMs: 1000 * i, endMs: 2000 * i, cpuMs: 1000 * seconds }
   })
   const lines = describeTimes(times).map((line) => line.trim().replaceAll(/ +/g, ' '))
-  expect(lines.slice(1, 3)).toEqual(['5.0 s 2.0 s unit, 2 files', '61.0 s 4.0 s promises-system, 2 files'])
+  expect(lines.slice(1, 3)).toEqual(['5.0 s 2.0 s unit, 2 files', '61.0 s 4.0 s promises-packages, 2 files'])
   expect(lines.slice(5)).toEqual(['31.0 s 3.0 s 3.test.ts', '3.0 s 1.0 s 1.test.ts'])
 })
 

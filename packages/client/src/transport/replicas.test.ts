@@ -431,3 +431,13 @@ describe('on a slow line', () => {
     expect(cancelled).toEqual([first])
   })
 })
+
+test('connect() names the calls that the connection of an own dial lacks', async () => {
+  const dial: Dial = (...args) =>
+    new Proxy(testLog.dial(...args), {
+      get: (connection, name) => (name === 'confirm' || name === 'list' ? undefined : Reflect.get(connection, name)),
+    })
+  await expect(testLog.connect({ dial })).rejects.toThrow(
+    new TypeError('the connection of the option dial lacks list, confirm; implement every call'),
+  )
+})
