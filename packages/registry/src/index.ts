@@ -149,6 +149,7 @@ export {
   retentionFromEndSince,
   lastingQuarantinesSince,
   unerasedConditionsSince,
+  writesSince,
   rescueRules,
   rulesVersionMax,
   retentionSince,

@@ -21,7 +21,7 @@ import {
   type Schema,
 } from '../../../packages/app/src/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
-import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
+import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
 const commandPath = join(import.meta.dirname, '../../../packages/cli/bin/cipherlog.js')
 let cluster: ProcessCluster
@@ -32,7 +32,7 @@ const keyrings = new Map<string, Keyring>()
 let files = 0
 
 beforeAll(async () => {
-  cluster = await startInProcess({ nodes: 1 })
+  cluster = await startProcesses({ nodes: 1 })
   owner = cluster.log
 })
 afterEach(() => void (warnings.length = 0))

@@ -26,8 +26,8 @@ import {
   possessionOf,
   rulesVersionMax,
   type Possession,
+  writesSince,
 } from '@cipherlog/registry'
-import { writesSince } from '../verify/namespaces.ts'
 
 export { defaultLimits } from '@cipherlog/registry'
 

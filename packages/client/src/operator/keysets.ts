@@ -13,6 +13,7 @@ import {
   readySignature,
   type KeysetEntry,
   type Registry,
+  writesSince,
 } from '@cipherlog/registry'
 import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
@@ -30,7 +31,7 @@ import {
   signingKeyOf,
   type LocalReader,
 } from './reader-keys.ts'
-import { requireRulesForWrites, writesSince } from '../verify/namespaces.ts'
+import { requireRulesForWrites } from '../verify/namespaces.ts'
 
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64

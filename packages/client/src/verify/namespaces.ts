@@ -12,15 +12,13 @@ import {
   rangeCircuits,
   shownName,
   statisticsNamed,
+  writesSince,
 } from '@cipherlog/registry'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
 import type { LogView } from './log-view.ts'
 import type { OpenLog } from './logs.ts'
 import type { ProvenView } from './registry-view.ts'
-
-/** The first rules under which this SDK writes. It reads under all. */
-export const writesSince = 5
 
 /** State machines that this SDK writes for. `application` stands for any machine of an application. */
 export type MachineName = 'kv' | 'log' | 'counter' | 'tally' | 'vector' | 'poll' | 'application'

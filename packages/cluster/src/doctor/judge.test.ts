@@ -27,8 +27,8 @@ function answer(
     leaderId: all[0]!,
     membership: 'voter',
     version: '0.1.0',
-    rulesVersion: 3,
-    rulesVersionMax: 3,
+    rulesVersion: 7,
+    rulesVersionMax: 7,
   })
   Object.assign(status, changes)
   return { api: apiOf(peerId), status, findings: [], clockOffsetMs: 20 }
@@ -99,10 +99,11 @@ test('a wrong clock on this machine is detected locally', () => {
 })
 
 test('differing versions and unusual cluster layouts are reported', () => {
-  const [a, b, c] = [answer('a'), answer('b', undefined, { version: '0.2.0', rulesVersionMax: 4 }), answer('c')]
+  const [a, b, c] = [answer('a'), answer('b', undefined, { version: '0.2.0', rulesVersionMax: 8 }), answer('c')]
   expect(codes([a, b, c])).toEqual(['info versions-differ: cluster'])
-  const old = ['a', 'b', 'c'].map((id) => answer(id, undefined, { rulesVersion: 2 }))
-  expect(codes(old)).toEqual(['info rules-old: cluster'])
+  const under = (rulesVersion: number) => ['a', 'b', 'c'].map((id) => answer(id, undefined, { rulesVersion }))
+  expect(codes(under(5))).toEqual(['info rules-old: cluster'])
+  expect(codes(under(4))).toEqual(['warning rules-old: cluster'])
   expect(codes([answer('a', ['a'])])).toEqual(['info one-replica: cluster'])
   expect(codes([answer('a', ['a', 'b']), answer('b', ['a', 'b'])])).toEqual(['info replicas-even: cluster'])
   expect(codes([a, answer('b'), c], { endpoints: [apiOf('a')] })).toEqual(['info endpoints-old: cluster'])

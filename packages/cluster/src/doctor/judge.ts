@@ -1,4 +1,5 @@
 /** Derives findings about a cluster from the combined answers of its replicas. */
+import { writesSince } from '@cipherlog/registry'
 import { parseAddress } from '@cipherlog/server'
 import { merged, type Finding } from './finding.ts'
 import type { Probe } from './probe.ts'
@@ -117,7 +118,12 @@ function versions(answering: readonly Answering[]): Finding[] {
     const says = `the replicas run versions ${all.join(' and ')}`
     findings.push(info('versions-differ', says, 'finish the upgrade, one replica after the other'))
   }
-  if (answering.length > 0 && rules > activeRules) {
+  // A node that has no state yet reports rules 0.
+  if (activeRules > 0 && activeRules < writesSince) {
+    const says = `the log follows rules ${activeRules}, under which this release reads but does not write`
+    const action = `raise them: cipherlog cluster rules ${writesSince}`
+    findings.push({ ...info('rules-old', says, action), severity: 'warning' })
+  } else if (answering.length > 0 && rules > activeRules) {
     const says = `the log follows rules ${activeRules}, and all replicas know rules ${rules}`
     const action = `raise them when all clients have the new software: cipherlog cluster rules ${rules}`
     findings.push(info('rules-old', says, action))

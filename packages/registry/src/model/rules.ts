@@ -18,6 +18,9 @@ export const rescueRules = 6
 /** First rules under which a namespace may name an application's own state machine. */
 export const applicationMachinesSince = 2
 
+/** First rules under which the SDK and the command write. They read under all, and replicas apply all. */
+export const writesSince = 5
+
 /** First rules under which commands of built-in state machines may carry an idempotency key. */
 export const idempotencyKeysSince = 3
 

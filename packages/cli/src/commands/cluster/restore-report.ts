@@ -6,6 +6,7 @@ import { shown } from '@cipherlog/common/shown-path'
 import { counted } from '@cipherlog/core'
 import type { PlanSummary } from '@cipherlog/recovery/rescue/review-plan'
 import type { DryRun, Planned, Restored } from '@cipherlog/recovery/restore/restore-cluster'
+import { writesSince } from '@cipherlog/registry'
 import type { Context } from '../../session/context.ts'
 import { table } from '../../terminal/table.ts'
 
@@ -122,10 +123,10 @@ function warningsOf(planned: Planned, { hasSurvivors, goesBack }: Circumstances)
       : [
           `To repeat the erasure of a partition, the restore raises the rules from ${raisedRules.from} to ${raisedRules.to}. Every grant of erase then covers whole partitions.`,
         ]),
-    ...(planned.rulesVersion >= 5
+    ...(planned.rulesVersion >= writesSince
       ? []
       : [
-          `The restored cluster follows rules ${planned.rulesVersion}, under which this release reads but does not write. Once it runs, raise them with \`cipherlog cluster rules 5\`.`,
+          `The restored cluster follows rules ${planned.rulesVersion}, under which this release reads but does not write. Once it runs, raise them with \`cipherlog cluster rules ${writesSince}\`.`,
         ]),
     ...staleIndexes.map(
       (namespace) =>

@@ -52,11 +52,15 @@ export function addClusterRules(cluster: CliCommand): void {
 }
 
 async function showRules(context: Context): Promise<void> {
-  const { rulesVersionMax } = await import('@cipherlog/registry')
+  const { rulesVersionMax, writesSince } = await import('@cipherlog/registry')
   const current = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
   const rows = features.map(([version, adds]) => [version, adds, Number(version) <= current ? 'active' : ''])
   context.output.result({ rulesVersion: current, rulesVersionMax }, table(['rules', 'adds', ''], rows))
-  if (current < rulesVersionMax)
+  if (current < writesSince)
+    context.output.note(
+      `Under these rules, this release reads but does not write. Raise them: \`cipherlog cluster rules ${writesSince}\``,
+    )
+  else if (current < rulesVersionMax)
     context.output.note(`Raise them once every replica is updated: \`cipherlog cluster rules ${rulesVersionMax}\``)
 }
 
@@ -67,7 +71,7 @@ async function confirmRaise(context: Context, log: Cipherlog, rulesVersion: numb
   const { replicas } = await withAdmin(context, log, readStatus)
   requireKnown(replicas, rulesVersion)
   context.output.note(
-    `All ${replicas.length} nodes know rules ${rulesVersion}. Clients and auditors that do not know them stop (ERR_KEY_UNPROVEN) until they are updated. This cannot be undone.`,
+    `Every node knows rules ${rulesVersion}. Clients and auditors that do not know them stop (ERR_KEY_UNPROVEN) until they are updated. This cannot be undone.`,
   )
   if (!yes && !(await confirm(context, `Raise the rules to ${rulesVersion}?`))) {
     throw new UsageError('The rules stay as they are. To raise them without a question, add --yes.')

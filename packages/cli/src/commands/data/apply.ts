@@ -106,6 +106,8 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
         ...(isStopped && phase ? ['This phase would be refused.'] : []),
       ].join('\n'),
     )
+    const { requireRulesForWrites } = await import('@cipherlog/client/access')
+    if (plan.steps.length > 0) await requireRulesForWrites(log.view, 'changes of a schema')
     throw new CommandEnded(isStopped ? exitCodes.refused : exitCodes.done)
   }
   for (const line of linesOf(plan)) output.note(line)
