@@ -14,7 +14,7 @@ import { suites } from '@cipherlog/format'
 import { freePorts } from '@cipherlog/server'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { rolldown } from 'rolldown'
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test } from 'vitest'
 import { publicEntries } from '../../../scripts/pack/entries.ts'
 import { createApplication, type Application } from '../../support/application.ts'
 import { codeBlocksOf, outputPattern } from '../../support/manual.ts'
@@ -285,28 +285,36 @@ test.each(byForm([], otherManagers))(
   600_000,
 )
 
-test('with the prover installed as well, a counter can use Groth16', async () => {
+test('the prover installs as well', async () => {
   await shell(markedBlock(installPage, 'prover'))
-  const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=groth16
+  expect(await shell('npm ls @cipherlog/prover')).toContain(`@cipherlog/prover@${version}`)
+})
+
+// These proofs take a minute, so they run at night.
+describe.each(byForm([], ['with the installed prover']))('%s', () => {
+  test('a counter can use Groth16', async () => {
+    const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=groth16
     npx cipherlog up --detach --base-port 0
     npx cipherlog namespaces create small --machine counter --circuit sealed-amount-32
     npx cipherlog add small 7
     npx cipherlog read small
     npx cipherlog down`)
-  expect(out).toMatch(/^7$/m)
-})
+    expect(out).toMatch(/^7$/m)
+  })
 
-test("the manual's page on rules runs in an application: the installed prover compiles, tests and proves", async () => {
-  const blocks = await codeBlocksOf('docs/coding/circuits.md')
-  const codeOf = (language: string): string => blocks.find((block) => block.language === language)!.code
-  const files = { 'stock.circom': 'circom', 'cases.json': 'json', 'stock.mts': 'ts' }
-  for (const [name, language] of Object.entries(files)) await writeFile(join(app, name), codeOf(language))
-  const out = await shell(`export CIPHERLOG_DIR=../rules CIPHERLOG_PASSPHRASE=correct-horse XDG_CACHE_HOME=$PWD/../cache
+  test("the manual's page on rules runs in an application: the installed prover compiles, tests and proves", async () => {
+    const blocks = await codeBlocksOf('docs/coding/circuits.md')
+    const codeOf = (language: string): string => blocks.find((block) => block.language === language)!.code
+    const files = { 'stock.circom': 'circom', 'cases.json': 'json', 'stock.mts': 'ts' }
+    for (const [name, language] of Object.entries(files)) await writeFile(join(app, name), codeOf(language))
+    const out =
+      await shell(`export CIPHERLOG_DIR=../rules CIPHERLOG_PASSPHRASE=correct-horse XDG_CACHE_HOME=$PWD/../cache
     npx cipherlog up --detach --nodes 1 --base-port 0
     trap 'npx cipherlog down' EXIT
     ${codeOf('sh')}
     node stock.mts`)
-  expect(out).toMatch(outputPattern([/\/\/ → (.*)/.exec(codeOf('ts'))![1]!]))
+    expect(out).toMatch(outputPattern([/\/\/ → (.*)/.exec(codeOf('ts'))![1]!]))
+  })
 })
 
 test('a strict TypeScript application finds no error in any declaration', async () => {

@@ -1,6 +1,7 @@
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { byForm } from '@cipherlog/testkit/long-form'
 import type { Command } from 'commander'
 import { afterAll, describe, expect, test } from 'vitest'
 import { createProgram, run } from '../program.ts'
@@ -175,7 +176,8 @@ describe.each(Object.entries(rows))('cipherlog %s', (path, row) => {
 
   test('uses, refuses or warns of each option and each pair, as the table says', async () => {
     const pairs = parts.flatMap((first, i) => [first, ...parts.slice(i + 1).map((second) => `${first} ${second}`)])
-    for (const pair of pairs) {
+    // The short form has each option alone, and a third of the pairs.
+    for (const pair of pairs.filter((each, i) => parts.includes(each) || i % byForm(3, 1) === 0)) {
       const matches = (pattern: RegExp): boolean => pattern.test(pair)
       const form = forms.some((each) => pair.includes(each)) ? '' : defaultForm
       const { outcome, err } = await attempt(`${path} ${always} ${form} ${pair}`)

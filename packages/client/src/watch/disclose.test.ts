@@ -13,6 +13,7 @@ import {
 import { disclosure as codec, disclosureBytesMax, disclosureV1 } from '@cipherlog/format/disclosure'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, encodeReceipt } from '@cipherlog/registry'
+import { byForm } from '@cipherlog/testkit/long-form'
 import type { Cipherlog } from '../cipherlog.ts'
 import { storedDisclosure } from '../fixtures/older-files.fixture.ts'
 import { bankWorld, endLocksBeforeReads, partAccounts } from '../fixtures/test-bank.fixture.ts'
@@ -61,11 +62,12 @@ function forgedByHosts(file: Uint8Array, bundle: Uint8Array, changes: Partial<Le
   return { ...fields, bundle, receipt, receiptSha256: sha256(receipt) }
 }
 
-/** Flips one bit of each byte in turn. @returns the codes of the failures, and `same` if a changed file had the same result. */
+/** Flips one bit of each byte in turn, or of every seventh in the short form. @returns the codes of the failures, and `same` if a changed file had the same result. */
 function outcomesOfChanges(file: Uint8Array, of: Cipherlog): Map<string, number[]> {
   const expected = verify(file, of, true)
   const outcomes = new Map<string, number[]>()
   for (const [at, byte] of file.entries()) {
+    if (at % byForm(7, 1) !== 0) continue
     let outcome = 'same'
     try {
       assert.deepEqual(verify(file.with(at, byte ^ (1 << (at % 8))), of, true), expected, `byte ${at}`)

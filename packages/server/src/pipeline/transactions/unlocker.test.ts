@@ -1,10 +1,13 @@
 /** The root log's records that a group's leader brings in to end its locks. */
-import { decode, silentLogger, systemClock } from '@cipherlog/core'
+import { decode, silentLogger } from '@cipherlog/core'
 import { batchRecord } from '@cipherlog/format'
 import { setImmediate } from 'node:timers/promises'
+import { clock, useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, test, vi } from 'vitest'
 import { Unlocker, type UnlockerOptions } from './unlocker.ts'
 import { lockDuring } from './unlocker.fixture.ts'
+
+useScheduler()
 
 test('a leaf includes no record from after a backup that the group has not synced yet', async () => {
   const { root, known, leaf } = await lockDuring(
@@ -26,7 +29,7 @@ test('a leader polls a stopped root log replica once per tick', async () => {
     ...({ ledger: () => ledger, root: { decisions: { grown } } } as unknown as UnlockerOptions),
     // A leader that never paused would block this test for good.
     isLeader: () => grown.mock.calls.length < 100,
-    clock: systemClock,
+    clock,
     logger: silentLogger,
   })
   for (const ticks of [1, 2]) {
