@@ -1,5 +1,6 @@
 /** The contract of every replicated log. It runs on the log in memory, and on Raft with 1 and 3 nodes. */
 import { errorCode, utf8, utf8ToString } from '@cipherlog/core'
+import { until } from '@cipherlog/testkit/scheduled'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { CommittedEntry, ProposeOutcome, Replicator } from '../../replicator.ts'
 
@@ -147,9 +148,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       const index = indexOf((await leader.proposeChange(learner)) as ProposeOutcome)
       const entries = await entriesOf(leader, index, index)
       expect(entries[0]).toMatchObject({ index, kind: 34 })
-      for (let turn = 0; turn < 500 && told.length <= cluster.followers.length; turn++) {
-        await new Promise((resolve) => setTimeout(resolve, 2))
-      }
+      await until(() => told.length > cluster.followers.length, 'all replicas are told')
       expect(told).toEqual([leader, ...cluster.followers].map(() => [[newcomer], index, [...learner.addresses]]))
       expect(leader.status().configuration).toEqual({ ...before, learners: [newcomer] })
       leader.appliedUpTo(index)
