@@ -2,10 +2,10 @@
 import { run } from '@cipherlog/cli'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
-import { startInProcess, type ProcessCluster } from '../../integration/processes.ts'
+import { startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
-beforeAll(async () => void (cluster = await startInProcess({ nodes: 1 })))
+beforeAll(async () => void (cluster = await startProcesses({ nodes: 1 })))
 afterEach(() => void vi.useRealTimers())
 afterAll(() => cluster.close())
 
