@@ -5,7 +5,7 @@
 import { keeps, type Answer } from './answers.ts'
 
 export interface Difference {
-  /** What a user must do, in the words of the section Unreleased of the changelog. */
+  /** The upgrade step, quoted from the section Unreleased of the changelog. */
   readonly step: string
   readonly question: RegExp
   readonly when: (old: unknown, now: Answer) => boolean

@@ -1,4 +1,4 @@
-/** What this SDK does on stored logs of rules 2 to 4: it reads, erases and revokes, and writes once the rules are raised. */
+/** On stored logs of rules 2 to 4, the SDK reads, erases and revokes. It writes once the rules are raised. */
 import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
