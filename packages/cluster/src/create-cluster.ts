@@ -2,13 +2,13 @@
  * Creates a cluster in a directory: the replicas' keys, an operator, a first client and reader, the genesis that lists
  * them, and the trust policy that pins it. Starts nothing.
  */
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
-import { basename, dirname, join, resolve } from 'node:path'
+import { readdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { createKeyringFile } from '@cipherlog/client'
 import { createGenesis, readerOf } from '@cipherlog/client/operator'
 import { checkFirstRules } from '@cipherlog/client/access'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
-import { createFolder, moveIntoPlace, unlessMissing } from '@cipherlog/common/files'
+import { createDraft, moveIntoPlace, unlessMissing } from '@cipherlog/common/files'
 import { ignoreInGit, removeLeftGitIgnore } from '@cipherlog/common/git-ignore'
 import { CipherlogError, refuseUnknownOptions, systemRandom, toHex, type OptionsOf, type Random } from '@cipherlog/core'
 import { cosignersMax, roles, type modes, type Circuit, type CosignerMember, type NodeKeys } from '@cipherlog/format'
@@ -90,8 +90,7 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   const ports =
     addresses === undefined ? await choosePorts(nodes, options.basePort) : endpointsOn(addresses, options.basePort)
   // Created under another name and then moved, so that the cluster appears complete or not at all.
-  await createFolder(dirname(resolve(directory)))
-  const draft = await mkdtemp(join(dirname(resolve(directory)), `.${basename(directory)}-`))
+  const { draft, target } = await createDraft(directory)
   try {
     await ignoreInGit(draft)
     const plans = ports.map((endpoint, i) => {
@@ -153,7 +152,7 @@ export async function createCluster(directory: string, options: NewCluster): Pro
       token,
     })
     await writeFile(join(draft, clusterFiles.profile), profile)
-    await moveIntoPlace(draft, directory)
+    await moveIntoPlace(draft, target)
   } catch (error) {
     await rm(draft, { recursive: true, force: true })
     throw error

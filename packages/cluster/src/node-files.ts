@@ -1,11 +1,12 @@
 /** Creates the files of one node: for a new cluster, for a node that joins one, and for one that lost its disk. */
-import { mkdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { exists, renameDurably, replaceContent, syncDirectory } from '@cipherlog/common/files'
 import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
+import { followLinks } from '@cipherlog/core/rename'
 import type { NodeKeys } from '@cipherlog/format'
 import { freePorts, portProblem, readNodeKeys, writeNodeKeys } from '@cipherlog/server/setup'
 import { syncFolder } from '@cipherlog/storage/copy-files'
@@ -107,7 +108,7 @@ const peersOf = ({ others }: Pick<NodePlan, 'others'>) =>
     ...(tlsKey === undefined ? {} : { tls_key: tlsKey }),
   }))
 
-const nextOf = (path: string): string => `${path}.next`
+const nextOf = async (path: string): Promise<string> => `${await followLinks(path)}.next`
 
 /**
  * Writes keys and configuration of the next incarnation beside the present ones, which stay unchanged. Settings of the
@@ -118,10 +119,10 @@ export async function writeNextFiles(
   plan: Pick<NodePlan, 'keys' | 'others'>,
 ): Promise<void> {
   // An interrupted attempt left this file.
-  await rm(nextOf(keysFile), { force: true })
-  await writeNodeKeys(nextOf(keysFile), plan.keys)
+  await rm(await nextOf(keysFile), { force: true })
+  await writeNodeKeys(await nextOf(keysFile), plan.keys)
   const settings = parse(decodeFileText(await readFile(configFile)).text)
-  await replaceContent(nextOf(configFile), stringify({ ...settings, join: true, peers: peersOf(plan) }))
+  await replaceContent(await nextOf(configFile), stringify({ ...settings, join: true, peers: peersOf(plan) }))
 }
 
 /**
@@ -138,8 +139,7 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
     await renameDurably(path, aside)
   }
   await replaceContent(`${keysFile}.${incarnation}`, await readFile(keysFile), 0o600)
-  await renameDurably(nextOf(configFile), configFile)
-  await renameDurably(nextOf(keysFile), keysFile)
+  for (const file of [configFile, keysFile]) await renameDurably(await nextOf(file), await followLinks(file))
 }
 
 /** Adds the settings that a node's configuration lacks. */
@@ -159,13 +159,12 @@ export async function addSeed(configFile: string, folder: string): Promise<void>
   const storage = (settings['storage'] ?? {}) as TomlTable
   const before = storage['seed'] as string | undefined
   if (`:${before}:`.includes(`:${folder}:`)) return
-  const file = await realpath(configFile)
-  const { mode, uid } = await stat(file)
+  const { mode, uid } = await stat(configFile)
   // A new file would belong to this user, and the node might not be allowed to read it.
   if (uid !== (process.getuid?.() ?? uid))
     throw new CipherlogError('ERR_FILE', `${configFile} belongs to another user.`)
   const seed = before === undefined ? folder : `${before}:${folder}`
-  await replaceContent(file, stringify({ ...settings, storage: { ...storage, seed } }), mode & 0o777)
+  await replaceContent(configFile, stringify({ ...settings, storage: { ...storage, seed } }), mode & 0o777)
 }
 
 /** Replaces each taken loopback port of a stopped node by a free one. @returns whether a port was replaced. */

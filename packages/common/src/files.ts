@@ -1,10 +1,10 @@
 /** Reads and writes files that the user names. Errors contain the path. */
 import { fsync, type ReadStream } from 'node:fs'
-import { access, constants, mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { access, constants, lstat, mkdir, mkdtemp, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
-import { rename } from '@cipherlog/core/rename'
+import { followLinks, rename } from '@cipherlog/core/rename'
 import type { TrustPolicy } from '@cipherlog/format'
 
 /** @throws CipherlogError `ERR_FILE`, also if it has more than `bytesMax` bytes */
@@ -72,7 +72,8 @@ export async function writeNew(path: string, content: Uint8Array | string, mode 
 }
 
 /**
- * Replaces a file as a whole, and durably: after a crash or a power loss it is the old one or the new one.
+ * Replaces a file as a whole, and durably: after a crash or a power loss it is the old one or the new one. A symbolic link
+ * stays, and its target is replaced.
  * @param mode - 0o600 for a file that only its owner may read.
  * @throws CipherlogError `ERR_FILE`
  */
@@ -83,6 +84,16 @@ export async function replaceContent(path: string, content: Uint8Array | string,
   } catch (cause) {
     throw cannotBe('written', path, cause)
   }
+}
+
+/**
+ * Creates an empty folder under another name, for {@link moveIntoPlace}.
+ * @returns also the path that it will get: that of `folder`, or of its target if it is a symbolic link.
+ */
+export async function createDraft(folder: string): Promise<{ readonly draft: string; readonly target: string }> {
+  const target = await followLinks(resolve(folder))
+  await createFolder(dirname(target))
+  return { draft: await mkdtemp(join(dirname(target), `.${basename(target)}-`)), target }
 }
 
 /** Gives a folder that was written under another name its final one. After a power loss it is there whole, or not at all. */
@@ -114,10 +125,10 @@ export async function exists(path: string): Promise<boolean> {
   return (await unlessMissing(stat(path))) !== undefined
 }
 
-/** @throws CipherlogError `ERR_FILE` if there is something at `path`, or if that cannot be determined */
+/** @throws CipherlogError `ERR_FILE` if there is something at `path`, even a link to a missing file, or if that cannot be determined */
 export async function requireAbsent(path: string): Promise<void> {
   try {
-    await access(path)
+    await lstat(path)
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return
     throw cannotBe('written', path, cause)

@@ -1,8 +1,9 @@
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, readlink, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { fileMemory, replaceFile } from './file-memory.ts'
+import { createKeyringFile, openKeyringFile } from './keyring-file.ts'
 
 test('several fileMemory() stores in one process can save to the same file concurrently', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'memory-'))
@@ -21,6 +22,38 @@ test('concurrent replacements of a file leave one complete version and no tempor
   await Promise.all(contents.map((content) => replaceFile(join(folder, 'file'), content)))
   expect(await readdir(folder)).toEqual(['file'])
   expect(contents).toContainEqual(new Uint8Array(await readFile(join(folder, 'file'))))
+  await rm(folder, { recursive: true })
+})
+
+test('a replacement follows a chain of links, also to a missing file, and fails if the volume is missing', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'memory-'))
+  const link = join(folder, 'link')
+  await symlink('second', link)
+  await symlink(join('volume', 'file'), join(folder, 'second'))
+  await expect(replaceFile(link, Uint8Array.of(0))).rejects.toMatchObject({ code: 'ENOENT' })
+  await mkdir(join(folder, 'volume'))
+  for (const byte of [1, 2]) {
+    await replaceFile(link, Uint8Array.of(byte), `${link}.new`)
+    expect([...(await readFile(join(folder, 'volume', 'file')))]).toEqual([byte])
+  }
+  expect(await readlink(link)).toBe('second')
+  await symlink('loop', join(folder, 'loop'))
+  await expect(replaceFile(join(folder, 'loop'), Uint8Array.of(0))).rejects.toMatchObject({ code: 'ELOOP' })
+  await rm(folder, { recursive: true })
+})
+
+test('a keyring that is saved through a link and through its real path at once keeps both changes', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'memory-'))
+  const [link, real] = [join(folder, 'link'), join(folder, 'real')]
+  const options = { passphrase: 'a passphrase', logN: 14 }
+  await symlink(real, link)
+  const keyrings = [await createKeyringFile(link, options), await openKeyringFile(real, options)]
+  for (const [index, keyring] of keyrings.entries()) {
+    keyring.add({ type: 'operator', cluster: new Uint8Array(32), index, secretKey: keyring.newSigningKey() })
+  }
+  await Promise.all(keyrings.map((keyring) => keyring.save()))
+  expect(await readlink(link)).toBe(real)
+  expect((await openKeyringFile(real, options)).entries).toHaveLength(2)
   await rm(folder, { recursive: true })
 })
 

@@ -7,7 +7,7 @@ import { open, readFile, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { array, bytes, decode, encode, Semaphore, systemRandom, text, toHex, tuple } from '@cipherlog/core'
-import { rename } from '@cipherlog/core/rename'
+import { followLinks, rename } from '@cipherlog/core/rename'
 import { group0 } from '@cipherlog/format'
 import { trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
@@ -20,7 +20,7 @@ const memoryFile = array(tuple(text(256), bytes(1, trustedStateBytesMax)), origi
  * A {@link ClientMemory} in a file, which survives restarts.
  * @param path - created by the first save, with mode 0600, because it shows which keys were written and read.
  *   Several processes and threads may save to it. The last save wins as a whole.
- * @param temporary - written first and then renamed; default: a new name for each save.
+ * @param temporary - written first and then renamed; by default, and if `path` is a symbolic link, a new name for each save.
  */
 export function fileMemory(path: string, temporary?: string): ClientMemory {
   let contents: Promise<Map<string, Uint8Array>> | undefined
@@ -58,15 +58,13 @@ async function readContents(path: string): Promise<Map<string, Uint8Array>> {
 }
 
 /**
- * Writes a temporary file, syncs it, renames it, and syncs the folder.
- * @param temporary - by default a random name. A process id would not do: threads share it, and so may containers.
+ * Writes a temporary file, syncs it, renames it, and syncs the folder. A symbolic link stays, and its target is replaced.
+ * @param named - the temporary file; by default a random name. A process id would not do: threads share it, and so may containers.
+ *   The target of a link always gets a random name beside it, because it may be on another disk and have other writers.
  */
-export async function replaceFile(
-  path: string,
-  content: Uint8Array,
-  temporary = `${path}.${toHex(systemRandom.bytes(8))}.new`,
-  mode = 0o600,
-): Promise<void> {
+export async function replaceFile(given: string, content: Uint8Array, named?: string, mode = 0o600): Promise<void> {
+  const path = await followLinks(given)
+  const temporary = (path === given ? named : undefined) ?? `${path}.${toHex(systemRandom.bytes(8))}.new`
   const file = await open(temporary, 'w', mode)
   try {
     try {

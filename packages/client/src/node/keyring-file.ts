@@ -12,6 +12,7 @@ import {
   type OptionsOf,
   type Random,
 } from '@cipherlog/core'
+import { followLinks } from '@cipherlog/core/rename'
 import { passphraseCostDefault, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
@@ -177,8 +178,9 @@ class KeyringFile {
     return isSame ? undefined : this.read()
   }
 
-  readonly lock = <T>(purpose: string, work: () => Promise<T>): Promise<T> =>
-    withLock(`${resolve(this.#path)}.${purpose}.lock`, (requireHeld) => {
+  /** The lock is beside the real file, so that it also excludes those who reach the file through another path. */
+  readonly lock = async <T>(purpose: string, work: () => Promise<T>): Promise<T> =>
+    withLock(`${resolve(await followLinks(this.#path))}.${purpose}.lock`, (requireHeld) => {
       this.#locks.add(requireHeld)
       return work().finally(() => this.#locks.delete(requireHeld))
     })
@@ -189,10 +191,11 @@ class KeyringFile {
     const { random = systemRandom, logN = this.#logN } = this.#options
     const next = this.#last.then(async () => {
       const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, logN })
+      const path = await followLinks(this.#path)
       for (const requireHeld of this.#locks) requireHeld()
       // The next save overwrites what a crash has left under this name, so no forgotten copy keeps old secrets.
-      const temporary = `${this.#path}${threadId === 0 ? '' : `.${threadId}`}.new`
-      await replaceFile(this.#path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)
+      const temporary = `${path}${threadId === 0 ? '' : `.${threadId}`}.new`
+      await replaceFile(path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)
       this.#known = await this.#stamp()
     })
     // The caller of a failed save gets its error. The next save is not affected by it.

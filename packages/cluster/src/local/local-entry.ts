@@ -10,6 +10,7 @@ import type { OpenOptions } from '@cipherlog/client'
 import { givenPassphrase } from '@cipherlog/client/cluster-folder'
 import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
+import { followLinks } from '@cipherlog/core/rename'
 import { listNodes } from '../layout.ts'
 import { createUnlessThere, type Mode } from './create-local.ts'
 import { holdNode } from './hold-node.ts'
@@ -46,7 +47,7 @@ async function hold(
   warn: Warn,
   mode?: Mode,
 ): Promise<HeldCluster> {
-  const directory = (await unlessMissing(realpath(folder))) ?? resolve(folder)
+  const directory = (await unlessMissing(realpath(folder))) ?? (await followLinks(resolve(folder)))
   const isNew = await createUnlessThere(directory, chosen, mode)
   // An administrator's folder for production has the same default name, and a program under development must not change that cluster.
   if ((await listNodes(directory)).length === 0) {

@@ -1,6 +1,6 @@
 /** Reads and writes the file of a recovery kit (docs/reference/formats/recovery-kit.md), and makes a cluster directory from kits. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
+import { rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { createKeyringFile, Keyring } from '@cipherlog/client'
 import { openWithSecretText, passphraseIn } from '@cipherlog/client/cluster-folder'
 import { formatProfile } from '@cipherlog/client/profile'
@@ -8,7 +8,7 @@ import { copyOperatorKeys } from '@cipherlog/client/recovery-kit'
 import { requireEmpty } from '@cipherlog/cluster/create-cluster'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { createFolder, moveIntoPlace, readBytes, replaceContent, writeNew } from '@cipherlog/common/files'
+import { createDraft, moveIntoPlace, readBytes, replaceContent, writeNew } from '@cipherlog/common/files'
 import { ignoreInGit } from '@cipherlog/common/git-ignore'
 import { CipherlogError, decode, DecodeError, encode, equalBytes, errorCode, systemRandom } from '@cipherlog/core'
 import { sealWithPassphrase } from '@cipherlog/crypto/seal'
@@ -66,8 +66,7 @@ export async function recoverDirectory(directory: string, kits: readonly Recover
   const { name } = Registry.fromGenesis(genesis).genesis
   const token = kits.find((kit) => kit.token !== undefined)?.token
   await requireEmpty(directory)
-  await createFolder(dirname(directory))
-  const draft = await mkdtemp(join(dirname(directory), `.${basename(directory)}-`))
+  const { draft, target } = await createDraft(directory)
   const file = (key: keyof typeof clusterFiles): string => join(draft, clusterFiles[key])
   try {
     await ignoreInGit(draft)
@@ -88,7 +87,7 @@ export async function recoverDirectory(directory: string, kits: readonly Recover
     const paths = { trustPolicyFile: file('trustPolicy'), keyringFile: file('keyring'), memoryFile: file('memory') }
     await writeFile(file('profile'), formatProfile({ directory: draft, name, endpoints, client, token, ...paths }))
     await recordGeneration(draft, 'unknown')
-    await moveIntoPlace(draft, directory)
+    await moveIntoPlace(draft, target)
     return { name, client, operatorKeys: keyring.operators(cluster).length, hasIdentity: identities.length > 0 }
   } catch (error) {
     await rm(draft, { recursive: true, force: true })

@@ -1,5 +1,6 @@
 /** Reads, replaces and removes small files by their paths. Each function throws `ERR_STORAGE_FAILED` if the disk fails. */
 import { basename, dirname } from 'node:path'
+import { followLinks } from '@cipherlog/core/rename'
 import { createFileDisk, replaceFile as replaceOnDisk, StorageFailedError, type Disk } from '@cipherlog/storage'
 
 /** After a crash the file has the old content or the new. The new content is durable when the promise resolves. */
@@ -30,7 +31,8 @@ export function readMarker(file: string): Promise<Uint8Array | undefined> {
 
 async function inFolderOf<T>(file: string, use: (disk: Disk, name: string) => Promise<T>): Promise<T> {
   try {
-    return await use(createFileDisk(dirname(file)), basename(file))
+    const path = await followLinks(file)
+    return await use(createFileDisk(dirname(path)), basename(path))
   } catch (cause) {
     throw new StorageFailedError(file, cause)
   }

@@ -2,7 +2,7 @@
  * A log file that does not grow forever. When it is full it is renamed to `.1`, the older ones move up by one, and the
  * oldest is deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
  */
-import { closeSync, existsSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, realpathSync, renameSync, statSync, writeSync } from 'node:fs'
 import { ConfigError } from '../config/config-error.ts'
 
 /** Default size at which a log file is rotated. */
@@ -55,14 +55,19 @@ export class LogFile {
 
   #rotate(): void {
     // The file is missing if it was moved away, or if it could not be reopened. The older files then keep their names.
-    for (let number = existsSync(this.#path) ? olderFilesMax : 0; number > 0; number--) {
-      try {
-        renameSync(number === 1 ? this.#path : `${this.#path}.${number - 1}`, `${this.#path}.${number}`)
-      } catch (error) {
-        // This older file does not exist yet.
-        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
-      }
-    }
+    if (statSync(this.#path, { throwIfNoEntry: false })?.isFile() === true) shiftFiles(realpathSync(this.#path))
     this.reopen()
+  }
+}
+
+/** @param path - no symbolic link, because that would be moved instead of its file. */
+function shiftFiles(path: string): void {
+  for (let number = olderFilesMax; number > 0; number--) {
+    try {
+      renameSync(number === 1 ? path : `${path}.${number - 1}`, `${path}.${number}`)
+    } catch (error) {
+      // This older file does not exist yet.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    }
   }
 }
