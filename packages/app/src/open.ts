@@ -69,9 +69,7 @@ export async function open<const S extends Schema>(
   // A local start applies the schema, which would repeat these.
   const warn = (warning: Warning) => void (warning.code !== ofFields[0]?.code && onWarning(warning))
 
-  const { folder, secret } = temporary
-    ? {}
-    : await chooseCluster('secret first', { folder: local, secret: given, onWarning: warn })
+  const { folder, secret } = temporary ? {} : await chooseCluster('secret first', { folder: local, secret: given })
   if (secret !== undefined) {
     const log = await Cipherlog.fromSecret(secret, ofConnection)
     try {

@@ -240,8 +240,9 @@ export class Cipherlog {
    * addresses, the trust policy and the keyring. This process stores its verified checkpoints there too, in
    * `application.memory`.
    * @param folder - default: the environment variable `CIPHERLOG_DIR`, or else `.cipherlog`.
-   * @throws CipherlogError `ERR_DIRECTORY` if there is no cluster in the folder; `ERR_PASSPHRASE` if the passphrase is
-   *   missing or wrong; `ERR_FILE`, `ERR_KEYRING_FILE`, `ERR_KEY_MISSING`; otherwise as {@link Cipherlog.connect}.
+   * @throws CipherlogError `ERR_DIRECTORY` if there is no cluster in the folder, or if `folder` is not given and `CIPHERLOG_SECRET`
+   *   names another cluster; `ERR_PASSPHRASE` if the passphrase is missing or wrong;
+   *   `ERR_FILE`, `ERR_KEYRING_FILE`, `ERR_KEY_MISSING`; otherwise as {@link Cipherlog.connect}.
    */
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
     if (folder !== undefined) checkArgument('the folder', folder, 'string')
@@ -249,7 +250,7 @@ export class Cipherlog {
     const { passphrase, passphraseFile, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
     const { chooseCluster, openFolder } = await importClusterFolder()
-    const chosen = await chooseCluster('folder first', { folder, onWarning: options.onWarning })
+    const chosen = await chooseCluster('folder first', { folder })
     const found = await openFolder(chosen.folder, passphrase, passphraseFile)
     const { endpoints = found.endpoints, memory = found.memory, tls = found.tls } = others
     return Cipherlog.connect({ ...others, ...found, endpoints, memory, tls })

@@ -79,46 +79,35 @@ const envOf = (name: (typeof variables)[number]): Record<string, string> => ({
   [name]: name === 'CIPHERLOG_SECRET' ? secret : secretFile,
 })
 
-test.each(variables)(
-  'with %s, each entry of the library keeps its order, and warns only of another cluster',
-  async (name) => {
-    vi.stubEnv(name, envOf(name)[name])
-    expect([await clusterOf({}), codes()]).toEqual([toHex(production.cluster), ['other-cluster']])
-    for (const folder of [remote, 'absent'])
-      expect([await clusterOf({ local: folder }), codes()]).toEqual([toHex(production.cluster), []])
-    const logs = [
-      await Cipherlog.open(undefined, { onWarning }),
-      await Cipherlog.open(remote, { onWarning }),
-      await Cipherlog.fromSecret(),
-    ]
-    await Promise.all(logs.map((log) => log.close()))
-    expect(logs.map(({ cluster }) => cluster)).toEqual([laptop.cluster, production.cluster, production.cluster])
-    expect(warnings).toMatchObject([
-      { message: expect.stringMatching(`${local} is used, and not the cluster of ${name} `) },
-    ])
-  },
-)
-
-test.each(variables)('with %s, a command uses the folder, and warns once', async (name) => {
-  for (const line of [
-    'put cards a 1',
-    'namespaces list',
-    'keys rewrap cards',
-    'files erase scans a --yes --timeout 0s',
-  ]) {
-    const { code, out } = await command(`${line} --json`, envOf(name))
-    expect([line, code, out.match(/is used, and not/g)?.length]).toEqual([line, 0, 1])
-  }
-  expect(await production.kv('cards').get('a')).toBeUndefined()
-  expect((await command('namespaces list --dir remote', envOf(name))).err).toBe('')
+test.each(variables)('with %s, the library refuses two clusters, unless an argument decides', async (name) => {
+  vi.stubEnv(name, envOf(name)[name])
+  for (const options of [{}, { local: remote }, { local: 'absent' }])
+    expect(await clusterOf(options)).toBe(toHex(production.cluster))
+  await expect(Cipherlog.open()).rejects.toMatchObject({ code: 'ERR_DIRECTORY' })
+  const logs = [await Cipherlog.open(local, { onWarning }), await Cipherlog.fromSecret()]
+  await Promise.all(logs.map((log) => log.close()))
+  expect(logs.map(({ cluster }) => cluster)).toEqual([laptop.cluster, production.cluster])
+  expect(codes()).toEqual([])
 })
 
-test('a secret that is not used cannot make a command fail', async () => {
-  for (const name of variables)
-    expect(await command('namespaces list', { [name]: 'cut' })).toMatchObject({
-      code: 0,
-      err: expect.stringContaining('cannot be compared'),
-    })
+test.each(variables)('with %s of another cluster, a command runs only with --dir', async (name) => {
+  const refused = { code: 78, out: '', err: expect.stringContaining('Two clusters could be meant') }
+  await laptop.kv('cards').put('kept', 1)
+  for (const line of ['erase cards kept --yes', 'apply cards.mjs', 'keys rewrap cards', 'backup copy', 'down'])
+    expect(await command(line, envOf(name))).toMatchObject(refused)
+  expect(await command('namespaces list', { ...envOf(name), CIPHERLOG_DIR: local })).toMatchObject(refused)
+  expect(await laptop.kv('cards').get('kept')).toBeDefined()
+  const allowed = { code: 0, err: '' }
+  expect(await command('namespaces list --dir .cipherlog', envOf(name))).toMatchObject(allowed)
+  expect(await command('namespaces list', { ...envOf(name), CIPHERLOG_DIR: remote })).toMatchObject(allowed)
+})
+
+test('a secret that cannot be compared with the folder stops a command without --dir', async () => {
+  for (const name of variables) {
+    const { code, err } = await command('namespaces list', { [name]: 'cut' })
+    expect([code, err]).toEqual([78, expect.stringContaining('cannot be compared')])
+    expect(await command('namespaces list --dir .cipherlog', { [name]: 'cut' })).toMatchObject({ code: 0, err: '' })
+  }
 })
 
 test('an unusable file of a secret is an error that quotes nothing, and never selects the local node', async () => {
@@ -130,8 +119,14 @@ test('an unusable file of a secret is an error that quotes nothing, and never se
       message: expect.not.stringContaining(secret),
     })
   }
-  vi.stubEnv('CIPHERLOG_SECRET', secret)
-  expect([await clusterOf({ local: remote }), codes()]).toEqual([toHex(production.cluster), ['secret-file-ignored']])
+})
+
+test('a secret and its file may both be set only if they are equal', async () => {
+  vi.stubEnv('CIPHERLOG_SECRET', secret).stubEnv('CIPHERLOG_SECRET_FILE', secretFile)
+  expect(await clusterOf({})).toBe(toHex(production.cluster))
+  vi.stubEnv('CIPHERLOG_SECRET', (await command('apply cards.mjs --secret till')).out)
+  await expect(clusterOf({})).rejects.toMatchObject({ code: 'ERR_SECRET' })
+  await expect(Cipherlog.fromSecret()).rejects.toMatchObject({ code: 'ERR_SECRET' })
 })
 
 test('plans, erasures and questions name their cluster', async () => {
@@ -152,36 +147,7 @@ test('plans, erasures and questions name their cluster', async () => {
   expect(io.err()).toContain(`${named}Let the cluster have many logs?`)
 })
 
-test.each(variables)(
-  'in production, erase and apply refuse only an unnamed local node beside another %s',
-  async (name) => {
-    const env = { ...envOf(name), NODE_ENV: 'production' }
-    await laptop.kv('cards').put('kept', 1)
-    for (const line of [
-      'erase cards kept --yes',
-      'erase --whole-partition x --namespaces cards --yes',
-      'apply cards.mjs',
-    ])
-      expect(await command(line, env)).toMatchObject({
-        code: 78,
-        out: '',
-        err: expect.stringContaining('ERR_DIRECTORY'),
-      })
-    expect(await laptop.kv('cards').get('kept')).toBeDefined()
-    const own = (await command('apply cards.mjs --secret till')).out
-    const allowed = [
-      await command('apply cards.mjs --dir .cipherlog', env),
-      await command('apply cards.mjs', { ...env, CIPHERLOG_DIR: local }),
-      await command('apply cards.mjs', envOf(name)),
-      await command('apply cards.mjs', { NODE_ENV: 'production' }),
-      await command('apply cards.mjs', { NODE_ENV: 'production', CIPHERLOG_SECRET: own }),
-      await command('put cards other 1', env),
-    ]
-    expect(allowed.map(({ code }) => code)).toEqual([0, 0, 0, 0, 0, 0])
-  },
-)
-
-test('a sidecar refuses a --dir that does not exist', async () => {
+test('a sidecar refuses a --dir that holds no cluster', async () => {
   for (const line of [
     'agent --socket a.sock',
     'bridge out cards cards --offsets offsets',
@@ -189,34 +155,26 @@ test('a sidecar refuses a --dir that does not exist', async () => {
     'keys rekey spent',
   ]) {
     const { code, err } = await command(`${line} --dir remot`, { CIPHERLOG_SECRET: secret })
-    expect([code, err]).toEqual([78, expect.stringContaining('remot does not exist')])
+    expect([code, err]).toEqual([78, expect.stringContaining('no cluster in remot')])
   }
   expect(existsSync('remot')).toBe(false)
 })
 
-test.each(variables)(
-  'without a cluster in its folder, a sidecar runs from %s, and warns if the folder was named',
-  async (name) => {
-    mkdirSync('bare', { recursive: true })
-    const keyset = toHex(production.view.current.registry.namespace('spent')!.keyset)
-    const used = [expect.stringContaining(`the cluster of ${name} is used`)]
-    for (const [flags, env] of [
-      [' --dir bare', {}],
-      ['', { CIPHERLOG_DIR: 'absent' }],
-    ] as const) {
-      const { out, err } = await command(`keys rekey spent --json${flags}`, { ...envOf(name), ...env })
-      expect(JSON.parse(out || err)).toMatchObject({ keyset, moved: 0, warnings: used })
-    }
-    process.chdir('bare')
-    onTestFinished(() => process.chdir(project))
-    const stop = new AbortController()
-    const io = { ...testIo(envOf(name)), stopSignal: () => stop.signal }
-    const agent = run(['agent', '--socket', 'a.sock'], io)
-    await eventually(() => expect(io.out()).toContain('listening'))
-    stop.abort()
-    expect([await agent, io.err()]).toEqual([0, ''])
-  },
-)
+test.each(variables)('without a cluster in its folder, a sidecar runs from %s', async (name) => {
+  mkdirSync('bare', { recursive: true })
+  const keyset = toHex(production.view.current.registry.namespace('spent')!.keyset)
+  const { out, err } = await command('keys rekey spent --json', { ...envOf(name), CIPHERLOG_DIR: 'absent' })
+  expect(JSON.parse(out || err)).toMatchObject({ keyset, moved: 0 })
+  expect(await command('keys rekey spent --dir bare', envOf(name))).toMatchObject({ code: 78 })
+  process.chdir('bare')
+  onTestFinished(() => process.chdir(project))
+  const stop = new AbortController()
+  const io = { ...testIo(envOf(name)), stopSignal: () => stop.signal }
+  const agent = run(['agent', '--socket', 'a.sock'], io)
+  await eventually(() => expect(io.out()).toContain('listening'))
+  stop.abort()
+  expect([await agent, io.err()]).toEqual([0, ''])
+})
 
 test('a secret that is too long for a variable names CIPHERLOG_SECRET_FILE', async () => {
   const vector = { length: 2, maxAbs: 9, maxCount: 9 }

@@ -1,6 +1,6 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
 import { join, resolve } from 'node:path'
-import { folderOf } from '@cipherlog/client/choose-cluster'
+import { chooseCluster, folderOf } from '@cipherlog/client/choose-cluster'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { exitCodes, type ExitCode } from '@cipherlog/common/exit-codes'
 import { Command, type Option, type ParseOptionsResult } from 'commander'
@@ -89,7 +89,7 @@ export class CliCommand extends Command {
 
   /**
    * As commander's `action`, but the handler gets the context before the arguments, the options and the command. It does not
-   * run if it would ignore an argument that changes the result.
+   * run if it would ignore an argument that changes the result, or if it is in doubt which cluster is meant.
    */
   handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
     return this.action(async (...args) => {
@@ -98,6 +98,7 @@ export class CliCommand extends Command {
       checkMissingValues(this, this.#line)
       const { finish, ...context } = contextOf(this, this.io)
       for (const warning of checkIgnored(this, this.givenOptions)) context.output.warn(warning)
+      await chooseCluster('folder first', { folder: context.givenDirectory, env: context.env })
       try {
         await handler(context, ...(args as A))
       } catch (error) {

@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
+import { chooseCluster } from '@cipherlog/client/choose-cluster'
 import { withLock } from '@cipherlog/client/lock'
 import type { Operator, Warning } from '@cipherlog/client/operator'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
@@ -12,16 +13,13 @@ import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 import { asUsageError } from '@cipherlog/common/exit-codes'
 import { writeNew } from '@cipherlog/common/files'
 import { warnOnce } from '../terminal/output.ts'
-import { chosenCluster, type ClusterContext } from './chosen-cluster.ts'
 import { CommandEnded, type Context } from './context.ts'
 
 /** The command that writes the client's memory holds this lock. */
 export const lockFile = ({ directory }: Context): string => join(directory, 'me.lock')
 
 /** The profile for a command that will connect. A node that runs on demand is started first, and held until the command ends. */
-export async function liveProfile(context: ClusterContext): Promise<Profile> {
-  const { directory, output } = context
-  await chosenCluster(context)
+export async function liveProfile({ directory, output }: Pick<Context, 'directory' | 'output'>): Promise<Profile> {
   const { holdNode } = await import('@cipherlog/cluster/local/hold-node')
   if (!holds.has(output))
     holds.set(
@@ -129,8 +127,8 @@ export async function withReadOnlyLog<T>(
 }
 
 /** The secret from which a sidecar connects. A cluster directory comes first, because a shell may hold an application's secret. */
-export async function sidecarSecret(context: Context): Promise<string | undefined> {
-  return (await chosenCluster(context, 'sidecar')).secret
+export async function sidecarSecret({ givenDirectory, env }: Context): Promise<string | undefined> {
+  return (await chooseCluster('sidecar', { folder: givenDirectory, env })).secret
 }
 
 /** Connects from {@link sidecarSecret}, or else to the cluster directory with `withFolder`. */

@@ -2,14 +2,13 @@
  * Chooses between the cluster of a folder and that of a secret (docs/reference/configuration.md "Which cluster is used").
  * Node only. Every command loads this module, so the decoders are loaded only when two clusters must be compared.
  *
- * Invariant: a source that is not chosen causes at most a warning.
+ * Invariant: the folder is chosen beside a secret only if an argument names it, or if both are known to name the same cluster.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { CipherlogError, decodeFileText, emitWarning, toHex, type Warning } from '@cipherlog/core'
+import { CipherlogError, decodeFileText, toHex } from '@cipherlog/core'
 
 type Environment = Readonly<Record<string, string | undefined>>
-type Warn = (warning: Warning) => void
 
 /** Programs rely on the order that their entry has always had. A sidecar takes the folder if that holds a cluster. */
 export type ClusterOrder = 'folder first' | 'sidecar' | 'secret first'
@@ -19,15 +18,12 @@ export interface ClusterSources {
   readonly folder?: string | undefined
   readonly secret?: string | undefined
   readonly env?: Environment | undefined
-  readonly onWarning?: Warn | undefined
 }
 
 export interface ChosenCluster {
   readonly folder: string
   /** Undefined if the folder is chosen. */
   readonly secret: string | undefined
-  /** Whether the folder and the secret are known to name different clusters. */
-  readonly isConflict: boolean
 }
 
 export interface NamedCluster {
@@ -41,61 +37,53 @@ export const folderOf = (given: string | undefined, env: Environment): string =>
   given ?? env['CIPHERLOG_DIR'] ?? '.cipherlog'
 
 /**
- * @throws CipherlogError `ERR_DIRECTORY` if the folder in a sidecar's argument does not exist; `ERR_SECRET` if the file of
- *   the chosen secret cannot be read.
+ * @throws CipherlogError `ERR_DIRECTORY` if it is in doubt which cluster is meant, or if the folder in a sidecar's argument holds
+ *   no cluster; `ERR_SECRET` as {@link secretOfEnvironment}.
  */
 export async function chooseCluster(order: ClusterOrder, sources: ClusterSources): Promise<ChosenCluster> {
-  const { env = process.env, onWarning = emitWarning } = sources
-  const folder = folderOf(sources.folder, order === 'secret first' ? {} : env)
-  const source = sources.secret === undefined ? variableOf(env) : 'the option secret'
-  const hasFolder = holdsCluster(folder)
-  const takesSecret = order === 'secret first' || (order === 'sidecar' && !hasFolder)
-  // A sidecar reports an empty secret as a missing one, and `open` ignores it.
-  if (source === undefined)
-    return {
-      folder,
-      secret: takesSecret && order === 'sidecar' ? env['CIPHERLOG_SECRET'] : undefined,
-      isConflict: false,
-    }
-
-  const warn = (message: string): void => onWarning({ code: 'other-cluster', severity: 'warning', message })
-  if (order === 'sidecar' && !hasFolder) {
-    if (sources.folder !== undefined && !isThere(folder)) {
-      const message = `The folder ${folder} does not exist. Correct --dir, or leave it out to use the cluster of ${source}.`
-      throw new CipherlogError('ERR_DIRECTORY', message)
-    }
-    if ((sources.folder ?? env['CIPHERLOG_DIR']) !== undefined)
-      warn(`There is no cluster in ${folder}, so the cluster of ${source} is used.`)
+  const { env = process.env } = sources
+  const source = variableOf(env)
+  if (order === 'secret first') {
+    // `open` ignores an empty variable.
+    const secret = sources.secret ?? (source === undefined ? undefined : secretOfEnvironment(env))
+    return { folder: folderOf(sources.folder, {}), secret }
   }
-  const secret = takesSecret ? (sources.secret ?? secretOfEnvironment(env, onWarning)) : undefined
-  if (!hasFolder) return { folder, secret, isConflict: false }
-
-  let ofFolder: NamedCluster, ofSecret: NamedCluster
-  try {
-    ofFolder = await clusterOfFolder(folder)
-    ofSecret = await clusterOfSecret(secret ?? secretOfEnvironment(env, onWarning)!, source)
-  } catch (error) {
-    if (!(error instanceof CipherlogError)) throw error
-    warn(`The cluster in ${folder} cannot be compared with that of ${source}. ${error.message}`)
-    return { folder, secret, isConflict: false }
+  const folder = folderOf(sources.folder, env)
+  if (holdsCluster(folder)) {
+    if (sources.folder === undefined && source !== undefined) await requireSameCluster(folder, source, env)
+  } else if (order === 'sidecar') {
+    if (sources.folder === undefined || source === undefined) return { folder, secret: secretOfEnvironment(env) }
+    const message = `There is no cluster in ${folder}. Correct --dir, or leave it out to use the cluster of ${source}.`
+    throw new CipherlogError('ERR_DIRECTORY', message)
   }
-  const isConflict = ofFolder.id !== ofSecret.id
-  const [used, unused] = takesSecret ? [ofSecret, ofFolder] : [ofFolder, ofSecret]
-  if (isConflict) warn(`The cluster ${used.text} is used, and not the cluster ${unused.text}.`)
-  return { folder, secret, isConflict }
+  return { folder, secret: undefined }
+}
+
+async function requireSameCluster(folder: string, source: string, env: Environment): Promise<void> {
+  const remedy = `Nothing was done. Name the folder that you mean with --dir, or in the argument of Cipherlog.open, or unset ${source}.`
+  const ofFolder = await clusterOfFolder(folder)
+  const ofSecret = await clusterOfSecret(env, source).catch((cause: unknown) => {
+    if (!(cause instanceof CipherlogError)) throw cause
+    const message = `The cluster ${ofFolder.text} cannot be compared with that of ${source}. ${cause.message} ${remedy}`
+    throw new CipherlogError('ERR_DIRECTORY', message, { cause })
+  })
+  if (ofFolder.id === ofSecret.id) return
+  const message = `Two clusters could be meant: the cluster ${ofFolder.text}, and the cluster ${ofSecret.text}. ${remedy}`
+  throw new CipherlogError('ERR_DIRECTORY', message)
 }
 
 /**
  * `CIPHERLOG_SECRET`, or else the content of the file that `CIPHERLOG_SECRET_FILE` names.
- * @throws CipherlogError `ERR_SECRET` if that file cannot be read.
+ * @throws CipherlogError `ERR_SECRET` if that file cannot be read, or if both are set and differ.
  */
-export function secretOfEnvironment(env: Environment = process.env, warn: Warn = emitWarning): string | undefined {
+export function secretOfEnvironment(env: Environment = process.env): string | undefined {
   const { CIPHERLOG_SECRET: secret, CIPHERLOG_SECRET_FILE: file } = env
   if (!file) return secret
-  if (!secret) return readSecretFile(file)
-  const message = 'CIPHERLOG_SECRET_FILE has no effect, because CIPHERLOG_SECRET is set too. Remove one of them.'
-  warn({ code: 'secret-file-ignored', severity: 'warning', message })
-  return secret
+  const inFile = readSecretFile(file)
+  if (!secret || secret.trim() === inFile.trim()) return inFile
+  const message =
+    'CIPHERLOG_SECRET and the file in CIPHERLOG_SECRET_FILE hold different secrets. Unset one of the two variables.'
+  throw new CipherlogError('ERR_SECRET', message)
 }
 
 function variableOf(env: Environment): string | undefined {
@@ -131,8 +119,8 @@ export async function clusterOfFolder(folder: string): Promise<NamedCluster> {
   return { id, text: `${name} (${id.slice(0, 8)}) in ${directory}` }
 }
 
-async function clusterOfSecret(secret: string, source: string): Promise<NamedCluster> {
-  const { trustPolicy, endpoints } = (await import('../keys/client-secret.ts')).decodeSecret(secret)
+async function clusterOfSecret(env: Environment, source: string): Promise<NamedCluster> {
+  const { trustPolicy, endpoints } = (await import('../keys/client-secret.ts')).decodeSecret(secretOfEnvironment(env))
   const id = toHex(trustPolicy.cluster)
   return { id, text: `of ${source} (${id.slice(0, 8)}) at ${endpoints[0]}` }
 }

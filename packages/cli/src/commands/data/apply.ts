@@ -6,7 +6,7 @@ import { exitCodes } from '@cipherlog/common/exit-codes'
 import { requireAbsent, writeNew } from '@cipherlog/common/files'
 import { counted } from '@cipherlog/core'
 import { shownName } from '@cipherlog/registry/statistics-names'
-import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
+import { noteCluster } from '../../session/chosen-cluster.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { loadSchema } from '../../session/load-schema.ts'
@@ -66,7 +66,6 @@ export function addApply(program: CliCommand): void {
     .handle(async (context, file: string, flags: ApplyFlags) => {
       const schema = await loadSchema(file, flags.secret)
       if (context.requestFile !== undefined) await requireAbsent(context.requestFile)
-      await refuseUnnamedLocalNode(context)
       await noteCluster(context)
       await withLog(context, (log) =>
         flags.check ? checkStoredData(context, log, schema, flags.names === true) : apply(context, log, schema, flags),

@@ -7,7 +7,7 @@ import { parseDuration } from '@cipherlog/common/units'
 import { errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../session/confirm.ts'
-import { noteCluster, refuseUnnamedLocalNode } from '../../session/chosen-cluster.ts'
+import { noteCluster } from '../../session/chosen-cluster.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog, withReadOnlyLog } from '../../session/session.ts'
@@ -63,7 +63,6 @@ export function addErase(program: CliCommand): void {
         throw new UsageError(
           'Give a namespace and a name, or --subject, --whole-partition, --list, --status or --export. See --help.',
         )
-      await refuseUnnamedLocalNode(context)
       if (from === undefined) await noteCluster(context)
       if (wholePartition !== undefined) {
         await erasePartition(context, wholePartition, options)
