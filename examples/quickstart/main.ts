@@ -32,7 +32,7 @@ import { runTamperDemo } from '@cipherlog/cli/demo'
 import { progressBar } from '@cipherlog/cli/progress-bar'
 import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, emitWarning, pollUntil, systemClock } from '@cipherlog/core'
+import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { readNodeKeys } from '@cipherlog/server'
@@ -129,12 +129,7 @@ async function createScene({ doing, fact }: Step): Promise<Scene> {
   try {
     const log = await connectAs(profile, passphrase)
     await registerOwnClient(log)
-    const operator = new Operator(log, {
-      // The cluster is a demonstration in a temporary folder, so nobody needs a second copy of its keys.
-      onWarning(warning) {
-        if (warning.severity === 'warning' && warning.code !== 'only-copy') emitWarning(warning)
-      },
-    })
+    const operator = new Operator(log)
     doing('creating keysets and namespaces')
     const readers = [log.keyring]
     const values = await operator.createKeyset({ suite: suites.hpkeXwing, readers, label: 'events' })

@@ -1,7 +1,5 @@
 /** `open` without a secret: applies the schema as the owner of a local cluster, and connects as the chosen client. */
 import { Cipherlog, type OpenOptions, type SecretOptions, type Warning } from '@cipherlog/client'
-import { generatedPassphraseOf } from '@cipherlog/client/cluster-folder'
-import { readProfile } from '@cipherlog/client/profile'
 import { CipherlogError } from '@cipherlog/core'
 import { ClientKeyrings } from './client-keyrings.ts'
 import { openLocalCluster, withSetupLock, type LocalCluster } from './local-cluster.ts'
@@ -54,11 +52,6 @@ async function setUp(
   const hasSteps = async () =>
     (await planTasks(owner, checked, { keyrings: keyrings() })).steps.some(({ risk }) => risk !== 'manual')
   if ((as !== undefined && keyring === undefined) || (await hasSteps())) {
-    const isGenerated = (await generatedPassphraseOf((await readProfile(directory)).keyringFile)) !== undefined
-    const onWarning = (warning: Warning): void => {
-      // The keys of such a folder lie beside its data, which `doctor` reports.
-      if (!isGenerated || warning.code !== 'only-copy') warn(warning)
-    }
     // An operator may have taken these rights away, and a mere restart must not return them in silence.
     const onStep = ({ action, target, message }: Step): void => {
       const isKnown = owner.view.current.registry.clients().some(({ label }) => label === target)
@@ -72,7 +65,7 @@ async function setUp(
     await withSetupLock(directory, async () => {
       await owner.keyring.reload()
       if (as !== undefined) keyring = await stored.findOrCreate(as)
-      await applySchema(owner, schema, { keyrings: keyrings(), onWarning, onStep, signal })
+      await applySchema(owner, schema, { keyrings: keyrings(), onWarning: warn, onStep, signal })
     })
   }
   return keyring && stored.secretOf(keyring)

@@ -50,9 +50,9 @@ async function appendAround(partition: string, fault: Fault) {
   const { ciphertext: _, ...sound } = (await log.lowLevel.sealAppend('activity', 0)).at(-1)!.head
   const { keyset, keyEpoch } = sound
   const client = log.identity!.client
-  const { memberKeys } = log.view.current.registry.keyset(keyset)!.versions.get(keyEpoch)!.version
+  const { publicKey } = log.view.current.registry.keyset(keyset)!.versions.get(keyEpoch)!.version
   const fixed = encode(keyEnvelope, { cluster: log.cluster, client, keyset, keyEpoch, commit: random.bytes(32) })
-  const reader = readerKeyId(fault === 'a wrap for no reader' ? random.bytes(1216) : memberKeys![0]!.key)
+  const reader = readerKeyId(fault === 'a wrap for no reader' ? random.bytes(1216) : publicKey!)
   const wrap = { wrapEpoch: keyEpoch, readerKeyId: reader, enc: random.bytes(1120), ciphertext: random.bytes(48) }
   const envelope = envelopeCommand({
     namespace: 'activity',

@@ -45,7 +45,7 @@ const applyOptionKinds: OptionKinds<ApplyOptions> = {
 
 /**
  * Brings a cluster in line with a schema. Whatever the schema does not declare stays. If the call ends early, repeat it.
- * @param log - a connection with an operator's keyring, which gets the keys of new namespaces. Back that keyring up.
+ * @param log - a connection with an operator's keyring, which becomes a reader of new namespaces.
  * @throws CipherlogError `ERR_SCHEMA_CONFLICT`, `ERR_SCHEMA_CONSENT` with `details.steps`, before anything is changed.
  * @throws PolicyError `ERR_POLICY_RULES` under rules 1 to 4, unless there is nothing to change.
  * @throws CipherlogError `ERR_SCHEMA_DATA` in a phase, before any removal; `ERR_SCHEMA_MISSING` at the end of the phase `before`,

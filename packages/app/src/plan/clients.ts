@@ -114,8 +114,7 @@ function planGrants(log: Cipherlog, client: ClientEntry, { label, grants }: Want
       message: `Change the client ${label}.${changes.join('')}`,
       eventsMax: 1 + 2 * (change.opened.length + change.surplus.length),
       run: async (operator, { signal }) => {
-        // A deployment job may throw its copy of the keyring away.
-        const options = { add, read: readsAny(grants), takeKeys, force, recoverable: true, signal }
+        const options = { add, read: readsAny(grants), takeKeys, force, signal }
         const { lacking } = await operator.setGrants(client.id, grants, options)
         if (takeKeys && lacking.length > 0)
           throw unfinished(`${label} has its new grants, but keeps a key that this keyring cannot take away.`)

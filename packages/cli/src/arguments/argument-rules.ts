@@ -66,6 +66,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--yes'], with: ['--plan', '--check', '--before'] },
     { refuse: ['--out'], without: ['--secret'] },
   ],
+  'keys rotate': [{ refuse: ['--recoverable'], with: ['--destroyable'], advice: 'Give one of the two.' }],
   'keys rekey': [{ refuse: ['--keep-room'], without: ['--with'] }],
   erase: [
     {

@@ -86,7 +86,11 @@ const rows: Readonly<Record<string, Row>> = {
   'indexes drop': { always: 'staff email', parts: [request] },
   'clients revoke': { always: 'eve --reason left', parts: ['--yes', request] },
   'clients grant': { always: 'eve --grant staff', parts: ['--add', '--read', '--yes', request] },
-  'keys rotate': { always: 'staff', parts: ['--grace 0s', '--without eve', request] },
+  'keys rotate': {
+    always: 'staff',
+    parts: ['--grace 0s', '--without eve', '--destroyable', '--recoverable', request],
+    refused: [/--destroyable.*--recoverable/],
+  },
   'keys revoke': { always: 'staff 1 --reason leaked', parts: [request] },
   'keys retire': { always: 'staff 1', parts: ['--undo', request] },
   'keys destroy': { always: 'staff 1', parts: ['--yes', request] },

@@ -2,10 +2,12 @@
 import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
 import { keyEvent, signedKeyEvent, type KeyEvent, type KeyVersion } from '@cipherlog/format'
 
-/** Whether a signed key event contains the key of a reader, as for an `hpke-xwing` keyset. The genesis does not. */
+const xwingKeyBytes = 1216
+
+/** Whether a signed key event contains the readers' key of an `hpke-xwing` keyset. The genesis does not. */
 export function bringsReaderKey(signed: Uint8Array): boolean {
   try {
-    return versionOf(openEvent(signed).event)?.memberKeys !== undefined
+    return versionOf(openEvent(signed).event)?.publicKey?.length === xwingKeyBytes
   } catch (error) {
     if (error instanceof DecodeError) return false
     throw error
@@ -13,16 +15,15 @@ export function bringsReaderKey(signed: Uint8Array): boolean {
 }
 
 /**
- * The same event with another key for the first reader. The operators' signatures stay the old ones, because only
+ * The same event with another key for the readers. The operators' signatures stay the old ones, because only
  * operators can sign.
  * @param publicKey - X-Wing, 1,216 bytes.
  */
 export function substituteReaderKey(signed: Uint8Array, publicKey: Uint8Array): Uint8Array {
   const { event, signatures } = openEvent(signed)
   const version = versionOf(event)
-  if (version?.memberKeys === undefined) throw new RangeError('the event brings no reader key')
-  const memberKeys = version.memberKeys.map((entry, i) => (i === 0 ? { ...entry, key: publicKey } : entry))
-  const operation = { ...event.operation, version: { ...version, memberKeys } } as KeyEvent['operation']
+  if (version?.publicKey === undefined) throw new RangeError('the event brings no reader key')
+  const operation = { ...event.operation, version: { ...version, publicKey } } as KeyEvent['operation']
   const changed = encode(signedKeyEvent, [encode(keyEvent, { ...event, operation }), signatures])
   if (equalBytes(changed, signed)) throw new RangeError('the new key is the old one')
   return changed

@@ -84,7 +84,7 @@ export async function findSecret(
   }
   const found = (await stored()) ?? (await openShare(keyring, cluster, keyset, held))
   if (found !== undefined) return found
-  // Another process may have rotated the key. Its only reader gets no share: the secret is in the keyring's file alone.
+  // Another process may have rotated a destroyable key, whose secret is in the keyring's file alone.
   await keyring.reload()
   return stored()
 }

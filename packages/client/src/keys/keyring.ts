@@ -136,7 +136,7 @@ export class Keyring {
       if (fits()) return [...kept]
     }
     throw new RangeError(
-      `the keyring is full (${keyringEntriesMax} entries, or 60 MiB); make room with \`cipherlog keys destroy\`, or run \`cipherlog kit create\`, after which new key versions need no room`,
+      `the keyring is full (${keyringEntriesMax} entries, or 60 MiB); make room with \`cipherlog keys destroy\`, or run \`cipherlog keys rotate --recoverable\`, after which new key versions need no room`,
     )
   }
 

@@ -107,7 +107,7 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
   const { operator, keyring, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 5, circuits }))
   const { cluster } = testLog.trustPolicy
   const suite = suites.elgamalBjj
-  const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
+  const { keyset } = await operator.createKeyset({ suite, readers: [keyring], recoverable: false })
   await operator.createNamespace({ name: 'revenue', machine: 'counter', suite, keyset, circuit: 'sealed-amount-32' })
   const log = await connect({ prover })
   await log.counter('revenue').add(17n, { cell: 'today' })
@@ -141,7 +141,7 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
 test('two readers can destroy a version at the same time, and both lose its secret', async () => {
   const { operator, keyring, testLog } = await rules5()
   const readers = [keyring, new Keyring()]
-  const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers })
+  const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers, recoverable: false })
   await operator.rotateKey({ keyset, readers, graceMs: 0 })
   await operator.retireKeyVersion(keyset, 1)
   const haveSecret = () => readers.map((each) => each.keyVersion(testLog.trustPolicy.cluster, keyset, 1) !== undefined)

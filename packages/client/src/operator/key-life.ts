@@ -14,6 +14,7 @@ import { rotationWithheld, summedUnder } from '../sums/slice-warnings.ts'
 import { envelopesNeeding } from '../values/rewrap.ts'
 import type { EventSender } from './event-sender.ts'
 import { isInEffect, submitOnce } from './final-events.ts'
+import { needsChoice, unchosen } from './kit/only-copies.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { localReaders } from './reader-keys.ts'
 
@@ -38,8 +39,12 @@ export async function rotateDueKeys(
   for (const age of due) {
     const { keyset } = age
     if (isRotationWithheld(age)) events.warn(rotationWithheld(log.view, keyset, age.slicesLeft!))
-    if (isRotationWithheld(age) || !canReplace(log.view.current.registry.keyset(keyset)!, readers, log.cluster))
-      left.push(age)
+    const { registry } = log.view.current
+    const entry = registry.keyset(keyset)!
+    const isUnchosen = needsChoice(entry, [...entry.readers.values()])
+    if (isUnchosen)
+      events.warn({ code: 'rotation-withheld', severity: 'warning', message: unchosen(registry, entry).message })
+    if (isUnchosen || isRotationWithheld(age) || !canReplace(entry, readers, log.cluster)) left.push(age)
     else rotated.push({ keyset, ...(await operator.rotateKey({ keyset, readers, graceMs })) })
   }
   return { rotated, left }
@@ -109,6 +114,6 @@ function keyNeeded(keyset: Uint8Array, keyEpoch: number, why: string): Cipherlog
 }
 
 /** Whether one of these keyrings is a reader of the current version, and so can endorse the next one. */
-function canReplace(entry: KeysetEntry, readers: readonly Keyring[], cluster: Uint8Array): boolean {
+export function canReplace(entry: KeysetEntry, readers: readonly Keyring[], cluster: Uint8Array): boolean {
   return localReaders(readers, cluster, entry.members).some(({ member }) => entry.readers.has(member))
 }

@@ -8,10 +8,12 @@ import { suites, type KeyOperation, type KeysetMember, type KeyVersion } from '@
 import {
   cellNamesSince,
   checkNotOfTrustees,
+  decodeKeyEvent,
   endorseSignature,
   readersOf,
   readySignature,
   type KeysetEntry,
+  type KeyVersionEntry,
   type Registry,
   writesSince,
 } from '@cipherlog/registry'
@@ -21,6 +23,7 @@ import { keyMissing } from '../model/errors.ts'
 import { warningOfRotation } from '../sums/slice-warnings.ts'
 import type { EventSender } from './event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
+import { isDestroyable, isOnLog, needsChoice, requireDestroyable, unchosen } from './kit/only-copies.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import {
   asOnlyRotation,
@@ -47,7 +50,7 @@ export async function createKeyset(
   events: EventSender,
   options: Parameters<Operator['createKeyset']>[0],
 ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent }> {
-  const { suite, readers: keyrings, members: others = [], readyMin = 1, label } = options
+  const { suite, readers: keyrings, members: others = [], readyMin = 1, label, recoverable = true } = options
   const { log } = events
   const { random, cluster } = log
   await log.view.refresh()
@@ -57,8 +60,10 @@ export async function createKeyset(
   members.push(...withoutRemoved(events.registry, keyrings, others))
   members.push(...kitsBeside(events.registry, suite, members))
   const readers = keyrings.map((keyring, member) => ({ keyring, member }))
-  const shared = members.length > keyrings.length
-  const version = await savedVersion(events, keyrings, { keyset, keyEpoch: 1, suite, members, readers, shared })
+  if (!recoverable) requireDestroyable(suite, members, readers)
+  const shared = recoverable || members.length === 1
+  const parts = { keyset, keyEpoch: 1, suite, members, readers, shared, recoverable }
+  const version = await savedVersion(events, keyrings, parts)
   const creation = { type: 'createKeyset', keyset, suite, members, readyMin, version } as const
   await operator.submit({ ...creation, ...(label === undefined ? {} : { label }) }, { inGroups: false })
   const first = { keyset, readers: keyrings, graceMs: 0 }
@@ -79,7 +84,11 @@ export async function rotateKey(
 ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
   const { keyset, readers, graceMs } = options
   const { view } = events.log
-  if (view.current.registry.rulesVersion < writesSince && isRoutine((await view.refresh()).registry, options))
+  if (
+    view.current.registry.rulesVersion < writesSince &&
+    graceMs > 0 &&
+    isRoutine((await view.refresh()).registry, options)
+  )
     await requireRulesForWrites(view, 'routine rotations')
   let [keyEpoch, follows] = [0, 0]
   // Called again if another operator was faster, because that operator may have added a reader.
@@ -111,34 +120,46 @@ export async function rotateKey(
   })
 }
 
-/**
- * False for a rotation that may shut somebody out, which works under all rules: one without grace, one that chooses its readers,
- * and one after the revocation of a client or of the key.
- */
-function isRoutine(registry: Registry, { keyset, graceMs, members }: Rotation): boolean {
+/** False for a rotation that must never be refused: one that chooses its readers, and one after the revocation of a client or of the key. */
+function isRoutine(registry: Registry, { keyset, members }: Rotation): boolean {
   const active = registry.keyset(keyset)?.versions.get(registry.activeEpoch(keyset) ?? 0)
-  if (graceMs === 0 || members !== undefined || active === undefined) return false
+  if (members !== undefined || active === undefined) return false
   return !registry.clients().some(({ revoked }) => revoked !== undefined && revoked.number > active.addedBy)
 }
 
-/** The list of members of a keyset's next version. Undefined if the version keeps the previous list. */
+/** The readers of a keyset's next version. */
 function nextMembers(
   registry: Registry,
   entry: KeysetEntry,
-  { readers: keyrings, members: chosen, recoverable = false }: Rotation,
-): readonly KeysetMember[] | undefined {
-  const present = localReaders(keyrings, registry.cluster, entry.members)
-  const staying = stayingMembers(entry, registry, present)
-  const wanted = typeof chosen === 'function' ? chosen(staying ?? [...entry.readers.values()]) : chosen
-  const unchanged = recoverable ? [...entry.readers.values()] : undefined
-  const allowed = wanted && withoutRemoved(registry, keyrings, wanted)
-  return withKits(entry, registry, present, allowed ?? staying ?? unchanged)
+  { readers: keyrings, members: chosen }: Rotation,
+): readonly KeysetMember[] {
+  const readers = [...entry.readers.values()]
+  const here = localReaders(keyrings, registry.cluster, entry.members).map(({ member }) => entry.members[member]!)
+  const staying = withoutRemoved(registry, keyrings, readers)
+  const usual = hasOnlyNamedReaders(registry, entry) ? here : staying
+  const wanted = withoutRemoved(registry, keyrings, typeof chosen === 'function' ? chosen(staying) : (chosen ?? usual))
+  // Any operator can list a kit, so a rotation never adds one that no reader has admitted.
+  return [...wanted, ...kitsBeside(registry, entry.suite, wanted, readers)]
+}
+
+/** Whether each version of an hpke-xwing keyset was made with the keyrings of all its readers, so that `readers` chooses them. */
+function hasOnlyNamedReaders(registry: Registry, { suite, versions, current }: KeysetEntry): boolean {
+  const wereAllReady = ({ version, activatedBy }: KeyVersionEntry): boolean => {
+    if (activatedBy === undefined) return false
+    const { operation } = decodeKeyEvent(registry.signedEvent(activatedBy)).event
+    return 'ready' in operation && operation.ready.length === readersOf(suite, version).length
+  }
+  const used = [...versions.values()].filter((held) => held === current || held.activatedBy !== undefined)
+  return (
+    suite === suites.hpkeXwing &&
+    used.every((held) => held.joined === undefined && (held.version.memberKeys !== undefined || wereAllReady(held)))
+  )
 }
 
 /** Whether an event has come after a pending version, and the rotation would now leave out one of its readers. */
 function hasUnwantedReader(registry: Registry, entry: KeysetEntry, keyEpoch: number, rotation: Rotation): boolean {
   if (entry.versions.get(keyEpoch)!.addedBy === registry.head.number) return false
-  const wanted = nextMembers(registry, entry, rotation) ?? entry.members
+  const wanted = nextMembers(registry, entry, rotation)
   return holdersOf(entry, keyEpoch).some((holder) => !isAmong(wanted, holder))
 }
 
@@ -166,25 +187,17 @@ async function nextVersion(
   events: EventSender,
   rotation: Rotation,
 ): Promise<Extract<KeyOperation, { type: 'addKeyVersion' }>> {
-  const { keyset, readers: keyrings, recoverable = false } = rotation
+  const { keyset, readers: keyrings } = rotation
   const { cluster } = events.log
   const entry = await events.keyset(keyset)
   checkNotOfTrustees(entry)
   const keyEpoch = entry.versions.size + 1
   const endorser = endorserOf(entry, localReaders(keyrings, cluster, entry.members))
-  const named = nextMembers(events.registry, entry, rotation)
-  const members = named ?? entry.members
-  const readers = localReaders(keyrings, cluster, members)
-  const { suite } = entry
-  const shared = named !== undefined
   const version = await savedVersion(events, keyrings, {
     keyset,
     keyEpoch,
-    suite,
-    members,
-    readers,
-    shared,
-    recoverable,
+    suite: entry.suite,
+    ...holdingOf(events.registry, entry, rotation),
   })
   const signingKey = signingKeyOf(endorser, cluster, entry.members)
   const endorsement: [number, Uint8Array] = [
@@ -192,6 +205,34 @@ async function nextVersion(
     endorseSignature(signingKey, { cluster, keyset, keyEpoch, version }),
   ]
   return { type: 'addKeyVersion', keyset, keyEpoch, version, endorsement }
+}
+
+/** Who gets the secret of the next version, and how. */
+function holdingOf(registry: Registry, entry: KeysetEntry, rotation: Rotation) {
+  const { suite } = entry
+  const wanted = nextMembers(registry, entry, rotation)
+  const here = localReaders(rotation.readers, registry.cluster, wanted)
+  if (rotation.recoverable === undefined && needsChoice(entry, wanted) && isRoutine(registry, rotation))
+    throw unchosen(registry, entry)
+  if (rotation.recoverable === false && rotation.members === undefined) requireDestroyable(suite, wanted, here)
+  const { recoverable = !isDestroyable(entry) } = rotation
+  // Rules 1 and 2 allow no list in a version. Several readers keep their secrets off the log only with a key for each.
+  const hasOwnKeys =
+    suite === suites.hpkeXwing &&
+    here.length === wanted.length &&
+    wanted.every((member) => isAmong(entry.members, member)) &&
+    (!registry.readersChange || (rotation.recoverable === false && wanted.length > 1))
+  const isSameList = wanted.length === entry.members.length && wanted.every((member) => isAmong(entry.members, member))
+  const shared = suite === suites.hpkeXwing ? !hasOwnKeys : !isSameList
+  const members = shared ? wanted : entry.members
+  return {
+    members,
+    readers: localReaders(rotation.readers, registry.cluster, members).filter(({ member }) =>
+      isAmong(wanted, members[member]!),
+    ),
+    shared,
+    recoverable,
+  }
 }
 
 /** Makes a key version, and saves its secrets in the keyrings before anything is sent. */
@@ -206,8 +247,7 @@ async function savedVersion(
   for (const keyring of keyrings) await keyring.save()
   const { keyset, keyEpoch, readers } = parts
   const holders = [...new Set(readers.map(({ keyring }) => keyring))]
-  if (version.shares === undefined && holders.length === 1)
-    report?.onlyCopies.push({ keyring: holders[0]!, keyset, keyEpoch })
+  if (!isOnLog(version) && holders.length === 1) report?.onlyCopies.push({ keyring: holders[0]!, keyset, keyEpoch })
   return version
 }
 
@@ -267,54 +307,10 @@ async function activation(
   return { type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs }
 }
 
-/**
- * The list of a new version, with the recovery kits that read the keyset. Any operator can list a kit, so a rotation never
- * adds one that no reader has admitted.
- * @param named - undefined if the version would keep the previous list.
- */
-function withKits(
-  entry: KeysetEntry,
-  registry: Registry,
-  here: readonly LocalReader[],
-  named: readonly KeysetMember[] | undefined,
-): readonly KeysetMember[] | undefined {
-  // Without a list, a version of suite 1 would reach only the readers who make it.
-  const unnamed = entry.suite === suites.hpkeXwing ? here.map(({ member }) => entry.members[member]!) : entry.members
-  const readers = [...entry.readers.values()]
-  const kits = kitsBeside(registry, entry.suite, named ?? unnamed, readers)
-  return kits.length === 0 ? named : [...(named ?? unnamed), ...kits]
-}
-
 /** A reader of the keyset's current version. */
 function endorserOf(entry: KeysetEntry, readers: readonly LocalReader[]): LocalReader {
   const present = entry.readers
   const endorser = readers.find(({ member }) => present.has(member))
   if (endorser === undefined) throw keyMissing('the signing key of a reader of the current version')
   return endorser
-}
-
-/**
- * The readers that a new version must list because the previous list is out of date: a reader has joined or was
- * revoked. A reader who performs the rotation always stays. Undefined if the previous list still holds.
- */
-function stayingMembers(
-  entry: KeysetEntry,
-  registry: Registry,
-  here: readonly LocalReader[],
-): readonly KeysetMember[] | undefined {
-  const { version, joined } = entry.current
-  const isShared = entry.suite === suites.hpkeXwing && version.publicKey !== undefined
-  const revoked = new Set(
-    registry
-      .clients()
-      .flatMap((client) =>
-        client.revoked === undefined || client.reader === undefined ? [] : [toHex(client.reader.signingKey)],
-      ),
-  )
-  const present = [...entry.readers]
-  const staying = present.filter(
-    ([index, { signingKey }]) => here.some(({ member }) => member === index) || !revoked.has(toHex(signingKey)),
-  )
-  const changed = joined !== undefined || isShared || staying.length < present.length
-  return changed ? staying.map(([, member]) => member) : undefined
 }

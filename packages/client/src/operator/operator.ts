@@ -309,13 +309,14 @@ export class Operator {
   }
 
   /**
-   * Creates a keyset and activates its first key version. Recovery kits become readers too. If the keyset has one reader,
-   * that keyring holds the only copy of the secret, so back it up.
+   * Creates a keyset and activates its first key version. Recovery kits become readers too. The log holds the secret, sealed to each
+   * reader, so every copy of a reader's keyring opens it.
    * @param options.readers - the keyrings of its readers. Each receives its secrets and is saved before anything is
    *   sent.
    * @param options.members - further readers, whose keyrings are elsewhere. They get the key as a share, unless their
    *   client is revoked before the key is active.
    * @param options.readyMin - number of readers that must have checked a version before use; default 1.
+   * @param options.recoverable - as for {@link Operator.rotateKey}.
    * @returns the keyset's id, 16 bytes, and the event that activated it.
    */
   async createKeyset(
@@ -325,6 +326,7 @@ export class Operator {
       readonly members?: readonly KeysetMember[]
       readonly readyMin?: number
       readonly label?: string
+      readonly recoverable?: boolean | undefined
     },
   ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent } & Warned> {
     checkOptions('createKeyset', options, optionsOf.createKeyset)
@@ -336,8 +338,8 @@ export class Operator {
    *
    * In an hpke-xwing keyset whose readers were all named when it was created, only `readers` can read the new version. A
    * reader that is left out cannot read anything that is written from now on. All other readers of a keyset stay, except
-   * for revoked clients. Recovery kits that read the keyset always stay. If the version has one reader, that keyring holds the only
-   * copy of the secret, so back it up.
+   * for revoked clients. Recovery kits that read the keyset always stay. The log holds the new secret, sealed to each reader, so a
+   * rotation shuts out no copy of a reader's keyring.
    * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
    *   A function makes that list from the readers who would stay. It is called again if another operator was faster, so it
    *   cannot undo that operator's change. Revoked clients are left out of the list. Requires rules 3.
@@ -352,8 +354,8 @@ export class Operator {
       readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])
       readonly graceMs: number
       /**
-       * Seals the new secret on the log to a sole reader too, so that every copy of its keyring can open it. Such a version cannot
-       * be destroyed. Requires rules 3.
+       * With false, the secret stays off the log, so that the version can be destroyed, and the keyring has its only copy. For a sole
+       * reader this choice lasts until a rotation passes true. Several `readers` of hpke-xwing must repeat it in each rotation.
        */
       readonly recoverable?: boolean | undefined
     },
@@ -514,7 +516,7 @@ export class Operator {
   /**
    * Creates a namespace unless it exists with the same definition, so that a deployment can apply its schema again.
    * Without a `keyset`, a new namespace gets one of its own, whose readers are the log's keyring and the clients with a
-   * `read` grant for it, and an existing namespace may have any. Back that keyring up. Other fields have the defaults of
+   * `read` grant for it, and an existing namespace may have any. Other fields have the defaults of
    * {@link Operator.createNamespace}. If two programs race, both succeed, and the slower one leaves an unused keyset.
    * @throws RefusedError `ERR_REGISTRY_ID_USED` with `details.fields` if the namespace has another definition.
    */

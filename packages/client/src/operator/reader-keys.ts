@@ -91,7 +91,7 @@ export function signingKeyOf(
  * Makes a key version and puts its secrets into the keyrings of its readers.
  *
  * In suite 1 every reader makes its own key, so only `readers` can read under the version, unless it is `shared`. Else
- * there is one secret. It goes to `readers` directly, and to every member as a share if there is more than one.
+ * there is one secret. It goes to `readers` directly, and to every member as a share.
  * @throws RangeError if the shares of a large BFV key would not fit an event.
  */
 export async function makeKeyVersion(input: {
@@ -103,8 +103,11 @@ export async function makeKeyVersion(input: {
   readonly readers: readonly LocalReader[]
   /** Whether suite 1 uses one shared secret too, and the version lists its members. Requires rules 3. */
   readonly shared?: boolean
-  /** Whether a sole member gets a share on the log too. For suite 1 it requires `shared`. */
-  readonly recoverable?: boolean
+  /**
+   * With false, a sole member gets no share, and the empty list of shares marks the keyset as destroyable. For suite 1 it applies
+   * only with `shared`.
+   */
+  readonly recoverable?: boolean | undefined
   /** Whether names of cells can be sealed to a BFV key. Requires rules 3. */
   readonly cellNames?: boolean
   readonly random: Random
@@ -136,12 +139,12 @@ export async function makeKeyVersion(input: {
   const { secretKey } = made
   // A keyset names its first members itself.
   const publicPart = shared && keyEpoch > 1 ? { ...made.publicPart, members: [...members] } : made.publicPart
-  const isOnlyCopy = members.length === 1 && input.recoverable !== true
+  const isOnlyCopy = members.length === 1 && input.recoverable === false
   for (const { keyring } of readers) {
     if (isOnlyCopy) keyring.add(entryOf(secretKey))
     else keyring.addShared(entryOf(secretKey))
   }
-  if (isOnlyCopy) return publicPart
+  if (isOnlyCopy) return { ...publicPart, shares: [] }
   const shares = []
   for (const [member, { kemKey }] of members.entries()) {
     shares.push({

@@ -39,10 +39,10 @@ async function craft(parts: {
   const commit = commitContentKey({ contentKey: parts.committed, cluster, client, keyset, keyEpoch })
   const fixed = encode(keyEnvelope, { cluster, client, keyset, keyEpoch, commit })
   const id = labelledHash(labels.envelopeId, fixed)
-  const [member] = registry.keyset(keyset)!.versions.get(keyEpoch)!.version.memberKeys!
-  const readerKey = readerKeyId(member!.key)
+  const publicKey = registry.keyset(keyset)!.versions.get(keyEpoch)!.version.publicKey!
+  const readerKey = readerKeyId(publicKey)
   const info = encode(wrapInfo, [utf8(labels.envelopeInfo), id, keyEpoch, readerKey])
-  const sealed = await sealToReader({ publicKey: member!.key, info, plaintext: parts.wrapped, random: systemRandom })
+  const sealed = await sealToReader({ publicKey, info, plaintext: parts.wrapped, random: systemRandom })
   const random = systemRandom
   const [put] = await writer.lowLevel.sealPut('orders', parts.name, 0).then((commands) => commands.slice(-1))
   const head = startHead({ namespace, op: 'put', keyEpoch, random, key: put!.head.key, envelope: id })

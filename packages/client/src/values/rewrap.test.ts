@@ -15,7 +15,7 @@ import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fi
 let world: TestWorld
 const open: Cipherlog[] = []
 beforeEach(async () => {
-  world = await testWorld(await testGenesis({ rulesVersion: 5 }))
+  world = await testWorld(await testGenesis({ rulesVersion: 5 }), { recoverable: false })
 })
 afterEach(async () => {
   for (const log of open.splice(0)) await log.close()

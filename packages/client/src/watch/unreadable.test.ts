@@ -4,7 +4,7 @@ import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
 
 test('an export lists an event whose key is destroyed, but only for a client that has every later key', async () => {
-  const { testLog, operator, keyring, keyset, ...world } = await testWorld()
+  const { testLog, operator, keyring, keyset, ...world } = await testWorld(undefined, { recoverable: false })
   const writer = await world.connect()
   const { position } = await writer.log('audit').append('old')
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })

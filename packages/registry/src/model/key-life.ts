@@ -55,7 +55,7 @@ export function checkEndKeyVersion(
   if ((entry.version.shares ?? []).length > 0) {
     refuse(
       'ERR_REGISTRY_KEY_STATE',
-      `The secret of version ${keyEpoch} is on the log, sealed to each reader, so it ends only with their own keys; leave the version retired.`,
+      `The secret of version ${keyEpoch} is on the log, sealed to each reader, so it ends only with their own keys; leave the version retired. To destroy later versions, rotate the key with --destroyable (\`recoverable: false\`).`,
     )
   }
   // The key-switching key of BFV sums is public, and reveals the old secret to every holder of the new one.

@@ -39,7 +39,7 @@ export function showRestored(
   circumstances: Circumstances & { readonly areLocal: boolean },
 ): void {
   const { plan, areLocal } = circumstances
-  const { revocations, settings, rotated, nodeWarnings, accessWarnings, setAside, seed } = restored
+  const { revocations, settings, nodeWarnings, accessWarnings, setAside, seed } = restored
   const aside = setAside === undefined ? '' : ` The previous nodes were moved to ${shown(setAside)}.`
   const how = areLocal
     ? 'start it with `cipherlog up`'
@@ -47,9 +47,6 @@ export function showRestored(
   const warnings = [
     ...revocations.notRepeated.map(({ message }) => `Not repeated, so a right may have returned: ${message}`),
     ...settings.notRepeated.map(({ message }) => `Not repeated: ${message}`),
-    ...rotated.map(
-      (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
-    ),
     ...warningsOf(restored, circumstances),
     ...nodeWarnings,
     ...accessWarnings,

@@ -33,11 +33,10 @@ A version that a value or a sum still needs is not destroyed. However, the
 single amounts that were added to a counter under it become unreadable, and so
 do earlier sums that need them.
 
-A version of a vector's key is not destroyed while a later one exists. Neither
-is a version whose secret is on the log, encrypted to each reader, as in every
-keyset that someone has joined, and in every version that was made while a
-recovery kit existed: the readers' own keys can always decrypt it. Such a
-version stays retired.
+The log holds the secret of each version, encrypted to its readers, whose own
+keys can always decrypt it. So a version can be destroyed only if its keyset was
+created or rotated with --destroyable, and had one reader and no recovery kit.
+A version of a vector's key is not destroyed while a later one exists.
 
 Backups from before \`keys rewrap\` need the old versions. After a restore from
 such a backup, data under a destroyed version cannot be read.
@@ -129,20 +128,21 @@ export function addKeyLife(keys: CliCommand): void {
 }
 
 async function rotateDue(context: Context, graceMs: number): Promise<{ readonly left: number }> {
-  const { describeKeyset } = await import('@cipherlog/client/recovery-kit')
-  const { isRotationWithheld } = await import('@cipherlog/registry')
-  const { registry, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
+  const { canReplace, describeKeyset } = await import('@cipherlog/client/recovery-kit')
+  const { registry, keyring, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
     ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
     registry: view.current.registry,
+    keyring,
   }))
   const lines = done.rotated.map(
     ({ keyset, keyEpoch }) => `Version ${keyEpoch} of ${describeKeyset(registry, keyset)} is active.`,
   )
   context.output.result(done, lines.length === 0 ? 'No key was replaced.' : lines.join('\n'))
   // The library has warned of the others.
-  for (const { keyset } of done.left.filter((key) => !isRotationWithheld(key))) {
+  for (const { keyset } of done.left) {
+    if (canReplace(registry.keyset(keyset)!, [keyring], registry.cluster)) continue
     context.output.warn(
-      `The key of ${describeKeyset(registry, keyset)} is due, but this keyring is not one of its readers. Run this command with a reader's keyring.`,
+      `Rotation is due for ${describeKeyset(registry, keyset)}, but this keyring is not one of its readers. Run this command with a reader's keyring.`,
     )
   }
   return { left: done.left.length }

@@ -20,6 +20,15 @@ import { afterRevoking, asUnknownVersion } from './version-errors.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
+const destroyableHelp = 'from now on, keep the secrets only in this keyring, so that `keys destroy` can remove them'
+
+interface RotateOptions {
+  readonly grace: string
+  readonly without?: string
+  readonly destroyable?: true
+  readonly recoverable?: true
+}
+
 export function addKeys(program: CliCommand): void {
   const keys = program.command('keys').description('create, rotate and retire encryption keys')
   keys
@@ -27,12 +36,14 @@ export function addKeys(program: CliCommand): void {
     .description('create a keyset that this keyring can read')
     .requiredOption('--suite <suite>', [...suiteNumbers.keys()].join(', '))
     .option('--label <text>', 'a public label')
-    .handle(async (context, { suite, label }: { suite: string; label?: string }) => {
+    .option('--destroyable', destroyableHelp)
+    .handle(async (context, { suite, label, destroyable }: { suite: string; label?: string; destroyable?: true }) => {
       const number = suiteNumbers.get(oneOf(suite, [...suiteNumbers.keys()], 'suite'))!
       const { keyset, event } = await changeAccess(context, (operator, log) =>
         operator.createKeyset({
           suite: number,
           readers: [log.keyring],
+          recoverable: destroyable !== true,
           ...(label === undefined ? {} : { label }),
         }),
       )
@@ -45,12 +56,15 @@ export function addKeys(program: CliCommand): void {
     .argument('<keyset>', keysetHelp)
     .option('--grace <duration>', 'how long writes under the old version are still accepted', '60s')
     .option('--without <reader>', 'remove a reader: its client, or the key that `clients list` shows if it has none')
-    .handle(async (context, name: string, { grace, without }: { grace: string; without?: string }) => {
+    .option('--destroyable', destroyableHelp)
+    .option('--recoverable', 'from now on, keep the secrets on the log again, encrypted to their readers')
+    .handle(async (context, name: string, { grace, without, destroyable, recoverable: isChosen }: RotateOptions) => {
       const graceMs = parseDuration(grace)
+      const recoverable = destroyable === true ? false : isChosen
       const [keyset, { keyEpoch, event }] = await changeKeyset(context, name, async (operator, keyset, log) => {
         const { membersWithout } = await import('../../arguments/keysets.ts')
         const members = without === undefined ? {} : { members: membersWithout(log, keyset, without) }
-        return operator.rotateKey({ keyset, readers: [log.keyring], graceMs, ...members })
+        return operator.rotateKey({ keyset, readers: [log.keyring], graceMs, recoverable, ...members })
       })
       const until =
         graceMs === 0
@@ -66,18 +80,27 @@ export function addKeys(program: CliCommand): void {
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .handle(async (context, name: string, epoch: number, { reason }: { reason: string }) => {
-      const [keyset, { event, entry }] = await changeKeyset(context, name, async (operator, keyset, { view }) => {
-        const entry = view.current.registry.keyset(keyset)!
-        const { Operator } = await import('@cipherlog/client/operator')
-        const operation = { type: 'compromiseKeyVersion', keyset, keyEpoch: epoch, reason } as const
-        const event = await Operator.submitOnce(operator, operation).catch((error: unknown) => {
-          throw asUnknownVersion(error, entry, name, epoch)
-        })
-        return { event, entry }
-      })
+      const [keyset, { event, entry, openers }] = await changeKeyset(
+        context,
+        name,
+        async (operator, keyset, { view }) => {
+          const entry = view.current.registry.keyset(keyset)!
+          const { Operator } = await import('@cipherlog/client/operator')
+          const operation = { type: 'compromiseKeyVersion', keyset, keyEpoch: epoch, reason } as const
+          const event = await Operator.submitOnce(operator, operation).catch((error: unknown) => {
+            throw asUnknownVersion(error, entry, name, epoch)
+          })
+          const { nextOpeners } = await import('@cipherlog/client/recovery-kit')
+          return { event, entry, openers: nextOpeners(view.current.registry, entry) }
+        },
+      )
       context.output.result(
-        { keyset, keyEpoch: epoch, ...event },
+        { keyset, keyEpoch: epoch, openers, ...event },
         `Version ${epoch} is compromised ${event === undefined ? 'already' : `from leaf ${event.leaf} on`}. ${afterRevoking(entry, name, epoch)}`,
+      )
+      if (openers.length === 0) return
+      context.output.note(
+        `Every copy of the keyring of ${openers.join(', ')} opens the next version too. If one was stolen, run \`cipherlog clients replace LABEL --stolen\`.`,
       )
     })
 

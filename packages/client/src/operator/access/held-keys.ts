@@ -64,7 +64,7 @@ interface Taking {
   readonly client: Uint8Array
   readonly keysets: readonly NamedKeyset[]
   readonly graceMs?: number | undefined
-  readonly recoverable?: boolean
+  readonly recoverable?: boolean | undefined
   /** Whether the failure of a rotation becomes a warning. Default: every failure is thrown. */
   readonly tolerates?: (error: unknown) => boolean
 }

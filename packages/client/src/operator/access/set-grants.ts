@@ -27,7 +27,7 @@ export interface SetGrantsOptions extends CallOptions {
    * the keys for which it never had a grant. With false, it loses none.
    */
   readonly takeKeys?: boolean | undefined
-  /** As for {@link Operator.rotateKey}. Default: true, unless `takeKeys` is given. */
+  /** As for {@link Operator.rotateKey}. */
   readonly recoverable?: boolean | undefined
 }
 
@@ -51,7 +51,7 @@ export async function setGrants(
   named: readonly Grant[],
   options: SetGrantsOptions,
 ): Promise<ChangedGrants> {
-  const { add = false, read = false, force = false, takeKeys: takes } = options
+  const { add = false, read = false, force = false, takeKeys: takes, recoverable } = options
   const before = await findClient(events, client)
   let change!: KeyChange
   // Called again if another event came first. That may have taken a grant away, which this one must not give back.
@@ -70,8 +70,6 @@ export async function setGrants(
   // A key that was given just before the event is taken too.
   const after = new KeyChange(events.log, { client, named: grants, add: false, read: false }, events.registry)
   const keysets = takes === undefined ? after.lost(before.grants) : takes ? after.surplus : []
-  // A caller that has not asked for a rotation may be about to throw its copy of the keyring away.
-  const { recoverable = takes === undefined } = options
   const taken = await takeKeys(operator, events, { client, keysets, recoverable, tolerates: isRefusal })
   const closed = before.reader === undefined ? after.closedSince(before.grants) : []
   if (closed.length > 0) events.warn(keysUnknown(events, before, closed))

@@ -62,6 +62,7 @@ export const optionsOf = {
     members: ['Array'],
     readyMin: ['number'],
     label: ['string'],
+    recoverable: ['boolean'],
   },
   // The last three are ignored, so that the result of `createKeyset` or `rotateKey` can be spread into the options.
   rotateKey: {

@@ -125,8 +125,8 @@ test('a kit can be removed as a reader only after its revocation, which may be i
   await expect(operator.addRecoveryKit(kit)).rejects.toThrow('revoked')
 })
 
-test("without a kit, an old copy of the only reader's keyring reports its missing keys, and warns once on writing", async () => {
-  const world = await testWorld()
+test('an old copy of the keyring reports the missing keys of a destroyable keyset, and warns once on writing', async () => {
+  const world = await testWorld(undefined, { recoverable: false })
   const { operator, keyring, keyset, connect } = world
   const oldCopy = copyOf(keyring)
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })

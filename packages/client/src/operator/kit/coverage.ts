@@ -147,7 +147,7 @@ export function gapOfKeyset(registry: Registry, entry: KeysetEntry, keyEpochs: r
   }
   if (keyEpochs.length === 0) return []
   if (readers.size >= readersMax[suite]) {
-    const message = `${name} (${suiteNames[suite]}) has no room for a kit among its readers, so a reader needs a new backup of their keyring after each rotation`
+    const message = `${name} (${suiteNames[suite]}) has no room for a kit among its readers, so a reader needs a backup of their keyring`
     return [{ kind: 'too-large', isOutOfDate: false, keyset, keyEpochs, message }]
   }
   const message = `the kit cannot open ${describeVersions(registry, { keyset, keyEpochs })}`

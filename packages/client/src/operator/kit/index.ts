@@ -9,4 +9,5 @@ export {
   namespacesOf,
   type KitGap,
 } from './coverage.ts'
-export { scheduleWarnings } from './only-copies.ts'
+export { canReplace } from '../key-life.ts'
+export { nextOpeners, scheduleWarnings } from './only-copies.ts'

@@ -127,7 +127,7 @@ export async function takeBackKey(
   const readers = log.view.current.registry.keyset(keyset)?.readers.values() ?? []
   if (![...readers].some(isWrong)) return
   const members = (staying: readonly KeysetMember[]) => staying.filter((reader) => !isWrong(reader))
-  await operator.rotateKey({ keyset, readers: [log.keyring], members, graceMs: 0, recoverable: true })
+  await operator.rotateKey({ keyset, readers: [log.keyring], members, graceMs: 0 })
 }
 
 /**

@@ -145,7 +145,10 @@ async function repeatOnNodes(
 
 async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<Outcome> {
   // The report of the restore names the new keys, and the differences that are left at the end.
-  const operator = new Operator(log, { onWarning: () => undefined })
+  const onlyCopies: string[] = []
+  const operator = new Operator(log, {
+    onWarning: ({ code, message }) => void (code === 'only-copy' && onlyCopies.push(message)),
+  })
   const repeated: Revocation[] = []
   const notRepeated = [...plan.notRepeated]
   const rotated: string[] = []
@@ -176,7 +179,7 @@ async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<
   }
   await requireOnReplicas(log)
   const warnings = warningsOf(log.view.current.registry, logTimeOf(log))
-  return { revocations: { repeated, notRepeated }, rotated, accessWarnings: warnings }
+  return { revocations: { repeated, notRepeated }, rotated, accessWarnings: [...onlyCopies, ...warnings] }
 }
 
 /** Whether this keyring is a reader that cannot open the active version, whose only secret may have been lost too. */
@@ -202,8 +205,8 @@ async function rotate(
   const members = [...readers.values()].filter(
     (reader) => !isAmong(revoked, reader) && (allowed === undefined || isAmong(allowed, reader)),
   )
-  // Readers that are not here get a share only if the version names them.
-  const named = registry.readersChange && readers.size > 1 ? { members } : {}
+  // A rotation that names its readers is never refused, and reaches those that are not here.
+  const named = registry.readersChange ? { members: readers.size > 1 ? members : [...readers.values()] } : {}
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0, ...named })
   const now = (await view.refresh()).registry.keyset(keyset)!.readers
   if (registry.readersChange || [...now.values()].every((reader) => isAmong(members, reader))) return
