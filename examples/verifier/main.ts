@@ -11,7 +11,7 @@ import { toJson, type Value } from './value.ts'
 
 const usage = `Usage:
   node main.ts receipt FILE POLICY
-  node main.ts disclosure FILE POLICY [--require-signature] [--trust-writer] [--writer-key HEX] [--policy-chain FILE]
+  node main.ts disclosure FILE POLICY [--trust-replicas] [--trust-writer] [--writer-key HEX] [--policy-chain FILE]
   node main.ts export FILE POLICY --trails FOLDER --namespace NAME [--partition-id HEX] [--directory FILE]
                                   [--trust-writer] [--accept-unreadable] [--writer-key HEX]... [--policy-chain FILE]
   node main.ts events FILE POLICY --namespace NAME [--partition-id HEX]
@@ -53,11 +53,17 @@ function reportReceipt(file: string, policy: Buffer, args: string[]): Report {
 function reportDisclosure(file: string, policy: Buffer, args: string[]): Report {
   const { values } = parseArgs({
     args,
-    options: { 'require-signature': flag, 'trust-writer': flag, 'writer-key': text, 'policy-chain': text },
+    options: {
+      'require-signature': flag,
+      'trust-replicas': flag,
+      'trust-writer': flag,
+      'writer-key': text,
+      'policy-chain': text,
+    },
   })
   const { 'writer-key': key, 'policy-chain': chain } = values
   const options = {
-    requireSignature: values['require-signature'],
+    requireSignature: values['require-signature'] ?? values['trust-replicas'] !== true,
     trustWriter: values['trust-writer'],
     writerKey: key === undefined ? key : parseKey(key),
     policyChain: chain === undefined ? chain : readFile(chain, 2 ** 22),

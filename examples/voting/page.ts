@@ -55,7 +55,6 @@ async function vote(poll: Poll, choice: string, trustPolicy: TrustPolicy): Promi
     bundle,
     command: done.command,
     trustPolicy,
-    requireApplied: true,
   })
   say('')
   find('#receipt p').textContent =

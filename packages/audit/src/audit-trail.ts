@@ -68,10 +68,11 @@ export interface AuditOptions extends AuditWatchers {
   readonly olderGenerations?: readonly TrailSource[]
   /**
    * Trails of the groups of a cluster with many logs, in any order, with those from before a restore. Copy them before the
-   * root log's trail, because they build on it. A group whose trail is missing is named in the report, which is then not
-   * `complete`.
+   * root log's trail, because they build on it. The replay needs the trail of every group.
    */
   readonly groups?: readonly TrailSource[]
+  /** Accepts that groups cannot be checked, because their trails are missing. The report is then not `complete`. */
+  readonly allowMissingGroups?: boolean | undefined
   /**
    * Checkpoints that the auditor has verified before. The trail must extend each. One with an `origin` may be of a group or
    * of an older generation, whose trail must then be audited too.
@@ -114,6 +115,7 @@ export const auditOptions: OptionsOf<AuditOptions> = {
     unknownLines: true,
     rescued: true,
   },
+  allowMissingGroups: true,
   replay: true,
   now: true,
   ageMsMax: true,
@@ -197,7 +199,10 @@ export async function rebuildInto(
   options: Parameters<typeof rebuildState>[1] & Unsigned & OnBatch & { readonly checksOnly?: boolean | undefined },
 ): Promise<RebuiltState> {
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
-  const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options)
+  const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, {
+    allowMissingGroups: true,
+    ...options,
+  })
   const { only } = options
   const isRestorable = only === undefined ? store.isRestorable : groups?.get(toHex(only))?.result?.isRestorable
   if (!isRestorable || replayed?.state === undefined || trusted === undefined) {
@@ -340,6 +345,7 @@ async function audit(
       remarks.finding('not replayed', 'leaf 0', message)
     }
     ofLogs.reportLeft(remarks)
+    if (options.replay !== false && options.allowMissingGroups !== true) requireGroups(groups, tally, remarks)
     if (options.ageMsMax !== undefined) {
       const now = options.now?.() ?? systemClock.now()
       checkAge(checkpointAge(trusted.checkpoint.cosignedAtSeconds, now), options.ageMsMax, remarks)
@@ -360,6 +366,20 @@ async function audit(
   const results = [replayed, ...[...(groups?.values() ?? [])].map(({ result }) => result)]
   store.isRestorable = found.valid && results.every((result) => result?.isRestorable === true)
   return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }
+}
+
+/** A host could otherwise hide any change to a group's data by withholding a trail. */
+function requireGroups(groups: AuditedGroups | undefined, tally: Tally, remarks: Remarks): void {
+  // A trail that was given and refused has its own problem.
+  if (remarks.problemCount > 0) return
+  const missing = [...(groups ?? [])].filter(([, { report }]) => report.treeSize === 0).map(([id]) => id)
+  if (groups === undefined ? tally.leaves['checkpoints of groups'] === undefined : missing.length === 0) return
+  const what =
+    groups === undefined
+      ? 'No group was checked, because the root log could not be replayed, as without the trail of an older generation.'
+      : `The trails of ${missing.length} of ${groups.size} groups are missing, such as that of ${missing[0]}.`
+  const message = `${what} Audit a backup, or a node that reaches all groups. To accept this gap, pass --allow-missing-groups or \`allowMissingGroups\`.`
+  remarks.problem('ERR_AUDIT_GROUPS', 'groups', message)
 }
 
 /** The name of a root log in a store. Two restores can have the same origin, but never the same first leaf. */

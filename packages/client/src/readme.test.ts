@@ -36,7 +36,6 @@ async function example(endpoints: readonly string[], trustPolicy: TrustPolicy, k
     bundle: receipt.bundle,
     command: done.command,
     trustPolicy,
-    requireApplied: true,
   }) // offline, for ever
 
   const order = await log.kv('orders').get('order-42') // proven written, then opened here

@@ -35,8 +35,13 @@ const verifier = {
   close: () => Promise.resolve(),
 }
 let trustPolicy: TrustPolicy
-const audit = (root: Files, groups: readonly Files[]): Promise<AuditReport> =>
-  auditTrail(trailFiles(root), { trustPolicy, verifier, groups: groups.map((files) => trailFiles(files)) })
+const audit = (root: Files, groups: readonly Files[], allowMissingGroups = false): Promise<AuditReport> =>
+  auditTrail(trailFiles(root), {
+    trustPolicy,
+    verifier,
+    allowMissingGroups,
+    groups: groups.map((files) => trailFiles(files)),
+  })
 const problems = ({ problems }: AuditReport) => problems.map(({ code, where }) => [code, where])
 const findings = ({ findings }: AuditReport) => findings.map(({ code, where }) => [code, where])
 
@@ -133,7 +138,7 @@ test('the page finds the trails of groups on the node that serves the root log',
     wait: () => Promise.resolve(),
   })
   const request = { url: address, policy: encodeTrustPolicy(trustPolicy), earlier: [], filesOnly: false }
-  const end = await auditor.audit(request)
+  const end = await auditor.audit({ ...request, acceptedGaps: ['ERR_AUDIT_STALE'] })
   const { report, logs } = end
   expect(origin).toBe(report!.origin)
   expect(report).toEqual(await audit(root, [groups.first, groups.lower, groups.upper]))
@@ -145,10 +150,11 @@ test('the page finds the trails of groups on the node that serves the root log',
 
 test('a group without its trail is reported, and its successors are not recomputed', async () => {
   const { root, first, lower, upper } = trails
-  const without = await audit(root, [first, upper])
+  expect(problems(await audit(root, [first, upper]))).toEqual([['ERR_AUDIT_GROUPS', 'groups']])
+  const without = await audit(root, [first, upper], true)
   expect(without).toMatchObject({ valid: true, complete: false })
   expect(findings(without)).toEqual([['group not at hand', `group ${ids[1]}`]])
-  const withoutFirst = await audit(root, [lower, upper])
+  const withoutFirst = await audit(root, [lower, upper], true)
   expect(withoutFirst).toMatchObject({ valid: true, complete: false })
   expect(findings(withoutFirst)).toEqual([
     ['group not at hand', `group ${ids[0]}`],
@@ -206,7 +212,7 @@ test('a merged group is recomputed from both predecessors', async () => {
     [[first, left, last], halves[1]],
     [[first, right, last], halves[0]],
   ] as const) {
-    const without = await audit(rootTrail, trails)
+    const without = await audit(rootTrail, trails, true)
     expect(without).toMatchObject({ valid: true, complete: false })
     expect(findings(without)).toEqual([
       ['group not at hand', `group ${toHex(missing.ledger.group)}`],

@@ -70,13 +70,18 @@ export const byProduct = ({ kind, file, trustPolicy: encoded, ...given }: Input)
   attempt(() => {
     const trustPolicy = product.decodeTrustPolicy(bytesOf(encoded))
     if (kind === 'receipt') {
-      const { position, leafRecord, checkpoint } = product.verifyReceipt({ receipt: file, trustPolicy })
+      const { position, leafRecord, checkpoint } = product.verifyReceipt({
+        receipt: file,
+        trustPolicy,
+        requireApplied: false,
+      })
       return { position, leaf: withBuffers(leafRecord), rescued: checkpoint.rescued === true }
     }
     const { checkpoint, value, ...facts } = product.verifyDisclosure({
       disclosure: file,
       trustPolicy,
       ...optionsOf(given),
+      requireSignature: optionsOf(given).requireSignature ?? false,
     })
     return {
       ...(withBuffers(facts) as object),

@@ -62,7 +62,7 @@ test('receipt verify shows a disclosed record as text, and says what is not prov
   expect(await attempt(['disclose', 'plot-7', '--out', file('none')])).toMatchObject({ code: 2 })
 })
 
-test('receipt verify says what a file rests on, and --require-signature refuses version 1 and a receipt', async () => {
+test('receipt verify says what a file rests on, and accepts version 1 only with --trust-replicas', async () => {
   const put = await cipherlog('put', 'deeds', 'plot-8', 'Bob', '--receipt', file('receipt'), '--json')
   const { position } = JSON.parse(put) as { position: string }
   await cipherlog('disclose', position, '--out', file('v2'))
@@ -72,14 +72,15 @@ test('receipt verify says what a file rests on, and --require-signature refuses 
   const shown = async (...words: string[]): Promise<unknown> =>
     JSON.parse(await cipherlog('receipt', 'verify', ...words, '--json'))
   expect(await shown(file('v2'), '--require-signature')).toMatchObject({ restsOn: 'signature' })
-  expect(await shown(...v1)).toMatchObject({ restsOn: 'quorum', value: 'Bob' })
-  expect(await cipherlog('receipt', 'verify', ...v1)).toMatch(
+  expect(await shown(...v1, '--trust-replicas')).toMatchObject({ restsOn: 'quorum', value: 'Bob' })
+  expect(await cipherlog('receipt', 'verify', ...v1, '--trust-replicas')).toMatch(
     /\nvalid, if no quorum of present or former replicas has forged it\n$/,
   )
   const refused = { code: 1, out: '', err: expect.stringContaining('ERR_POLICY_SIGNATURE') as string }
-  for (const words of [v1, [file('receipt')]]) {
-    expect(await attempt(['receipt', 'verify', ...words, '--require-signature'])).toEqual(refused)
-  }
+  expect(await attempt(['receipt', 'verify', file('receipt'), '--require-signature'])).toEqual(refused)
+  const out = expect.stringMatching(/"Bob"[^]*\nNOT ACCEPTED: .*\n$/) as string
+  expect(await attempt(['receipt', 'verify', ...v1, '--out', file('forged')])).toEqual({ ...refused, out })
+  await expect(stat(file('forged'))).rejects.toThrow('ENOENT')
 })
 
 test('receipt verify shows the key and the operators, and takes the demands of a recipient', async () => {

@@ -52,8 +52,9 @@ interface Row {
   readonly bundle?: string
   readonly writerKey?: string
   readonly policyChain?: string
-  readonly requireSignature?: true
-  readonly requireApplied?: true
+  readonly trustReplicas?: true
+  readonly allowRejected?: true
+  readonly allowMissingGroups?: true
 }
 
 const withGap = 'valid, but 1 expired record may have been cut out, because the file shows an older one'
@@ -73,6 +74,9 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
   ['ERR_AUDIT_ROLLED_BACK', { trail: 'with-longer-trails', earlier: 'lost.checkpoint' }],
   ['ERR_AUDIT_ROLLED_BACK', { trail: 'with-longer-trails', earlier: 'lost.receipt' }],
   ['valid', { trail: 'with-longer-trails', earlier: 'kept.receipt' }],
+  ['ERR_AUDIT_GROUPS', { trail: 'without-groups' }],
+  ['ERR_AUDIT_GROUPS', { trail: 'without-older' }],
+  ['valid', { trail: 'without-groups', allowMissingGroups: true }],
   ['ERR_AUDIT_MISSING', { trail: 'without-groups', earlier: 'kept.group-checkpoint' }],
   ['ERR_VERIFY_INCLUSION', { trail: 'new', earlier: 'changed.receipt' }],
   ['valid', { exported: 'kept.jsonl', trail: 'new', namespace: 'visits', earlier: 'kept.receipt' }],
@@ -107,10 +111,10 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
   ['ERR_POLICY_GENESIS', { exported: 'new.signed.jsonl', policy: 'other.policy' }],
   ['ERR_EXPORT_SCOPE', { exported: 'new.signed.jsonl', namespace: 'orders' }],
   ['valid', { receipt: 'kept.receipt', bundle: 'kept.bundle' }],
-  ['valid', { receipt: 'kept.receipt', requireApplied: true }],
-  ['valid', { receipt: 'rejected.receipt' }],
-  ['ERR_VERIFY_NOT_APPLIED', { receipt: 'rejected.receipt', requireApplied: true }],
-  ['valid', { disclosure: 'kept.disclosure', requireApplied: true }],
+  ['valid', { receipt: 'kept.receipt' }],
+  ['valid', { receipt: 'rejected.receipt', allowRejected: true }],
+  ['ERR_VERIFY_NOT_APPLIED', { receipt: 'rejected.receipt' }],
+  ['valid', { disclosure: 'kept.disclosure' }],
   ['ERR_VERIFY_BUNDLE', { receipt: 'kept.receipt', bundle: 'lost.bundle' }],
   ['ERR_VERIFY_INCLUSION', { receipt: 'changed.receipt' }],
   ['ERR_POLICY_GENESIS', { receipt: 'kept.receipt', policy: 'other.policy' }],
@@ -118,8 +122,8 @@ const table: readonly (readonly [verdict: string, row: Row])[] = [
   ['ERR_POLICY_CHAIN', { disclosure: 'new.disclosure', policyChain: 'full/trail/policy-chain' }],
   ['ERR_POLICY_WRITER_KEY', { disclosure: 'kept.disclosure', writerKey: 'other.key' }],
   ['ERR_POLICY_GENESIS', { disclosure: 'kept.disclosure', policy: 'other.policy' }],
-  ['valid', { disclosure: 'kept.unsigned' }],
-  ['ERR_POLICY_SIGNATURE', { disclosure: 'kept.unsigned', requireSignature: true }],
+  ['valid', { disclosure: 'kept.unsigned', trustReplicas: true }],
+  ['ERR_POLICY_SIGNATURE', { disclosure: 'kept.unsigned' }],
 ]
 
 const folder = mkdtempSync(join(tmpdir(), 'cipherlog-verdicts-'))
@@ -167,17 +171,18 @@ async function byCommand({ trail, exported, policy = 'own.policy', ...row }: Row
     ...Object.entries(files).flatMap(([option, name]) => (name === undefined ? [] : [`--${option}`, at(name)])),
     ...(row.namespace === undefined ? [] : ['--namespace', row.namespace]),
     ...(row.writerKey === undefined ? [] : ['--writer-key', toHex(read(row.writerKey))]),
-    ...(row.requireSignature ? ['--require-signature'] : []),
-    ...(row.requireApplied ? ['--require-applied'] : []),
+    ...(row.trustReplicas ? ['--trust-replicas'] : []),
+    ...(row.allowRejected ? ['--allow-rejected'] : []),
+    ...(row.allowMissingGroups ? ['--allow-missing-groups'] : []),
   )
   if (code !== 0) return /ERR_\w+/.exec(out + err)?.[0]
   return exported === undefined ? 'valid' : verdictOfExport(JSON.parse(out) as ExportResult)
 }
 
-const demandsOf = ({ writerKey, policyChain, requireSignature }: Row) => ({
+const demandsOf = ({ writerKey, policyChain, trustReplicas }: Row) => ({
   writerKey: optional(writerKey),
   policyChain: optional(policyChain),
-  requireSignature,
+  requireSignature: trustReplicas && false,
 })
 
 const demandsOfExport = ({ namespace, writerKey, policyChain }: Row) => ({
@@ -187,7 +192,8 @@ const demandsOfExport = ({ namespace, writerKey, policyChain }: Row) => ({
 })
 
 async function byLibrary(row: Row): Promise<string | undefined> {
-  const { trail, exported, receipt, disclosure, requireApplied } = row
+  const { trail, exported, receipt, disclosure, allowMissingGroups } = row
+  const requireApplied = row.allowRejected && false
   const trustPolicy = decodeTrustPolicy(read(row.policy ?? 'own.policy'))
   const earlier = row.earlier === undefined ? [] : checkpointsIn(read(row.earlier), trustPolicy)
   if (receipt !== undefined)
@@ -207,7 +213,9 @@ async function byLibrary(row: Row): Promise<string | undefined> {
         .filter(existsSync)
         .map((path) => trailDirectory(path))
     const beside = { olderGenerations: open([`${trail}/trail-0`]), groups: open(groupsIn(trail!)) }
-    return verdictOf(await auditTrail(trailDirectory(at(`${trail}/trail`)), { trustPolicy, earlier, ...beside }))
+    return verdictOf(
+      await auditTrail(trailDirectory(at(`${trail}/trail`)), { trustPolicy, earlier, allowMissingGroups, ...beside }),
+    )
   }
   return 'valid'
 }
@@ -251,16 +259,18 @@ async function byPage(row: Row): Promise<string | undefined> {
     return checked.tone === 'critical' ? codeIn(checked) : checked.headline.replace('This export is ', '')
   }
   if (row.trail !== undefined) {
-    const { report, failure } = await auditor.audit(request)
+    const { report, failure } = await auditor.audit({
+      ...request,
+      acceptedGaps: row.allowMissingGroups ? ['ERR_AUDIT_GROUPS'] : [],
+    })
     return failure?.code ?? verdictOf(report!)
   }
   const checked =
     row.receipt === undefined
       ? auditor.disclosure(found.disclosures[0]!.bytes, request.policy, demandsOf(row))
       : auditor.receipt(found.receipts[0]!.bytes, request.policy, found.others[0]?.bytes)
-  // The page has no exit code to demand. It always lists the rejected commands.
-  if (row.requireApplied && 'verdicts' in checked && checked.verdicts.some(({ applied }) => !applied))
-    return 'ERR_VERIFY_NOT_APPLIED'
+  // The page has no exit code, and shows a valid receipt below its refusal.
+  if (!row.allowRejected && 'refusal' in checked && checked.refusal !== undefined) return checked.refusal
   return checked.valid ? 'valid' : codeIn(checked)
 }
 
@@ -382,6 +392,8 @@ beforeAll(async () => {
   copy('own.policy', 'with-policy/trust-policy.cbor')
   change('old/trail/tile/bundle/000', 'changed/trail/tile/bundle/000', (bytes) => bytes.indexOf('visits'))
   rmSync(at('without-groups/groups'), { recursive: true })
+  copy('new', 'without-older')
+  rmSync(at('without-older/trail-0'), { recursive: true })
   copy('new', 'with-longer-trails')
   for (const [from, to] of [['trail', 'trail-0'], ...groupsIn('full').map((path) => [path.slice('full/'.length)])]) {
     rmSync(at(`with-longer-trails/${to ?? from}`), { recursive: true })
@@ -436,7 +448,8 @@ test('the command and the page name the partition that a receipt erases', async 
 
 test("the library meets the command's other demands, or refuses their names", async () => {
   const trustPolicy = decodeTrustPolicy(read('own.policy'))
-  const audit = (more: object) => auditTrail(trailDirectory(at('old/trail')), { trustPolicy, ...more }).then(verdictOf)
+  const audit = (more: object) =>
+    auditTrail(trailDirectory(at('old/trail')), { trustPolicy, allowMissingGroups: true, ...more }).then(verdictOf)
   const [dayMs, now] = [86_400_000, () => Date.now() + 2 * 86_400_000]
   expect([await audit({ now, ageMsMax: dayMs }), await audit({ now, ageMsMax: 3 * dayMs })]).toEqual([
     'ERR_AUDIT_STALE',

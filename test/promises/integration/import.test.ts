@@ -390,8 +390,12 @@ test('the receipt of a rejected write says so, with or without its bundle', asyn
   const verify = ['receipt', 'verify', await file('rejected.receipt', bytes)]
   const named = ['--bundle', await file('rejected.bundle', bundle), '--command', String(entry!.command)]
   for (const words of [verify, [...verify, ...named]]) {
-    expect((await cipherlog(words)).out).toMatch(/did not match its condition[^]*\nvalid, but .* rejected\n$/)
-    expect(await done(...words)).toMatchObject({ applied: false })
+    const { code, out } = await cipherlog(words)
+    expect([code, out]).toEqual([
+      1,
+      expect.stringMatching(/did not match its condition[^]*\nNOT ACCEPTED: .* rejected\n$/),
+    ])
+    expect(await done(...words, '--allow-rejected')).toMatchObject({ applied: false })
   }
 })
 

@@ -15,28 +15,29 @@ async function verify(trail: string, ...flags: string[]) {
   return { code, out: io.out(), err: io.err() }
 }
 
-test('an old checkpoint is shown with its age, causes a warning, and is refused with --max-age', async () => {
+test('an old checkpoint is shown with its age, and is refused unless --max-age allows it', async () => {
   const url = cluster.profile.endpoints[0]!
   const fresh = await verify(url, '--max-age', '1h')
   expect([fresh.code, fresh.err]).toEqual([0, expect.not.stringContaining('old')])
 
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 3 * 86_400_000 })
-  const warned = await verify(url)
-  expect([warned.code, warned.out]).toEqual([0, expect.stringContaining('by a quorum, 3 days ago')])
-  expect(warned.err).toContain('checkpoint that is 3 days old')
+  const plain = await verify(url)
+  expect([plain.code, plain.out]).toEqual([1, expect.stringContaining('by a quorum, 3 days ago')])
+  expect(plain.err).toContain('raise --max-age')
+  expect((await verify(cluster.nodes[0]!.trailDirectory)).code).toBe(0)
   const refused = await verify(url, '--max-age', '2d', '--json')
   expect(refused.code).toBe(1)
   expect(JSON.parse(refused.out)).toMatchObject({ valid: false, problems: [{ code: 'ERR_AUDIT_STALE' }] })
   expect((await verify(url, '--max-age', '4d')).code).toBe(0)
 })
 
-test('a checkpoint from the future is called so, and is refused with --max-age', async () => {
+test('a checkpoint from the future is called so, and is refused from a server', async () => {
   const url = cluster.profile.endpoints[0]!
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 3.2 * 86_400_000 })
-  const warned = await verify(url)
+  const warned = await verify(cluster.nodes[0]!.trailDirectory)
   expect([warned.code, warned.out]).toEqual([0, expect.stringContaining('by a quorum, 3 days in the future')])
   expect(warned.err).toContain('Check the clocks')
-  const refused = await verify(url, '--max-age', '9d', '--json')
+  const refused = await verify(url, '--json')
   expect(JSON.parse(refused.out)).toMatchObject({ valid: false, problems: [{ code: 'ERR_AUDIT_STALE' }] })
 })
 

@@ -219,7 +219,13 @@ describe('a trail on a web server', () => {
     ['missing records and hashes', (files) => ['entries', '0'].forEach((row) => files.delete(`tile/${row}/000`))],
   ])('%s: the same result as from a copy', async (_, change) => {
     const files = edited(change)
-    const { report } = await auditor({ fetch: serve(files) }).audit({ ...request, url: 'https://node.test/trail' })
+    const plain = await auditor({ fetch: serve(files) }).audit({ ...request, url: 'https://node.test/trail' })
+    expect(plain.report!.problems).toMatchObject([{ code: 'ERR_AUDIT_STALE' }])
+    const { report } = await auditor({ fetch: serve(files) }).audit({
+      ...request,
+      acceptedGaps: ['ERR_AUDIT_STALE'],
+      url: 'https://node.test/trail',
+    })
     // A web server lists no files, so an audit sees none that it does not need.
     expect(comparable(report!)).toEqual(comparable(await audit(files)))
   })
@@ -228,13 +234,21 @@ describe('a trail on a web server', () => {
     const files = serve(copyOf())
     const fetch: typeof globalThis.fetch = (input, init) =>
       init?.method === 'POST' ? Promise.resolve(new Response('<!doctype html>')) : files(input, init)
-    const { report } = await auditor({ fetch }).audit({ ...request, url: 'https://node.test/trail/' })
+    const { report } = await auditor({ fetch }).audit({
+      ...request,
+      acceptedGaps: ['ERR_AUDIT_STALE'],
+      url: 'https://node.test/trail/',
+    })
     expect(report?.valid).toBe(true)
   })
 
   test('each file is fetched once', async () => {
     const asked: string[] = []
-    await auditor({ fetch: serve(copyOf(), asked) }).audit({ ...request, url: 'https://node.test/trail/' })
+    await auditor({ fetch: serve(copyOf(), asked) }).audit({
+      ...request,
+      acceptedGaps: ['ERR_AUDIT_STALE'],
+      url: 'https://node.test/trail/',
+    })
     const tiles = asked.filter((path) => path.startsWith('tile/')).toSorted()
     expect(tiles).toEqual([...new Set(tiles)])
     expect(tiles.length).toBeGreaterThan(9)
@@ -251,7 +265,11 @@ describe('a trail on a web server', () => {
       if (calls === 6) return Promise.resolve(new Response(null, { status: 503 }))
       return working(...args)
     }
-    const { report } = await auditor({ emit, fetch }).audit({ ...request, url: 'https://node.test/trail/' })
+    const { report } = await auditor({ emit, fetch }).audit({
+      ...request,
+      acceptedGaps: ['ERR_AUDIT_STALE'],
+      url: 'https://node.test/trail/',
+    })
     expect(report!.valid).toBe(true)
     expect(silences).toContain('no answer')
     expect(silences).toContain('status 503')

@@ -84,14 +84,13 @@ export async function auditExportAt(
       (scope, checkpoints) => {
         // Opening a named pipe again would wait for another writer.
         if (scope.asOf !== undefined && size === undefined) throw readOnlyOnce(file)
-        return auditAppends(scope, tables, async (store, { observer, headsOnly }) => {
+        return auditAppends(scope, tables, async (store, ofHeads) => {
           const checks = {
             trustPolicy,
             machines,
             earlier: [...earlier, ...checkpoints],
             onProgress,
-            observer,
-            headsOnly,
+            ...ofHeads,
           }
           return auditTrails(store, await openTrails(places, trustPolicy), checks)
         })

@@ -215,9 +215,9 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
 
   'cipherlog disclose': ['cipherlog disclose 17.0 --out consent.disclosure'],
-  'cipherlog receipt': ['cipherlog receipt verify order.receipt --require-applied'],
+  'cipherlog receipt': ['cipherlog receipt verify order.receipt'],
   'cipherlog receipt verify': [
-    'cipherlog receipt verify order.receipt --bundle order.receipt.bundle --command 0 --require-applied',
+    'cipherlog receipt verify order.receipt --bundle order.receipt.bundle --command 0',
     'cipherlog receipt verify consent.disclosure --policy trust-policy.cbor',
   ],
   'cipherlog audit': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],

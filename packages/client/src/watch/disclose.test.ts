@@ -118,9 +118,10 @@ describe('a disclosure', () => {
     expect(() => verify(encode(codec, forged))).toThrow(withCode('ERR_VERIFY_WRITER', 'has not signed'))
 
     const disclosure = encode(disclosureV1, { ...forged, version: 1 })
-    expect(verify(disclosure)).toMatchObject({ value: 'paid', restsOn: 'quorum' })
-    expect(disclosureText(verify(disclosure)).notProven.join()).toContain('former replicas could have forged')
-    const demands = { trustPolicy: log.trustPolicy, requireSignature: true }
+    const trusted = verifyDisclosure({ disclosure, trustPolicy: log.trustPolicy, requireSignature: false })
+    expect(trusted).toMatchObject({ value: 'paid', restsOn: 'quorum' })
+    expect(disclosureText(trusted).notProven.join()).toContain('former replicas could have forged')
+    const demands = { trustPolicy: log.trustPolicy }
     expect(() => verifyDisclosure({ disclosure, ...demands })).toThrow(withCode('ERR_POLICY_SIGNATURE'))
     expect(verifyDisclosure({ disclosure: file, ...demands }).value).toBe('paid')
   })
@@ -148,7 +149,7 @@ describe('a disclosure', () => {
   test('of version 1 stays valid, and one of an unknown version is refused', () => {
     const { version1, version2 } = storedDisclosure
     const trustPolicy = decodeTrustPolicy(storedDisclosure.trustPolicy)
-    const shown = (disclosure: Uint8Array) => verifyDisclosure({ disclosure, trustPolicy })
+    const shown = (disclosure: Uint8Array) => verifyDisclosure({ disclosure, trustPolicy, requireSignature: false })
     expect(shown(version1)).toEqual({ ...shown(version2), value: 'Bob', restsOn: 'quorum', writerKey: undefined })
     expect(() => shown(version1.with(2, 3))).toThrow(withCode('ERR_DECODE_VERSION'))
   })

@@ -38,7 +38,7 @@ interface OpenTrails extends Trails {
 
 type Options = Parameters<typeof auditInto>[2]
 type Checks = Required<Pick<Options, 'trustPolicy' | 'machines' | 'onProgress'>> &
-  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax' | 'acceptedLosses'>
+  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax' | 'acceptedLosses' | 'allowMissingGroups'>
 
 export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy): Promise<OpenTrails> {
   const { trail: given, older: olderFolders = [], group: groupFolders = [] } = places

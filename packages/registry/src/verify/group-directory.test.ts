@@ -100,7 +100,7 @@ function receiptOf(
   })
 }
 const refusal = (receipt: Uint8Array, trustPolicy: TrustPolicy = trustPolicyOf()) =>
-  codeOf(() => verifyReceipt({ receipt, trustPolicy }))
+  codeOf(() => verifyReceipt({ receipt, trustPolicy, requireApplied: false }))
 
 describe('the receipt of a group', () => {
   test('is verified with only the attestation of the root log', () => {
@@ -108,6 +108,7 @@ describe('the receipt of a group', () => {
       receipt: receiptOf(),
       trustPolicy: trustPolicyOf(),
       command: 1,
+      requireApplied: false,
     })
     expect(position).toBe(`${groupOrigin}#5.1`)
     expect(verdict).toBe(3)

@@ -62,12 +62,15 @@ const receipt = encodeReceipt(parts)
 const trustPolicy = trustPolicyOf()
 const refusal = (
   changes: Partial<typeof parts>,
-  more: { bundle?: Uint8Array; command?: number; requireApplied?: boolean } = {},
-) => codeOf(() => verifyReceipt({ receipt: encodeReceipt({ ...parts, ...changes }), trustPolicy, ...more }))
+  more: { bundle?: Uint8Array; command?: number; requireApplied?: boolean | undefined } = {},
+) =>
+  codeOf(() =>
+    verifyReceipt({ receipt: encodeReceipt({ ...parts, ...changes }), trustPolicy, requireApplied: false, ...more }),
+  )
 
 describe('verifyReceipt()', () => {
   test('returns the position and the leaf under a trusted checkpoint', () => {
-    const verified = verifyReceipt({ receipt, trustPolicy })
+    const verified = verifyReceipt({ receipt, trustPolicy, requireApplied: false })
     expect(verified.position).toBe(`${origin}#${leafIndex}`)
     expect(verified.leafRecord.verdicts).toEqual([0, 3])
     expect(verified.checkpoint.size).toBe(size)
@@ -75,22 +78,22 @@ describe('verifyReceipt()', () => {
   })
 
   test('gives verdict and head of a command', () => {
-    const verified = verifyReceipt({ receipt, trustPolicy, bundle, command: 1 })
+    const verified = verifyReceipt({ receipt, trustPolicy, bundle, command: 1, requireApplied: false })
     expect(verified).toMatchObject({ position: `${origin}#${leafIndex}.1`, verdict: 3, head: head('second') })
     expect(verifyReceipt({ receipt, trustPolicy, command: 0 })).toMatchObject({ verdict: 0 })
   })
 
-  test('with requireApplied refuses a rejected command, also among others if none is named', () => {
-    expect(refusal({}, { command: 0, requireApplied: true })).toBeUndefined()
-    expect(refusal({}, { command: 1, requireApplied: true })).toBe('ERR_VERIFY_NOT_APPLIED')
+  test('refuses a rejected command, also among others if none is named', () => {
+    expect(refusal({}, { command: 0, requireApplied: undefined })).toBeUndefined()
+    expect(refusal({}, { command: 1, requireApplied: undefined })).toBe('ERR_VERIFY_NOT_APPLIED')
     expect(refusal({}, { command: 1, requireApplied: false })).toBeUndefined()
-    expect(() => verifyReceipt({ receipt, trustPolicy, requireApplied: true })).toThrow(`#${leafIndex}.1 was rejected`)
+    expect(() => verifyReceipt({ receipt, trustPolicy })).toThrow(`#${leafIndex}.1 was rejected`)
     expect(() => verifyReceipt({ receipt, trustPolicy, requireApplied: 'yes' as never })).toThrow(TypeError)
   })
 
   test('with requireApplied refuses a leaf without commands', () => {
     const genesis = { leafRecord: example.leaves[0]!, leafIndex: 0, inclusionProof: example.inclusionProof(0) }
-    expect([refusal(genesis), refusal(genesis, { requireApplied: true })]).toEqual([
+    expect([refusal(genesis, { requireApplied: undefined }), refusal(genesis, { requireApplied: true })]).toEqual([
       undefined,
       'ERR_VERIFY_NOT_APPLIED',
     ])
@@ -152,9 +155,9 @@ describe('verifyReceipt()', () => {
   test('refuses bytes that are not a receipt, and accepts a Buffer', () => {
     expect(codeOf(() => verifyReceipt({ receipt: receipt.slice(1), trustPolicy }))).toMatch(/^ERR_DECODE_/)
     expect(codeOf(() => verifyReceipt({ receipt: new Uint8Array(5_000_000), trustPolicy }))).toBe('ERR_DECODE_LIMIT')
-    expect(verifyReceipt({ receipt: Buffer.from(receipt), trustPolicy, bundle: Buffer.from(bundle) }).leafIndex).toBe(
-      leafIndex,
-    )
+    expect(
+      verifyReceipt({ receipt: Buffer.from(receipt), trustPolicy, bundle: Buffer.from(bundle), command: 0 }).leafIndex,
+    ).toBe(leafIndex)
   })
 
   test('a receipt under a later cosigner set fails if the policy chain omits the set’s event or moves it to a later leaf', () => {

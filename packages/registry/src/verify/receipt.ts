@@ -65,14 +65,14 @@ export function encodeReceipt(parts: {
  * that command's verdict.
  * @param parts.bundle - the signed CBOR array of the leaf (bundle, opening, key event), as it was sent.
  * @param parts.command - counted from 0.
- * @param parts.requireApplied - also demands that the command took effect, because a rejected one has a valid receipt too.
- *   Without `command`, it demands that of every command in the leaf.
+ * @param parts.requireApplied - by default the command must have taken effect, or without `command` every command of the leaf.
+ *   False accepts a rejected command, and one that a restore has removed. True also refuses a leaf without commands.
  * @throws TypeError on a demand that only a disclosure can meet, such as `writerKey`.
  * @throws {@link DecodeError} `ERR_DECODE_*`.
  * @throws as {@link openPolicyChain} and {@link PolicyView.verifyCheckpoint}.
  * @throws {@link VerificationError} `ERR_VERIFY_INCLUSION`; `ERR_VERIFY_LEAF` if the leaf is of another group or its
  *   parts contradict each other, or it has no such command; `ERR_VERIFY_BUNDLE` if it is not about this bundle.
- * @throws with `requireApplied`: {@link VerificationError} `ERR_VERIFY_NOT_APPLIED`; {@link PolicyError} `ERR_POLICY_RESTORED`
+ * @throws unless `requireApplied` is false: {@link VerificationError} `ERR_VERIFY_NOT_APPLIED`; {@link PolicyError} `ERR_POLICY_RESTORED`
  *   if the receipt shows that a restore has removed the leaf.
  */
 export function verifyReceipt(parts: {
@@ -89,13 +89,15 @@ export function verifyReceipt(parts: {
     command: true,
     requireApplied: true,
   })
-  const { command, requireApplied = false } = parts
-  if (typeof requireApplied !== 'boolean')
+  const { command, requireApplied } = parts
+  if (requireApplied !== undefined && typeof requireApplied !== 'boolean')
     throw new TypeError('requireApplied of verifyReceipt() must be true or false')
   const verified = openReceipt(parts)(command)
-  if (requireApplied) checkApplied(verified, 'receipt')
+  if (requireApplied ?? hasCommands(verified)) checkApplied(verified, 'receipt')
   return verified
 }
+
+const hasCommands = ({ leafRecord }: VerifiedReceipt): boolean => (leafRecord.verdicts ?? []).length > 0
 
 /**
  * Checks that the named command took effect, or else every command of the leaf.
@@ -103,7 +105,10 @@ export function verifyReceipt(parts: {
  */
 export function checkApplied(verified: VerifiedReceipt, evidence: 'receipt' | 'disclosure'): void {
   const { position, leafRecord, lostInRestore } = verified
-  const advice = `do not accept this ${evidence}.`
+  const advice =
+    evidence === 'disclosure'
+      ? 'do not accept this disclosure.'
+      : 'do not accept this receipt as proof of a write. To verify it all the same, pass --allow-rejected or `requireApplied: false`.'
   const concerned =
     verified.verdict === undefined
       ? (leafRecord.verdicts ?? []).map((verdict, command) => ({ position: `${position}.${command}`, verdict }))
@@ -114,7 +119,9 @@ export function checkApplied(verified: VerifiedReceipt, evidence: 'receipt' | 'd
   }
   const details = concerned.find(({ verdict }) => verdict !== verdicts.applied)
   if (details !== undefined) {
-    const message = `The command at ${details.position} ${notApplied(details.verdict)}; ${advice}`
+    const others =
+      concerned.length > 1 ? ' If another command of the bundle is meant, name it with --command or `command`.' : ''
+    const message = `The command at ${details.position} ${notApplied(details.verdict)}; ${advice}${others}`
     throw new VerificationError('ERR_VERIFY_NOT_APPLIED', message, { details })
   }
   if (lostInRestore === true) {

@@ -5,6 +5,7 @@
  * A running audit yields every few milliseconds, so that the user can browse the records meanwhile.
  */
 import { auditTrail, trailFiles, type AuditRemark, type TrailSource } from '@cipherlog/audit'
+import { servedAgeMsMax } from '@cipherlog/audit/checkpoint-age'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
 import { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
@@ -188,6 +189,8 @@ export class Auditor implements AuditThread {
         groups: groups.map(({ source }) => source),
         replay: !filesOnly,
         acceptedLosses: request.acceptedLosses,
+        allowMissingGroups: request.acceptedGaps?.includes('ERR_AUDIT_GROUPS'),
+        ageMsMax: url === undefined || request.acceptedGaps?.includes('ERR_AUDIT_STALE') ? undefined : servedAgeMsMax,
         onLeaf: (leaf) => logs.add(leaf),
         onRemark: (kind, remark) => {
           remarks.push({ kind, ...remark })

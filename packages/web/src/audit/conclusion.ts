@@ -44,6 +44,8 @@ const problemsInWords: readonly (readonly [code: string, says: string])[] = [
   ['VERIFY_SPLIT_VIEW', 'History was rewritten: there are two versions of this log.'],
   ['AUDIT_ROLLED_BACK', 'This trail ends before a point that was verified earlier.'],
   ['AUDIT_MISSING', 'A file is missing.'],
+  ['AUDIT_GROUPS', 'The data of some groups could not be checked.'],
+  ['AUDIT_STALE', 'The server does not show a recent state of the log.'],
   ['AUDIT_SOURCE', 'A file could not be read, or it changed meanwhile.'],
   ['AUDIT_LIMIT', 'A file is larger than it can be.'],
   ['AUDIT_LEAF', 'A record or its hash was changed after replicas had signed it.'],

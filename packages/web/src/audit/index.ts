@@ -19,7 +19,7 @@ import { checkedView, levelsView, problemsView } from './result-view.ts'
 import { reportPage, savedReport } from './saved-report.ts'
 import { certificateHint } from './silence.ts'
 import { startView } from './start-view.ts'
-import type { AuditEnd, AuditEvent, AuditProgressEvent, AuditRequest, AuditThread, Found } from './thread-api.ts'
+import type { AuditEnd, AuditEvent, AuditProgressEvent, AuditRequest, AuditThread, Found, Gap } from './thread-api.ts'
 import { ThreadClient } from './thread-client.ts'
 import { EventViewer } from './viewer/event-viewer.ts'
 
@@ -218,6 +218,11 @@ class AuditTab {
   #endedView({ context, request, end, conclusion }: Ended): TemplateResult {
     const { tone, headline, says, problems } = conclusion
     const isOther = problems.some(({ code }) => code.endsWith('POLICY_GENESIS'))
+    const gaps = problems
+      .map(({ code }) => code)
+      .filter((code) => code === 'ERR_AUDIT_GROUPS' || code === 'ERR_AUDIT_STALE')
+    const accept = () =>
+      this.#audit(request.url, context.trail, context.trustedBy !== 'trail', [...(request.acceptedGaps ?? []), ...gaps])
     return html`<section class="summary ${{ good: 'good', bad: 'critical', open: 'warning' }[tone]}">
         <h1>${headline}</h1>
         <p>${says}</p>
@@ -227,6 +232,7 @@ class AuditTab {
           <button @click=${() => this.#save('html')}>Save the report</button>
           <button class="plain" @click=${() => this.#save('json')}>Save as JSON</button>
           <button class="plain" @click=${() => this.#again()}>Check something else</button>
+          ${gaps.length > 0 && gaps.length === problems.length ? html`<button class="plain" @click=${() => void accept()}>Accept that, and check the rest</button>` : nothing}
           ${
             isOther
               ? html`<button class="plain" @click=${() => void this.#audit(request.url, context.trail, false)}>
@@ -434,7 +440,12 @@ class AuditTab {
   }
 
   /** @param url - undefined: the files that were dropped. */
-  async #audit(url: string | undefined, trail: string, withTrust = true): Promise<void> {
+  async #audit(
+    url: string | undefined,
+    trail: string,
+    withTrust = true,
+    acceptedGaps: readonly Gap[] = [],
+  ): Promise<void> {
     const { policy, by } = withTrust ? this.#trust() : { policy: undefined, by: 'trail' as const }
     const earlier = this.#earlierFor(url)
     const proofs = this.#proofs
@@ -443,6 +454,7 @@ class AuditTab {
       earlier,
       proofs,
       acceptedLosses,
+      acceptedGaps,
       filesOnly: this.#filesOnly,
       ...(url && { url }),
       ...(policy && { policy }),

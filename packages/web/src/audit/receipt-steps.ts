@@ -17,7 +17,7 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
-import { openPolicyChain, openReceipt, type VerifiedReceipt } from '@cipherlog/registry'
+import { openPolicyChain, openReceipt, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
 import { countOfText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
@@ -40,6 +40,8 @@ export interface PathNode {
 
 export interface CheckedReceipt {
   readonly valid: boolean
+  /** The error code if the receipt is valid, but a command was rejected, or a restore has removed it. */
+  readonly refusal?: string | undefined
   /** In one sentence. */
   readonly says: string
   readonly steps: readonly ReceiptStep[]
@@ -109,7 +111,8 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
     })),
   }
   if (verified === undefined) return { valid: false, says: `${error!.message} (${error!.code})`, ...found }
-  return { valid: true, says: summaryOf(verified), ...found }
+  const refusal = attempt(() => verifyReceipt({ receipt: bytes, trustPolicy })).error?.code
+  return { valid: true, refusal, says: summaryOf(verified), ...found }
 }
 
 function partitionsIn(read: (command?: number) => VerifiedReceipt): ReceiptPartition[] {

@@ -11,10 +11,13 @@ const [middle, beside] = [180, 124]
 const outcomes = { holds: 'passed', fails: 'failed', 'not reached': 'not reached' } as const
 
 export function receiptView(name: string, receipt: CheckedReceipt): TemplateResult {
-  const { valid, says, steps, path, signedRoot, position, verdicts } = receipt
+  const { valid, refusal, says, steps, path, signedRoot, position, verdicts } = receipt
   const rejected = verdicts.flatMap(({ applied, says }, command) => (applied ? [] : [{ command, says }]))
-  return html`<section class="summary ${valid ? 'good' : 'critical'}">
-      <h1>${valid ? 'This receipt is valid' : 'This receipt is not valid'}</h1>
+  const ofValid =
+    refusal === undefined ? 'This receipt is valid' : 'This receipt has a command that did not take effect'
+  const headline = valid ? ofValid : 'This receipt is not valid'
+  return html`<section class="summary ${valid && refusal === undefined ? 'good' : 'critical'}">
+      <h1>${headline}</h1>
       <p>${says}</p>
       <p class="about">${name}${position === undefined ? nothing : html`<br /><code>${position}</code>`}</p>
     </section>

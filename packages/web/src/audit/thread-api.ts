@@ -36,6 +36,9 @@ export interface Found {
   readonly unreadable: readonly string[]
 }
 
+/** The problems that only say what an audit could not see: missing groups, and whatever is newer than an old checkpoint. */
+export type Gap = 'ERR_AUDIT_GROUPS' | 'ERR_AUDIT_STALE'
+
 export interface AuditRequest {
   /** The URL of the folder that holds `checkpoint`. If undefined, the dropped files are audited. */
   readonly url?: string
@@ -48,6 +51,8 @@ export interface AuditRequest {
   readonly filesOnly: boolean
   /** The positions of lost values that the user has typed. */
   readonly acceptedLosses?: readonly string[]
+  /** The user has seen these problems, and wants the rest checked. */
+  readonly acceptedGaps?: readonly Gap[]
 }
 
 /** The check of an export has further steps: `file` counts its bytes, and `records` its records. */

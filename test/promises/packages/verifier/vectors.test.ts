@@ -177,7 +177,9 @@ describe('the example verifier', () => {
     }
     expect(run('receipt one-log policy')).toMatch(/^0 [^]*\nvalid\n$/)
     expect(run('receipt one-log policy --require-signature')).toMatch(/^2 Unknown option/)
-    expect(run('disclosure version-1 policy')).toMatch(/^0 .*newsletters[^]*Not checked: the writer's signature/)
-    expect(run('disclosure version-1 policy --require-signature')).toMatch(/^1 Refused \(disclosures\)/)
+    expect(run('disclosure version-1 policy --trust-replicas')).toMatch(
+      /^0 .*newsletters[^]*Not checked: the writer's signature/,
+    )
+    expect(run('disclosure version-1 policy')).toMatch(/^1 Refused \(disclosures\)/)
   })
 })

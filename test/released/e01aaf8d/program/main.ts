@@ -139,13 +139,17 @@ async function disclosures(log: Cipherlog): Promise<void> {
     position,
     client: Buffer.from(client, 'hex'),
   }
-  has('the stored disclosure', verifyDisclosure({ disclosure: await readBytes(file), trustPolicy }), record)
+  has(
+    'the stored disclosure',
+    verifyDisclosure({ disclosure: await readBytes(file), trustPolicy, requireSignature: false }),
+    record,
+  )
   has(
     'a new one of the same record',
     verifyDisclosure({ disclosure: await log.disclose(position), trustPolicy }),
     record,
   )
-  await me.cli('receipt', 'verify', file, '--policy', policyFile)
+  await me.cli('receipt', 'verify', file, '--policy', policyFile, '--trust-replicas')
   await writeFile(join(files, 'later.jsonl'), tenantOf(log).exportWithProof())
 }
 

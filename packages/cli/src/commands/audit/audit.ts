@@ -2,12 +2,12 @@
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
-import { checkpointAge, formatAge } from '@cipherlog/audit/checkpoint-age'
+import { checkpointAge, formatAge, servedAgeMsMax } from '@cipherlog/audit/checkpoint-age'
 import { clusterFiles, nodeFiles } from '@cipherlog/cluster/layout'
 import { readTrustPolicy } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseDuration } from '@cipherlog/common/units'
-import { CipherlogError, formatDuration } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
 import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
 import type { CliCommand } from '../../session/context.ts'
@@ -27,13 +27,11 @@ interface VerifyOptions {
   readonly archived?: boolean
   readonly machinesDir?: string
   readonly store?: string
+  readonly allowMissingGroups?: true
   readonly maxAge?: number
   readonly acceptLoss?: readonly string[]
   readonly verifyCertificate?: true
 }
-
-/** Replicas sign an unchanged checkpoint every 20 s, so a server that shows an older one than this is behind or lies. */
-const servedAgeMsMax = 600_000
 
 export function addAudit(program: CliCommand): void {
   const audit = program.command('audit').description('verify a trail or an export, or monitor a cluster from outside')
@@ -66,6 +64,7 @@ export function addAudit(program: CliCommand): void {
       collect,
       [],
     )
+    .option('--allow-missing-groups', 'accept that groups are not checked because their trails are missing')
     .option(
       '--archived',
       'also read old files that the node has moved to its archive; only for a folder that you trust',
@@ -77,7 +76,7 @@ export function addAudit(program: CliCommand): void {
     )
     .option(
       '--max-age <time>',
-      'refuse a trail whose checkpoint a quorum signed longer ago, such as 10m',
+      'refuse a trail whose checkpoint a quorum signed longer ago; default: 10m for a URL, and no limit for a folder',
       parseDuration,
     )
     .option(
@@ -105,7 +104,8 @@ export function addAudit(program: CliCommand): void {
         earlier: await readEarlier(options.earlier, trustPolicy),
         machines: await ownMachines(options.machinesDir),
         replay: options.filesOnly !== true,
-        ageMsMax: maxAge,
+        ageMsMax: maxAge ?? (trails.isServed ? servedAgeMsMax : undefined),
+        allowMissingGroups: options.allowMissingGroups,
         acceptedLosses: options.acceptLoss,
         onProgress: showSteps(output),
       }
@@ -115,11 +115,6 @@ export function addAudit(program: CliCommand): void {
       output.progress(undefined)
       output.result(report, formatReport(report))
       const ageMs = ageOf(report) ?? 0
-      if (trails.isServed && maxAge === undefined && ageMs > servedAgeMsMax) {
-        warn(
-          `The server shows a checkpoint that is ${formatDuration(ageMs)} old, so the log may have newer leaves. --max-age refuses such a trail.`,
-        )
-      }
       if (ageMs < 0)
         warn(`The checkpoint is dated ${formatAge(ageMs)}. Check the clocks of the nodes and of this machine.`)
       if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {

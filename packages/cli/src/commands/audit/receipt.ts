@@ -22,6 +22,8 @@ interface VerifyOptions {
   readonly bundle?: string
   readonly command?: number
   readonly requireApplied?: true
+  readonly allowRejected?: true
+  readonly trustReplicas?: true
   readonly out?: string
   readonly trustWriter?: true
   readonly requireSignature?: true
@@ -50,15 +52,14 @@ export function addReceipt(program: CliCommand): void {
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--bundle <file>', 'the signed bundle that the receipt is about')
     .option('--command <n>', 'the index of the command in the bundle, from 0', integer(0, 255))
-    .option(
-      '--require-applied',
-      'fail unless the command took effect; without --command, every command of the bundle. A disclosure is always held to that',
-    )
+    .option('--allow-rejected', 'accept the receipt of a command that was rejected, or that a restore has removed')
+    .addOption(receipt.createOption('--require-applied').conflicts('allowRejected').hideHelp())
     .option(
       '--trust-writer',
       'accept a disclosed value from before rules 5, whose writer could have prepared a second content',
     )
-    .option('--require-signature', "refuse a disclosure of version 1, which does not prove the writer's signature")
+    .option('--trust-replicas', 'accept a disclosure of version 1, which present or former replicas could have forged')
+    .addOption(receipt.createOption('--require-signature').conflicts('trustReplicas').hideHelp())
     .option('--writer-key <hex>', 'refuse a disclosure unless this public key has signed its record', (text) =>
       hexBytes(text, 32, '--writer-key'),
     )
@@ -92,14 +93,14 @@ export function addReceipt(program: CliCommand): void {
       if (options.out !== undefined)
         throw new UsageError(`${file} is not a disclosure, so it has no value to save; leave out --out.`)
       if (options.trustWriter === true) output.warn('--trust-writer has no effect, because a receipt shows no value.')
+      if (options.trustReplicas === true) output.warn('--trust-replicas has no effect, because it is for a disclosure.')
       const input = {
         receipt: bytes,
         trustPolicy,
-        requireApplied: options.requireApplied,
         ...(options.bundle === undefined ? {} : { bundle: await readBytes(options.bundle) }),
         ...(options.command === undefined ? {} : { command: options.command }),
       }
-      const verified = namingFiles(file, options.bundle, () => verifyReceipt(input))
+      const verified = namingFiles(file, options.bundle, () => verifyReceipt({ ...input, requireApplied: false }))
       const { position, leafRecord, checkpoint, verdict, head, lostInRestore } = verified
       const logTime = new Date(leafRecord.logTime).toISOString()
       const verdicts = (leafRecord.verdicts ?? []).map(verdictName)
@@ -147,9 +148,12 @@ export function addReceipt(program: CliCommand): void {
         ...(isErasure ? [`effect    erases the whole partition ${partitionId} in ${head.namespace}`] : []),
         ...[...new Set(rejected)].map((each) => `reason    ${verdictTexts(each)[0]}.`),
         `tree      ${checkpoint.size} leaves, ${checkpoint.rescued ? 'signed by operators in a rescue' : 'cosigned'} ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,
-        caveats.length === 0 ? 'valid' : `valid, but ${caveats.join(', and ')}`,
+        caveats.length === 0
+          ? 'valid'
+          : `${options.allowRejected ? 'valid, but' : 'NOT ACCEPTED:'} ${caveats.join(', and ')}`,
       ]
       output.result(value, text.join('\n'))
+      if (options.allowRejected !== true) verifyReceipt({ ...input, requireApplied: options.requireApplied })
     })
 }
 
@@ -157,16 +161,21 @@ async function showDisclosure(
   output: Output,
   disclosure: Uint8Array,
   trustPolicy: TrustPolicy,
-  { bundle, out, trustWriter, requireSignature, writerKey, policyChain }: VerifyOptions,
+  { bundle, out: wanted, trustWriter, trustReplicas, allowRejected, writerKey, policyChain }: VerifyOptions,
 ): Promise<void> {
   if (bundle !== undefined) throw new UsageError('A disclosure contains its bundle; leave out --bundle and --command.')
+  if (allowRejected === true) output.warn('--allow-rejected has no effect, because it is for a receipt.')
   const { verifyDisclosure } = await import('@cipherlog/client/verify')
   const { disclosureText, valueFile } = await import('@cipherlog/client/verify/disclosure-text')
   const demanded = {
     writerKey,
     policyChain: policyChain === undefined ? undefined : await readPolicyChain(policyChain),
   }
-  const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter, requireSignature, ...demanded })
+  const input = { disclosure, trustPolicy, trustWriter, ...demanded }
+  // The record of version 1 is shown before it is refused, but it is not saved.
+  const verified = verifyDisclosure({ ...input, requireSignature: false })
+  const isRefused = verified.restsOn === 'quorum' && trustReplicas !== true
+  const out = isRefused ? undefined : wanted
   const { facts, notProven, mayBeOfOperators, file } = disclosureText(verified, demanded)
   if (out !== undefined) {
     if (verified.value === undefined)
@@ -187,7 +196,12 @@ async function showDisclosure(
     ...(out !== undefined ? [`The value is saved in ${out}.`] : file ? ['Save the value with --out FILE.'] : []),
     'It does not prove',
     ...notProven.map((each) => `- ${each}`),
-    conditions.length === 0 ? 'valid' : `valid, if ${conditions.join(' and ')}`,
+    isRefused
+      ? 'NOT ACCEPTED: replicas could have forged it'
+      : conditions.length === 0
+        ? 'valid'
+        : `valid, if ${conditions.join(' and ')}`,
   ]
   output.result({ ...others, operation, ...times, applied: true, notProven }, text.join('\n'))
+  if (isRefused) verifyDisclosure(input)
 }

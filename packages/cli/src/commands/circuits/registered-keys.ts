@@ -1,6 +1,6 @@
 /** Compares a verified ceremony with what operators have registered. The log takes any key beside a ceremony's hash. */
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { CipherlogError, equalBytes, utf8, VerificationError } from '@cipherlog/core'
+import { holdsCluster } from '@cipherlog/client/choose-cluster'
+import { CipherlogError, equalBytes, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Circuit } from '@cipherlog/format'
 import type { CircuitFile } from '@cipherlog/format/own-circuit'
@@ -20,16 +20,12 @@ interface Ceremony {
  */
 export async function compareWithCluster(context: Context, ceremony: Ceremony, file?: string): Promise<string[]> {
   const { output } = context
-  let registered: readonly Circuit[]
-  try {
-    registered = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.circuits))
-  } catch (error) {
-    // A participant needs no cluster, and a ceremony may come before the first start.
-    const isOrdinary = error instanceof UsageError || error instanceof CipherlogError
-    if (!isOrdinary || error instanceof VerificationError) throw error
-    output.warn(`Nothing was compared with the keys that a cluster has registered. ${error.message}`)
+  // A participant needs no cluster.
+  if (!holdsCluster(context.directory)) {
+    output.note('There is no cluster directory here, so the ceremony was not compared with the keys of a cluster.')
     return []
   }
+  const registered = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.circuits))
   const compared = compareCircuits(
     registered,
     ceremony,

@@ -91,6 +91,6 @@ export async function saveReceipt(
 }
 
 export const howToVerify = (file: string, command: number): string =>
-  `Verify it anywhere: cipherlog receipt verify ${file} --bundle ${bundleFileOf(file)} --command ${command} --require-applied`
+  `Verify it anywhere: cipherlog receipt verify ${file} --bundle ${bundleFileOf(file)} --command ${command}`
 
 const bundleFileOf = (receiptFile: string): string => `${receiptFile}.bundle`

@@ -2,9 +2,9 @@
  * `cipherlog ceremony`: people make proving keys together that none of them can forge proofs with, and a production cluster
  * accepts them. Only `register` needs a cluster.
  */
-import { asUsageError, UsageError } from '@cipherlog/common/exit-codes'
+import { asUsageError, exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, replaceContent, requireWritable } from '@cipherlog/common/files'
-import { equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { CeremonyCircuit, CeremonyState } from '@cipherlog/prover'
 import { hexBytes, integer } from '../../arguments/arguments.ts'
 import { loadProver, readCircuit } from '../circuits/circuit-files.ts'
@@ -100,7 +100,12 @@ export function addCeremony(program: CliCommand): void {
     .onClosedPipe('finish')
     .handle(async (context, file: string, options: CeremonyOptions) => {
       const { result, listing } = await verifiedCeremony(context, file, options)
-      const compared = await compareWithCluster(context, result, options.circuit)
+      const compared = await compareWithCluster(context, result, options.circuit).catch((cause: unknown) => {
+        if (exitCodeOf(cause) !== exitCodes.unavailable) throw cause
+        context.output.result({ ...result, compared: [] }, listing)
+        const message = `The ceremony is valid, but was not compared with the keys of the cluster. To verify only the file, run this outside the cluster's folder. ${(cause as Error).message}`
+        throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+      })
       context.output.result({ ...result, compared }, listing)
       context.output.note(
         `The ceremony is valid. Its hash is ${toHex(result.sha256)}. The keys are safe if at least one of these people has discarded their secret and finds their hashes here.`,

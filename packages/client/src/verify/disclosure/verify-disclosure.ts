@@ -85,7 +85,7 @@ export interface VerifiedDisclosure<T = Value> {
  * Verifies the result of `log.disclose`, and returns the record. It does not prove that the value is the newest, that
  * readers can open it, or that they find it under its name.
  * @param parts.trustWriter - also accepts a value without a key commitment, whose `binding` is then `writer`.
- * @param parts.requireSignature - refuses a file of version 1, which replicas can forge without the writer.
+ * @param parts.requireSignature - if false, accepts a file of version 1, which replicas can forge without the writer. Default: true.
  * @param parts.writerKey - the public key that must have signed the record, 32 bytes. It implies `requireSignature`.
  * @param parts.policyChain - the file `policy-chain` of the trail, from a source that you trust, and at least as new as the
  *   disclosure. It must have each restore and change of the file, and its restores must have kept a record of the root log.
@@ -119,10 +119,10 @@ export function verifyDisclosure<T = Value>(parts: {
   )
   if (writerKey !== undefined && writerKey.length !== 32) throw new RangeError('writerKey must have 32 bytes')
   const fields = decodeDisclosure(disclosure)
-  if (fields.version === 1 && (requireSignature === true || writerKey !== undefined)) {
+  if (fields.version === 1 && (requireSignature !== false || writerKey !== undefined)) {
     throw new PolicyError(
       'ERR_POLICY_SIGNATURE',
-      "The disclosure has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for a file of version 2.",
+      "The disclosure has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for a file of version 2. If you trust those replicas, and demand no key of the writer, pass --trust-replicas or `requireSignature: false`.",
     )
   }
   const { receipt, bundle, command, ciphertext, messageKey } = fields

@@ -25,10 +25,10 @@ export function checkpointsIn(file: Uint8Array, trustPolicy: TrustPolicy): Earli
   checkArgument('the content of the file', file, 'Uint8Array')
   // No text begins with the first byte of a small CBOR map.
   if (file[0]! >> 4 !== 0xa) return keptCheckpointsIn(file)
-  // The checkpoint does not depend on the writer.
+  // The checkpoint depends neither on the writer nor on the verdict.
   const { checkpoint } = beginsAsDisclosure(file)
-    ? verifyDisclosure({ disclosure: file, trustPolicy, trustWriter: true })
-    : verifyReceipt({ receipt: file, trustPolicy })
+    ? verifyDisclosure({ disclosure: file, trustPolicy, trustWriter: true, requireSignature: false })
+    : verifyReceipt({ receipt: file, trustPolicy, requireApplied: false })
   return [earlierOf(checkpoint)]
 }
 

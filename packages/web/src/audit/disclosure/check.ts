@@ -10,13 +10,16 @@ import { trustIn } from '../trust-in.ts'
 export type DisclosureDemands = Omit<Parameters<typeof verifyDisclosure>[0], 'disclosure' | 'trustPolicy'>
 
 export type CheckedDisclosure =
-  | { readonly valid: false; readonly says: string; readonly needsTrustInWriter: boolean }
+  | { readonly valid: false; readonly says: string; readonly needsTrustIn?: 'writer' | 'replicas' }
   | (DisclosureText & {
       readonly valid: true
       readonly says: string
       /** Whether the result rests on the file's own claim about its cluster, on an honest writer, or on the replicas or the operators alone. */
       readonly hasCaveat: boolean
     })
+
+const aboutVersion1 =
+  "The file has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for version 2."
 
 /** @param policy - undefined: the cluster is taken from the disclosure itself. */
 export function checkDisclosure(
@@ -34,9 +37,7 @@ export function checkDisclosure(
         ? `${signers} of the cluster ${cluster} have signed this record. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
         : `${signers} of the cluster that you trust, ${cluster.slice(0, 16)}…, have signed this record.`
     const says =
-      verified.restsOn === 'signature'
-        ? `${signed} Its writer has signed it too.`
-        : `${signed} The file has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for version 2.`
+      verified.restsOn === 'signature' ? `${signed} Its writer has signed it too.` : `${signed} ${aboutVersion1}`
     const text = disclosureText(verified, demands)
     const ofRestore = text.mayBeOfOperators
       ? " It rests on a restore, which present or former operators alone could have forged, so enter the writer's own key or the cluster's policy chain below."
@@ -46,10 +47,13 @@ export function checkDisclosure(
     return { valid: true, says: says + ofRestore, hasCaveat, ...text }
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error
-    const needsTrustInWriter = error.code === 'ERR_POLICY_BINDING'
-    const says = needsTrustInWriter
-      ? 'This value does not commit to its key, so a dishonest writer could show somebody else another content.'
-      : `${error.message} (${error.code})`
-    return { valid: false, says, needsTrustInWriter }
+    if (error.code === 'ERR_POLICY_BINDING') {
+      const says =
+        'This value does not commit to its key, so a dishonest writer could show somebody else another content.'
+      return { valid: false, says, needsTrustIn: 'writer' }
+    }
+    if (error.code === 'ERR_POLICY_SIGNATURE' && demands.writerKey === undefined)
+      return { valid: false, says: `${aboutVersion1} (${error.code})`, needsTrustIn: 'replicas' }
+    return { valid: false, says: `${error.message} (${error.code})` }
   }
 }

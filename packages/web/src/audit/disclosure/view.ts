@@ -30,7 +30,7 @@ export function disclosureView(
     const [key, chain] = [(form.get('writerKey') as string).trim().toLowerCase(), form.get('policyChain') as File]
     onVerify({
       trustWriter: demands.trustWriter,
-      requireSignature: form.has('requireSignature'),
+      requireSignature: demands.requireSignature,
       writerKey: key === '' ? undefined : fromHex(key),
       policyChain:
         chain.name === '' ? undefined : new Uint8Array(await chain.slice(0, policyChainBytesMax + 1).arrayBuffer()),
@@ -42,7 +42,7 @@ export function disclosureView(
             <h1>This disclosure is not verified yet</h1>
             <p class="about">${name}</p>
           </section>`
-        : verdictView(name, checked, () => onVerify({ ...demands, trustWriter: true }))
+        : verdictView(name, checked, (trust) => onVerify({ ...demands, ...trust }))
     }
     <section class="card export">
       <h2>The disclosure that you expect</h2>
@@ -54,22 +54,25 @@ export function disclosureView(
           /></label>
           <label>Policy chain <input name="policyChain" type="file" /></label>
         </div>
-        <p>
-          <label><input name="requireSignature" type="checkbox" /> Require the writer's signature</label>
-        </p>
         <div class="line"><button>Verify the disclosure</button></div>
       </form>
     </section>`
 }
 
-function verdictView(name: string, checked: CheckedDisclosure, onTrustWriter: () => void): TemplateResult {
+const trustIn = { writer: { trustWriter: true }, replicas: { requireSignature: false } }
+
+function verdictView(
+  name: string,
+  checked: CheckedDisclosure,
+  onTrust: (trust: DisclosureDemands) => void,
+): TemplateResult {
   if (!checked.valid) {
-    const { says, needsTrustInWriter } = checked
-    return html`<section class="summary ${needsTrustInWriter ? 'warning' : 'critical'}">
-      <h1>${needsTrustInWriter ? 'This disclosure needs trust in its writer' : 'This disclosure is not valid'}</h1>
+    const { says, needsTrustIn: whom } = checked
+    return html`<section class="summary ${whom ? 'warning' : 'critical'}">
+      <h1>${whom ? `This disclosure needs trust in its ${whom}` : 'This disclosure is not valid'}</h1>
       <p>${says}</p>
       <p class="about">${name}</p>
-      ${needsTrustInWriter ? html`<button @click=${onTrustWriter}>Trust the writer and show it</button>` : nothing}
+      ${whom ? html`<button @click=${() => onTrust(trustIn[whom])}>Trust the ${whom} and show it</button>` : nothing}
     </section>`
   }
   // The writer must not choose the name of the saved file, whose extension could make it a program.

@@ -11,7 +11,7 @@ import type { AuditRequest, Progress } from '../thread-api.ts'
 import { EventTable } from '../viewer/event-table.ts'
 import type { ViewerLimits } from '../viewer/limits.ts'
 
-export interface ExportRequest extends Omit<AuditRequest, 'filesOnly' | 'acceptedLosses'> {
+export interface ExportRequest extends Omit<AuditRequest, 'filesOnly' | 'acceptedLosses' | 'acceptedGaps'> {
   readonly file: Blob
   readonly demands: Omit<ExportDemands, 'trustPolicy'>
 }
