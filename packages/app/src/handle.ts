@@ -14,6 +14,8 @@ import {
   type SqlView,
   type Statistics,
   type StatisticsDeclaration,
+  type SubjectErasure,
+  type SubjectErasureOptions,
   type Value,
   type Vector,
   type Warning,
@@ -56,6 +58,10 @@ export interface App<S extends Schema = Schema> extends Cipherlog {
   ): Statistics<Extract<S['namespaces'][Name], StatisticsDeclaration>>
   statistics<const D extends StatisticsDeclaration>(name: string, declaration: D): Statistics<D>
   poll(namespace: NameOf<S, 'poll'>): Poll
+  eraseSubject(
+    subject: string,
+    options?: SubjectErasureOptions<NameOf<S, 'kv' | 'log' | 'files'>>,
+  ): Promise<SubjectErasure[]>
   erasePartition(partition: string, options: PartitionScope<NameOf<S, 'kv' | 'log' | 'files'>>): Promise<Done[]>
   countPartition(
     partition: string,

@@ -77,7 +77,12 @@ import { Kv, kvOptionKinds, type KvOptions } from './values/kv.ts'
 import { Machine } from './values/machine.ts'
 import type { ProvenPuts } from './values/proven-puts.ts'
 import type { RewrapOptions, Rewrapped } from './values/rewrap.ts'
-import { eraseSubject } from './values/subject.ts'
+import {
+  eraseSubject,
+  subjectErasureOptionKinds,
+  type SubjectErasure,
+  type SubjectErasureOptions,
+} from './values/subject.ts'
 import { EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
 import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
@@ -401,17 +406,17 @@ export class Cipherlog {
   }
 
   /**
-   * Erases a subject: everything that was written with `{ subject }`, in every namespace with sealed values, and the
-   * keys that open it. Like {@link Kv.erase}, it does not reach copies outside the cluster. Requires the `erase` right
-   * in all of these namespaces.
+   * Erases a subject: everything that was written with `{ subject }`, and the keys that open it. Like {@link Kv.erase},
+   * it does not reach copies outside the cluster. Requires the `erase` right in each of `options.namespaces`, and without
+   * that option in every namespace with sealed values.
    * @param subject - its text. The `subjectId` of a read is refused with a RangeError.
-   * @returns one result for each log and keyset, once the erasure has taken effect in every log. Later writes under the
-   *   subject are kept. Under rules 3, the call waits for a published checkpoint.
-   * @throws PolicyError `ERR_POLICY_GRANT`, `ERR_POLICY_RULES`; RejectedError; CommandOutcomeUnknownError.
+   * @returns one result for each log and keyset, with the `namespaces` that it covers, once the erasure has taken effect in
+   *   every log. Later writes under the subject are kept. Under rules 3, the call waits for a published checkpoint.
+   * @throws PolicyError `ERR_POLICY_GRANT`, `ERR_POLICY_NAMESPACE`, `ERR_POLICY_RULES`; RejectedError; CommandOutcomeUnknownError.
    */
-  async eraseSubject(subject: string, options: CallOptions = {}): Promise<Done[]> {
+  async eraseSubject(subject: string, options: SubjectErasureOptions = {}): Promise<SubjectErasure[]> {
     checkArgument('the subject', subject, 'string')
-    checkOptions('eraseSubject', options, callOptionKinds)
+    checkOptions('eraseSubject', options, subjectErasureOptionKinds)
     return eraseSubject(this.#writer, subject, options)
   }
 

@@ -128,6 +128,7 @@ export class LowLevel {
     refuseUnknownOptions('eraseBlinded', erasures, {
       names: { namespace: true, key: true },
       subjects: true,
+      subjectsInKeysets: { subject: true, keyset: true },
       partitions: { namespace: true, partition: true },
     })
     return eraseBlinded(this.#options.writer, erasures, options)

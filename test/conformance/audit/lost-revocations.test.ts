@@ -230,13 +230,13 @@ test.each<[string, KeyOperation[], KeyOperation[], string[]]>([
 
 test.each([
   ['in every keyset', 'unknown', ['a', 'b'], 'repeated'],
-  ['in one keyset by a client that may erase in all', 'dpo', ['a'], 'repeated'],
+  ['in one keyset by a client that may erase in all', 'dpo', ['a'], 'named'],
   ['in the only keyset of its client', 'tenant', ['a'], 'named'],
   ["by an operation of an application's own machine", 'dpo', ['own'], 'ignored'],
 ])('a subject that was erased %s (%s, %j) is %s', (_, client, namespaces, fate) => {
   const other = memberKeysVersion('other', [0, 1])
   const inOther = { type: 'createNamespace', suite: 1, keyset: idOf('other'), readPolicy: 1 } as const
-  const { registry, logTime } = logWith(
+  const { registry } = logWith(
     create('a'),
     example.createKeyset('other', 1, other),
     activate('other', 1, other),
@@ -252,12 +252,12 @@ test.each([
     position: { origin: 'log/0', leaf },
   }))
   for (const found of [erasures, parseChanges(formatChanges({ erasures, events: [], ends: [] })).erasures]) {
-    expect(withinScope(found, registry, logTime)).toEqual({
+    expect(withinScope(found, registry)).toEqual({
       listed: fate === 'repeated' ? erasures : [],
       partlyErased: fate === 'named' ? [toHex(subject)] : [],
     })
     // A line that the operator has written counts for all keysets.
-    expect(withinScope([...found, { subject }], registry, logTime).listed).toContainEqual({ subject })
+    expect(withinScope([...found, { subject }], registry).listed).toContainEqual({ subject })
   }
 })
 

@@ -69,7 +69,8 @@ export async function erasePartition(
   if (step.by !== undefined)
     return erased(scene, { partition, namespaces }, await log.erasePartition(partition, { namespaces }))
   const words = ['erase', '--whole-partition', partition, '--namespaces', ...namespaces, '--yes', '--timeout', '0s']
-  const { result } = await cluster.run<{ positions: string[] }>(step, ...words)
+  const hasData = model.stored.commands.some((each) => isOwed(each) && isInPartition(each, { partition, namespaces }))
+  const { result } = await cluster.run<{ positions: string[] }>(step, ...words, ...(hasData ? [] : ['--allow-empty']))
   erased(
     scene,
     { partition, namespaces },

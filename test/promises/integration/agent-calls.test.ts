@@ -101,16 +101,25 @@ describe('the calls', () => {
     expect(status.json).toMatchObject({ isDone: true, replicas: [{ statement: expect.any(String) as string }] })
   })
 
+  test('erase a subject in the named namespaces', async () => {
+    await agent.call('PUT', `${items}/a?subject=ann`, { body: 1 })
+    const erase = (namespaces: string[]) =>
+      agent.call('POST', '/v1/subjects/erase', { body: { subject: 'ann', namespaces } })
+    expect(await erase(['sales'])).toMatchObject(failure(404, 'ERR_POLICY_NAMESPACE', 'Nothing was erased'))
+    expect((await erase(['shop/items'])).json).toEqual({ positions: [expect.any(String)], namespaces: ['shop/items'] })
+    expect((await agent.call('GET', `${items}/a`)).status).toBe(404)
+  })
+
   test('the command claims no erasure in a forgotten namespace, or of a misspelt partition', async () => {
     await agent.call('PUT', `${items}/a?partition=mover`, { body: 1 })
     const erase = async (partition: string) => {
       const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
       const line = `erase --whole-partition ${partition} --namespaces shop/items --yes --timeout 0s`
-      expect(await run(['--dir', cluster.directory, ...line.split(' ')], io)).toBe(0)
+      expect(await run(['--dir', cluster.directory, ...line.split(' ')], io)).toBe(partition === 'mover' ? 0 : 1)
       return io.err()
     }
     expect(await erase('movre')).not.toContain('can no longer be read')
-    expect(await erase('mover')).toMatch(/not named: events, orders\.\n.*can no longer be read in shop\/items\./s)
+    expect(await erase('mover')).toMatch(/not named: events, orders\.\n.*in shop\/items can no longer be read\./s)
   })
 
   test('list values in pages, and delete them', async () => {

@@ -45,12 +45,56 @@ test.each([
   ['list stock', '', 'also has values in partitions'],
   ['erase --whole-partition east --namespaces stock --dry-run', '', 'have not named: loads, seats'],
   ['erase --whole-partition eats --namespaces stock seats loads --dry-run', '', 'check its spelling'],
-  ['erase stock nothing --yes --timeout 0s', '', 'Nothing is stored under nothing'],
   ['import loads - --name-field id', 'id,to\nx,Rome\nx,Oslo\n', 'replaces its value'],
   ['import loads - --name-field id', 'id,to\ny,Rome\n,\n', 'rows without any value are left out'],
   ['import loads - --name-field id', '"","id","to"\n"1","z","Rome"\n', 'is stored as "row"'],
 ])('`%s` warns of what it omits (%#)', async (line, input, text) => {
   expect(await warningsOf(line, input)).toEqual(saying(text))
+})
+
+test('an erasure ends with 1 if its target has never had data, also when it is repeated', async () => {
+  await createKv(cluster, 'guests')
+  await warningsOf('namespaces create stays --machine log')
+  const guests = cluster.log.kv('guests', { partition: 'inn' })
+  for (const name of ['ada', 'bob', 'cy']) await guests.put(name, 1, { subject: name })
+  await guests.delete('bob')
+  await cluster.log.eraseSubject('cy', { namespaces: ['guests'] })
+  await cluster.log.files('guests', { partition: 'spa' }).put('scan', new Uint8Array(1))
+  await cluster.log.log('stays', { partition: 'pub' }).append(1)
+  for (const [line, code] of Object.entries({
+    'erase guests ada': 1,
+    'erase guests ada --allow-empty': 0,
+    'erase guests ada --partition inn': 0,
+    'erase guests bob --partition inn': 0,
+    'erase guests cy --partition inn': 0,
+    'files erase guests scan': 1,
+    'files erase guests scan --partition spa': 0,
+    'erase --whole-partition Inn --namespaces guests stays': 1,
+    'erase --whole-partition Inn --namespaces guests --allow-empty': 0,
+    'erase --whole-partition inn --namespaces stays guests': 0,
+    'erase --whole-partition spa --namespaces guests': 0,
+    'erase --whole-partition pub --namespaces guests stays': 0,
+  })) {
+    for (const attempt of [1, 2]) {
+      const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+      const ended = await run(['--dir', cluster.directory, ...`${line} --yes --timeout 0s`.split(' ')], io)
+      expect([line, attempt, ended, io.err().includes('add --allow-empty')]).toEqual([line, attempt, code, code === 1])
+    }
+  }
+})
+
+test('a subject is erased only in the named namespaces, also by a list that repeats the erasure', async () => {
+  const put = (namespace: string) => cluster.log.kv(namespace).put('eve', 1, { subject: 'eve' })
+  const left = () => Promise.all(namespaces.map(async (name) => (await cluster.log.kv(name).get('eve')) !== undefined))
+  const namespaces = ['members', 'invoices']
+  for (const namespace of namespaces) await createKv(cluster, namespace).then(() => put(namespace))
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  await run(['--dir', cluster.directory, ...'erase --subject eve --namespaces members --yes --json'.split(' ')], io)
+  expect([JSON.parse(io.out()), await left()]).toMatchObject([{ namespaces: ['members'] }, [false, true]])
+  const list = join(cluster.directory, 'erasures.txt')
+  await warningsOf(`erase --export ${list}`)
+  await warningsOf(`erase --list ${list} --yes --timeout 0s`)
+  expect(await left()).toEqual([false, true])
 })
 
 test('an export warns of erased records, and SQL of a namespace that it leaves out', async () => {

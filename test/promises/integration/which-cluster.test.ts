@@ -137,7 +137,7 @@ test('plans, erasures and questions name their cluster', async () => {
     'apply cards.mjs',
     'erase cards a --yes --timeout 0s',
     'erase --whole-partition x --namespaces cards --dry-run',
-    'files erase scans a --yes --timeout 0s',
+    'files erase scans a --yes --timeout 0s --allow-empty',
   ]) {
     expect((await command(line)).err).toContain(named)
     expect(JSON.parse((await command(`${line} --json`)).out)).toMatchObject({ cluster: id })

@@ -89,7 +89,7 @@ export interface ClientSchema<Name extends string = string> {
   readonly read?: readonly (Name | '*' | `${string}/*`)[] | undefined
   /** Does not include reading. */
   readonly write?: readonly (Name | '*' | `${string}/*`)[] | undefined
-  /** True means all namespaces, as the erasure of a subject needs. */
+  /** True means all namespaces, which only an erasure that names no namespace needs. */
   readonly erase?: boolean | readonly (Name | '*' | `${string}/*`)[] | undefined
   /** Further grants, for single operations, quotas and undeclared namespaces. */
   readonly grants?: readonly Grant[] | undefined

@@ -72,7 +72,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     {
       refuse: ['NAMESPACE', '--partition'],
       with: ['--subject'],
-      advice: 'A subject is erased in all namespaces and partitions. To erase less, erase single names.',
+      advice: 'A subject is erased in all partitions. Name its namespaces with --namespaces.',
     },
     {
       refuse: ['NAMESPACE', '--partition'],
@@ -84,7 +84,9 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       with: ['--whole-partition'],
       advice: 'Name the namespaces of a whole partition with --namespaces.',
     },
-    { refuse: ['--namespaces', '--dry-run'], without: ['--whole-partition'] },
+    { refuse: ['--namespaces'], without: ['--whole-partition', '--subject'] },
+    { refuse: ['--dry-run'], without: ['--whole-partition'] },
+    { warn: ['--allow-empty'], with: ['--subject', '--list', '--export', '--status', '--dry-run'] },
     { warn: ['--timeout', '--yes'], with: ['--dry-run'] },
     { refuse: ['--from'], without: ['--export'] },
     { warn: ['NAMESPACE', '--partition', '--yes'], with: ['--status'] },

@@ -60,6 +60,7 @@ const rows: Readonly<Record<string, Row>> = {
       '--dry-run',
       '--partition north',
       '--from ~backup',
+      '--allow-empty',
       '--timeout 1s',
       '--yes',
       request,
@@ -196,7 +197,7 @@ describe.each(Object.entries(rows))('cipherlog %s', (path, row) => {
 test.each([
   ['erase --whole-partition north --yes', '--namespaces'],
   ['erase --whole-partition= --namespaces staff --yes', 'empty'],
-  ['erase --subject eve --namespaces staff --yes', '--whole-partition'],
+  ['erase staff eve --namespaces staff --yes', '--whole-partition'],
   ['erase --namespaces staff --yes --whole-partition --dry-run', '--whole-partition lacks its value'],
   ['erase --yes --subject --timeout=5s', '--subject lacks its value'],
   ['erase --yes --subject --help', '--subject lacks its value'],

@@ -76,6 +76,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog erase': [
     'cipherlog erase customers ada',
     'cipherlog erase --subject ada --yes',
+    'cipherlog erase --subject ada --namespaces customers orders',
     'cipherlog erase --whole-partition acme --namespaces events scans --dry-run',
   ],
   'cipherlog resume': ['cipherlog resume .cipherlog/unanswered-3fa85f6457174562.command'],

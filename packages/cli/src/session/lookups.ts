@@ -1,5 +1,6 @@
 /** Finds clients, namespaces, nodes and groups by what a person types: an id, a label or a node number. */
 import type { Cipherlog } from '@cipherlog/client'
+import type { HistoryTarget } from '@cipherlog/client/has-history'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -78,4 +79,13 @@ export async function peerIdNamed(context: Context, name: string): Promise<strin
 /** All groups, also those that have ended. The operator's part of the SDK is loaded only now. */
 export async function listGroups(log: Cipherlog): Promise<GroupInfo[]> {
   return (await import('@cipherlog/client/operator')).listGroups(log)
+}
+
+/** Whether none of the targets ever had data. It is false for a client that may not look. */
+export async function lacksHistory(log: Cipherlog, targets: readonly HistoryTarget[]): Promise<boolean> {
+  const [{ Cipherlog }, { hasHistory }] = await Promise.all([
+    import('@cipherlog/client'),
+    import('@cipherlog/client/has-history'),
+  ])
+  return (await hasHistory(Cipherlog.contextOf(log), targets)) === false
 }

@@ -63,13 +63,18 @@ export class Layout {
     this.host = host
     this.namespace = namespace
     this.#partition = partition
-    this.manifests = this.#kv(`files/${partition}`)
+    this.manifests = host.kv(namespace, { partition: Layout.manifestsPartition(partition) })
     this.loose = this.#kv('loose')
+  }
+
+  /** The partition that has the manifests of a partition's files. */
+  static manifestsPartition(partition: string): string {
+    return `cipherlog/files/${partition}`
   }
 
   /** Whether a partition is short enough to have files. */
   static fits(partition: string): boolean {
-    return utf8(`cipherlog/files/${partition}`).length <= nameBytesMax
+    return utf8(Layout.manifestsPartition(partition)).length <= nameBytesMax
   }
 
   /** Without a partition, uploads are not registered. */

@@ -3,7 +3,7 @@
  *
  * Invariant: every namespace is checked, and its files and index entries are read, before the first command is sent.
  */
-import { nearest, PolicyError } from '@cipherlog/core'
+import { PolicyError } from '@cipherlog/core'
 import { erasesPartition, readPolicies, type NamespaceDefinition } from '@cipherlog/format'
 import {
   hasErasablePartitions,
@@ -19,7 +19,7 @@ import { checkedPartition } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { erasePartitionId, LastErasures } from '../values/erasures.ts'
 import { eraseOperation } from '../values/subject.ts'
-import { checkGrant, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
+import { checkGrant, refreshByQuorum, requireRules, unknownForErasure } from '../verify/namespaces.ts'
 import { erased, type LogContext } from '../watch/log-entry.ts'
 import { partitionHistory } from '../watch/partition-history.ts'
 import type { Done } from '../write/done.ts'
@@ -129,7 +129,7 @@ async function namespacesOf({ view, safeguards }: Writer, { named, except }: Tar
   const { registry } = view.current
   // A misspelt exception would erase the records that it should keep.
   const unknown = except.find((name) => registry.namespace(name) === undefined)
-  if (unknown !== undefined) throw unknownNamespace(unknown, registry.namespaces())
+  if (unknown !== undefined) throw unknownForErasure(unknown, registry.namespaces())
   if (named === undefined) {
     const all = namespacesWithPartitions(registry).filter((name) => !except.includes(name))
     if (all.length === 0) throw new RangeError('no namespace with partitions is left to erase')
@@ -177,7 +177,7 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
 async function checkNamespace({ view, client }: Writer, name: string): Promise<void> {
   const definition = await view.find(({ registry }) => registry.namespace(name))
   const { registry, batchRecord } = view.current
-  if (definition === undefined) throw unknownNamespace(name, registry.namespaces())
+  if (definition === undefined) throw unknownForErasure(name, registry.namespaces())
   const indexes = registry.indexesOf(name)
   if (indexes?.companion === name) throw notErasable(name, `holds the indexes of ${indexes.namespace}`)
   if (!hasErasablePartitions(definition)) throw notErasable(name, kindOf(definition))
@@ -199,20 +199,6 @@ async function checkNamespace({ view, client }: Writer, name: string): Promise<v
 function kindOf({ application, ordered, machine }: NamespaceDefinition): string {
   if (application !== undefined) return "has an application's own machine"
   return ordered === true ? 'is ordered' : `is a ${machine}`
-}
-
-/** The usual advice, to create the namespace, would end in a signed erasure of nothing. */
-function unknownNamespace(namespace: string, known: readonly NamespaceDefinition[]): PolicyError {
-  const near = nearest(
-    namespace,
-    known.map(({ name }) => name),
-  )
-  const meant = near === undefined ? '.' : `; did you mean ${near}?`
-  return new PolicyError(
-    'ERR_POLICY_NAMESPACE',
-    `The log has no namespace ${namespace}${meant} Nothing was erased. Name each namespace separately, as \`cipherlog namespaces list\` shows it.`,
-    { details: { namespace, ...(near === undefined ? {} : { nearest: near }) } },
-  )
 }
 
 function notErasable(namespace: string, reason: string): PolicyError {

@@ -106,6 +106,12 @@ export async function valueAt(
   return undefined
 }
 
+/** Whether a name ever had a put or a deletion. The head of a command outlasts its erasure and its retention. */
+export async function wasWritten(context: ReadContext, scope: NameScope, name: string): Promise<boolean> {
+  const commands = commandsOf(context, scope, name, undefined, { max: 1, withErased: true, withLost: true })
+  return (await commands.next()).done !== true
+}
+
 type Wanted = Pick<KeySearch, 'max' | 'withErased' | 'withLost'>
 
 /** A search for the applied commands of one stored key. */

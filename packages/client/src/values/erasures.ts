@@ -212,6 +212,8 @@ export interface BlindedName {
 export interface BlindedErasures {
   readonly names: readonly BlindedName[]
   readonly subjects: readonly Uint8Array[]
+  /** Subjects that are erased in only one keyset, each with the id of that keyset. */
+  readonly subjectsInKeysets?: readonly { readonly subject: Uint8Array; readonly keyset: Uint8Array }[] | undefined
   /** Each with its id, 16 bytes. Files have partitions of their own. Requires rules 7. */
   readonly partitions?: readonly { readonly namespace: string; readonly partition: Uint8Array }[] | undefined
 }
@@ -242,7 +244,7 @@ export async function erasePartitionId(
 /** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */
 export function eraseBlinded(
   writer: Writer,
-  { names, subjects, partitions = [] }: BlindedErasures,
+  { names, subjects, subjectsInKeysets = [], partitions = [] }: BlindedErasures,
   options: CallOptions,
 ): Promise<Done[]> {
   return withDeadline(writer.clock, options, async (deadline) => {
@@ -250,6 +252,8 @@ export function eraseBlinded(
     if (partitions.length > 0) await requireRules(writer.view, partitionErasuresSince, 'erasures of partitions')
     for (const each of partitions) done.push(await erasePartitionId(writer, each, deadline))
     for (const name of names) done.push(await eraseKey(writer, name, deadline))
+    for (const { subject, keyset } of subjectsInKeysets)
+      done.push(...(await eraseBlindedSubjects(writer, [subject], options, new Set([toHex(keyset)]))))
     return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
   })
 }

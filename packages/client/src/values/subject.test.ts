@@ -86,7 +86,7 @@ test('a client that lacks the erase right in some namespace is told which right 
   await operator.setGrants(identity.client, [{ ...everything, namespaces: 'orders' }])
   await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({
     code: 'ERR_POLICY_GRANT',
-    message: expect.stringMatching(/erase in every namespace .* lacks it in audit\. Ask an operator/),
+    message: expect.stringMatching(/erase in every namespace .* lacks it in audit\. .* Name the namespaces/),
     details: { namespace: 'audit', operation: 'erase' },
   })
 })
@@ -102,6 +102,30 @@ test('a client that may not erase in one keyset erases nothing in the others', a
   await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({ details: { namespace: 'visits' } })
   expect(await shop.kv('orders').get('1')).toMatchObject({ value: 'old' })
 })
+
+test.each([false, true])(
+  'an erasure that names its namespaces needs the right only there (groups: %s)',
+  async (hasGroups) => {
+    const { operator, keyring, identity, shop, dpo } = await started()
+    const suite = suites.hpkeXwing
+    const { keyset } = await operator.createKeyset({ suite, readers: [keyring] })
+    await operator.createNamespace({ name: 'people', machine: 'kv', suite, keyset })
+    for (const name of ['people', 'orders']) await shop.kv(name).put('1', name, { subject })
+    const erase = (...namespaces: string[]) => dpo.eraseSubject(subject, { namespaces })
+    await operator.setGrants(identity.client, [{ ...everything, namespaces: 'people' }])
+    if (hasGroups) await operator.enableGroups()
+    await expect(erase()).rejects.toThrow(TypeError)
+    await expect(erase('people', 'peple')).rejects.toThrow('did you mean people?')
+    await expect(erase('people', 'orders')).rejects.toThrow('also covers audit, because they share a keyset')
+    await expect(erase('people', 'orders', 'audit')).rejects.toMatchObject({ code: 'ERR_POLICY_GRANT' })
+    expect(await shop.kv('people').get('1')).toBeDefined()
+    expect(await erase('people')).toMatchObject([{ namespaces: ['people'] }])
+    expect([await dpo.kv('people').get('1'), await dpo.kv('orders').get('1')]).toMatchObject([
+      undefined,
+      { value: 'orders' },
+    ])
+  },
+)
 
 describe('with a keyset whose version is revoked', () => {
   async function revoked() {

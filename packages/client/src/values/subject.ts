@@ -6,24 +6,24 @@
  * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
  * namespace, which cannot hold values.
  */
-import { encode, errorCode, fromHex, PolicyError, toHex } from '@cipherlog/core'
+import { encode, equalBytes, errorCode, fromHex, PolicyError, toHex } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
-import { commandArguments, readPolicies, suites } from '@cipherlog/format'
+import { commandArguments, readPolicies, suites, type NamespaceDefinition } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { Entry } from '../keys/keyring.ts'
 import type { Names, NameScope } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import type { OptionKinds } from '../model/arguments.ts'
+import { checkArgument, type OptionKinds } from '../model/arguments.ts'
 import { checkedName } from '../model/content.ts'
-import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { isSubjectId, parseSubjectId, subjectIdOf } from '../model/subject-id.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
 import type { OpenLog } from '../verify/logs.ts'
-import { refreshByQuorum, requireRules, versionForErasure } from '../verify/namespaces.ts'
+import { refreshByQuorum, requireRules, unknownForErasure, versionForErasure } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import { settled, type Done } from '../write/done.ts'
@@ -48,6 +48,26 @@ export interface SubjectOptions {
 }
 
 export const subjectOptionKinds: OptionKinds<SubjectOptions> = { subject: ['string'], subjectId: ['string'] }
+
+/** Options of `eraseSubject`. */
+export interface SubjectErasureOptions<Name extends string = string> extends CallOptions {
+  /**
+   * The `kv` and `log` namespaces in which the subject is erased, including those of files. The client then needs the grant
+   * `erase` only there. Default: all namespaces with sealed values.
+   */
+  readonly namespaces?: readonly Name[] | undefined
+}
+
+export const subjectErasureOptionKinds: OptionKinds<SubjectErasureOptions> = {
+  ...callOptionKinds,
+  namespaces: ['Array'],
+}
+
+/** One applied command of the erasure of a subject. */
+export interface SubjectErasure extends Done {
+  /** The namespaces that the command covers, which are those of one keyset. */
+  readonly namespaces: readonly string[]
+}
 
 /**
  * The blinded form of a subject for new envelopes, under the current name key. This keyring may have a newer key, but
@@ -93,22 +113,29 @@ function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: stri
 /**
  * Erases everything that was written under a subject, in every log of the cluster.
  * @returns the applied commands, at least one for each log.
- * @throws CipherlogError `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_GRANT`, `ERR_POLICY_KEYSET`;
- *   RejectedError.
+ * @throws CipherlogError `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_RULES`, `ERR_POLICY_GRANT`, `ERR_POLICY_KEYSET`,
+ *   `ERR_POLICY_NAMESPACE`; RejectedError.
  */
-export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
+export async function eraseSubject(
+  writer: Writer,
+  subject: string,
+  { namespaces, ...options }: SubjectErasureOptions,
+): Promise<SubjectErasure[]> {
   const { keyring, cluster, view, names } = writer
+  if (namespaces?.length === 0) throw new TypeError('namespaces is empty; name at least one, or leave it out for all')
+  for (const namespace of namespaces ?? []) checkArgument('each namespace', namespace, 'string')
   // Another client may have replaced the name key, and written under the new one.
   const refresh = () => withDeadline(writer.clock, options, () => refreshByQuorum(view, () => view.logs.newestOf()))
   await refresh()
-  for (const done: Done[] = []; ;) {
+  const keysets = namespaces && keysetsOfNamed(view.current.registry, namespaces)
+  for (const done: SubjectErasure[] = []; ;) {
     const { nameKeys: replacements } = view.current.registry
     for (const { version } of replacements) names.nameKey(version)
     const nameKeys = keyring.nameKeys(cluster)
     if (nameKeys.length === 0) throw keyMissing('a name key of this cluster, which blinds subjects')
     const count = replacements.length
     const blinded = nameKeys.map((nameKey) => blindedUnder(nameKey, subject))
-    done.push(...(await eraseBlindedSubjects(writer, blinded, options)))
+    done.push(...(await eraseBlindedSubjects(writer, blinded, options, keysets)))
     // Conditions on values under earlier name keys need every log to have erased under the same name key.
     await refresh()
     if (view.current.registry.nameKeys.length === count) return done
@@ -154,27 +181,32 @@ export async function ifReadable<T>(
   }
 }
 
-/** As {@link eraseSubject}, for subjects in blinded form. */
+/**
+ * As {@link eraseSubject}, for subjects in blinded form.
+ * @param only - the ids of the keysets in which they are erased, in hex. Default: all keysets.
+ */
 export async function eraseBlindedSubjects(
   writer: Writer,
   blinded: readonly Uint8Array[],
   options: CallOptions,
-): Promise<Done[]> {
+  only?: ReadonlySet<string>,
+): Promise<SubjectErasure[]> {
   const { view, clock } = writer
   await requireRules(view, erasuresSince, 'erasures')
   return withDeadline(clock, options, async (deadline) => {
-    const done: Done[] = []
+    const done: SubjectErasure[] = []
     const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
     const erased = new Set<string>()
     // Logs may end meanwhile. The successors of a log that has erased the subject inherit the erasure.
     for (let missing = await view.logs.newestOf(); missing.length > 0;) {
       for (const log of missing) {
-        const keysets = erasableKeysets(view.current.registry)
-        await checkMayErase(writer, [...keysets.keys()])
+        const keysets = erasableKeysets(view.current.registry, only)
+        await checkMayErase(writer, [...keysets.keys()], only === undefined)
         // If one keyset cannot be erased, the call fails before it has erased the others.
         for (const keyset of keysets.keys()) versionForErasure(view.current, fromHex(keyset))
-        for (const namespace of keysets.values()) {
-          for (const each of blinded) done.push(await eraseInLog(writer, log, namespace, each, deadline))
+        for (const namespaces of keysets.values()) {
+          for (const each of blinded)
+            done.push(Object.assign(await eraseInLog(writer, log, namespaces.at(-1)!, each, deadline), { namespaces }))
         }
         erased.add(toHex(log.view.group))
       }
@@ -188,7 +220,11 @@ export async function eraseBlindedSubjects(
 }
 
 /** @param keysets - their ids in hex. @throws PolicyError `ERR_POLICY_GRANT` unless all their namespaces may be erased. */
-async function checkMayErase({ identity, view }: Writer, keysets: readonly string[]): Promise<void> {
+async function checkMayErase(
+  { identity, view }: Writer,
+  keysets: readonly string[],
+  isEverywhere: boolean,
+): Promise<void> {
   await checkMayWrite(identity, view)
   for (const { name, keyset } of view.current.registry.namespaces()) {
     const grantIn = ({ registry, batchRecord }: ProvenView) =>
@@ -196,7 +232,9 @@ async function checkMayErase({ identity, view }: Writer, keysets: readonly strin
     if (!keysets.includes(toHex(keyset)) || (grantIn(view.current) ?? (await view.find(grantIn)))) continue
     throw new PolicyError(
       'ERR_POLICY_GRANT',
-      `Erasing a subject requires the right to erase in every namespace with sealed values, and this client lacks it in ${name}. Ask an operator for the operation erase in all namespaces (*), then erase the subject again.`,
+      isEverywhere
+        ? `An erasure that names no namespace requires the right to erase in every namespace with sealed values, and this client lacks it in ${name}. Nothing was erased. Name the namespaces that have the subject's data, with the option namespaces or --namespaces.`
+        : `This client lacks the right to erase in ${name}. Nothing was erased; ask an operator for the operation erase there.`,
       { details: { namespace: name, operation: eraseOperation } },
     )
   }
@@ -228,11 +266,43 @@ async function untilBatchesEnd(done: readonly Done[], options: CallOptions): Pro
   await Promise.all([...lastOfLog.values()].map((each) => each.receipt(options)))
 }
 
-/** One namespace of each keyset for sealed values. An application's own machine keeps its records. */
-function erasableKeysets(registry: Pick<Registry, 'namespaces'>): Map<string, string> {
-  const found = new Map<string, string>()
-  for (const { name, keyset, suite, application } of registry.namespaces()) {
-    if (suite === suites.hpkeXwing && application === undefined) found.set(toHex(keyset), name)
+/** An application's own machine keeps its records. */
+const hasSubjects = ({ suite, application }: NamespaceDefinition): boolean =>
+  suite === suites.hpkeXwing && application === undefined
+
+/** The namespaces of each keyset for sealed values. Those of index entries count as the namespaces that they index. */
+function erasableKeysets(registry: Registry, only?: ReadonlySet<string>): Map<string, string[]> {
+  const found = new Map<string, string[]>()
+  for (const definition of registry.namespaces()) {
+    const { name, keyset } = definition
+    const id = toHex(keyset)
+    if (!hasSubjects(definition) || only?.has(id) === false) continue
+    const indexed = registry.namespace(registry.indexesOf(name)?.namespace ?? name)!
+    if (indexed.name === name || !equalBytes(indexed.keyset, keyset)) found.set(id, [...(found.get(id) ?? []), name])
   }
   return found
+}
+
+/**
+ * A command erases a subject in a whole keyset, so the caller must have named all namespaces of each.
+ * @throws PolicyError `ERR_POLICY_NAMESPACE`
+ */
+function keysetsOfNamed(registry: Registry, named: readonly string[]): Set<string> {
+  const all = erasableKeysets(registry)
+  const keysets = new Set<string>()
+  for (const namespace of named) {
+    const refusal = (message: string) => new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
+    const definition = registry.namespace(namespace)
+    if (definition === undefined) throw unknownForErasure(namespace, registry.namespaces())
+    const sharing = all.get(toHex(definition.keyset)) ?? []
+    if (!sharing.includes(namespace))
+      throw refusal(`The namespace ${namespace} has no values with subjects. Nothing was erased; leave it out.`)
+    const others = sharing.filter((name) => !named.includes(name)).join(', ')
+    if (others !== '')
+      throw refusal(
+        `An erasure in ${namespace} also covers ${others}, because they share a keyset. Nothing was erased; name all of them.`,
+      )
+    keysets.add(toHex(definition.keyset))
+  }
+  return keysets
 }

@@ -190,3 +190,17 @@ export const requireRulesForWrites = (view: LogView, what = 'writes'): Promise<v
 export function defaultCircuit(view: LogView): Promise<string | undefined> {
   return view.find(({ registry }) => rangeCircuits.find((id) => acceptsRangeCircuit(registry, id)))
 }
+
+/** The usual advice, to create the namespace, would end in a signed erasure of nothing. */
+export function unknownForErasure(namespace: string, known: readonly NamespaceDefinition[]): PolicyError {
+  const near = nearest(
+    namespace,
+    known.map(({ name }) => name),
+  )
+  const meant = near === undefined ? '.' : `; did you mean ${near}?`
+  return new PolicyError(
+    'ERR_POLICY_NAMESPACE',
+    `The log has no namespace ${namespace}${meant} Nothing was erased. Name each namespace separately, as \`cipherlog namespaces list\` shows it.`,
+    { details: { namespace, ...(near === undefined ? {} : { nearest: near }) } },
+  )
+}

@@ -1,14 +1,15 @@
 /**
- * A command erases a subject in one keyset, but the list of a restore erases it in all. The SDK sends a command for each keyset,
- * so the two differ only for a call that was cut off, or a client that builds its own commands.
+ * A command erases a subject in one keyset, but the list of a restore erases it in all. The two differ for a call that
+ * names its namespaces, and for one that was cut off.
  *
- * Invariant: a restore erases a subject only in keysets in which a client has erased it, or had the right to complete that.
+ * Invariant: a restore erases a subject only in keysets in which a client has erased it.
  */
 import type { Erasure } from '@cipherlog/audit/rescue'
+import type { BlindedErasures } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
-import { formatErasures } from './erasure-list.ts'
+import { blindedOf, formatErasures } from './erasure-list.ts'
 
 export interface ScopedErasures {
   readonly listed: readonly Erasure[]
@@ -16,8 +17,8 @@ export interface ScopedErasures {
   readonly partlyErased: readonly string[]
 }
 
-/** @param registry - that of the backup, which ends at `logTime`. */
-export function withinScope(found: readonly Erasure[], registry: Registry, logTime: number): ScopedErasures {
+/** @param registry - that of the backup. */
+export function withinScope(found: readonly Erasure[], registry: Registry): ScopedErasures {
   const sealed = registry.namespaces().filter(({ suite, application }) => suite === suites.hpkeXwing && !application)
   const scopedLines = new Set(found.filter(({ scope }) => scope !== undefined).map((each) => formatErasures([each])))
   const erasures = found.filter((each) =>
@@ -28,13 +29,8 @@ export function withinScope(found: readonly Erasure[], registry: Registry, logTi
   )
   const partly = new Set<string>()
   for (const [subject, ofSubject] of Map.groupBy(erasures, (each) => each.subject && toHex(each.subject))) {
-    const isWhole = sealed.every(({ name, keyset }) =>
-      ofSubject.some(
-        ({ scope }) =>
-          scope === undefined ||
-          equalBytes(scope.keyset, keyset) ||
-          registry.grantFor(scope.client, name, 'erase', logTime) !== undefined,
-      ),
+    const isWhole = sealed.every(({ keyset }) =>
+      ofSubject.some(({ scope }) => scope === undefined || equalBytes(scope.keyset, keyset)),
     )
     if (subject !== undefined && !isWhole) partly.add(subject)
   }
@@ -44,5 +40,21 @@ export function withinScope(found: readonly Erasure[], registry: Registry, logTi
   }
 }
 
+/** The erasures of a list for a running cluster, in which each subject keeps the keysets of its first erasure. */
+export function blindedWithinScope(found: readonly Erasure[], registry: Registry): BlindedErasures {
+  const { listed, partlyErased } = withinScope(found, registry)
+  const partly = new Set(partlyErased)
+  const subjectsInKeysets = new Map(
+    found.flatMap(({ subject, scope }) =>
+      scope === undefined ||
+      !partly.has(toHex(subject!)) ||
+      registry.namespace(scope.namespace)?.application !== undefined
+        ? []
+        : [[toHex(subject!) + toHex(scope.keyset), { subject: subject!, keyset: scope.keyset }] as const],
+    ),
+  )
+  return { ...blindedOf(listed), subjectsInKeysets: [...subjectsInKeysets.values()] }
+}
+
 export const partlyErasedWarning = (subject: string): string =>
-  `A subject was erased in only some keysets, by a client without a known right to the others. The restore of a group cannot repeat that, so its data is back. To erase it in all keysets, give \`cipherlog erase --list\` a file with the line: subject ${subject}`
+  `A subject was erased in only some keysets. The restore of a group cannot repeat that, so its data is back. Write a list with \`cipherlog erase --export\`, and give \`cipherlog erase --list\` a file with its lines that contain ${subject}`

@@ -171,9 +171,9 @@ async function describeOrdinary(rebuilt: Rebuilt): Promise<FoundInRescue> {
 }
 
 /** Leaves out what erases nothing, and takes the scope from each subject that a restore may erase in all keysets. */
-function scoped(repeats: readonly Repeat[], { registry, logTime }: Ledger): Repeat[] {
+function scoped(repeats: readonly Repeat[], { registry }: Ledger): Repeat[] {
   const erasures = repeats.map(({ erasure }) => erasure).filter((each) => isApplicable(each, registry))
-  const { listed, partlyErased } = withinScope(erasures, registry, logTime)
+  const { listed, partlyErased } = withinScope(erasures, registry)
   const [whole, partial] = [new Set(listed), new Set(partlyErased)]
   return repeats.flatMap(({ erasure, logs }) => {
     if (whole.has(erasure)) return { erasure: { ...erasure, scope: undefined }, logs }

@@ -1,4 +1,4 @@
-/** The agent's calls that erase a partition, and that follow an erasure. */
+/** The agent's calls that erase a subject or a partition, and that follow an erasure. */
 import { toBase64 } from '@cipherlog/core'
 import { z } from 'zod'
 import { callQuery, position, present, route } from './route.ts'
@@ -9,6 +9,26 @@ const target = z.strictObject({
   namespaces: z.array(z.string()).min(1).describe('The `log` and `kv` namespaces, including those of files.'),
 })
 const erased = z.strictObject({ positions: z.array(position).min(1) })
+
+const eraseSubject = route({
+  id: 'eraseSubject',
+  method: 'POST',
+  path: '/v1/subjects/erase',
+  summary: 'Erase everything that was written with a subject permanently; repeat the call after an error',
+  query,
+  body: z.strictObject({
+    subject: z.string().min(1),
+    namespaces: target.shape.namespaces
+      .optional()
+      .describe('The `log` and `kv` namespaces. Default: all, which requires the grant `erase` in all.'),
+  }),
+  answer: erased.extend({ namespaces: z.array(z.string()).describe('The namespaces that the erasure covers.') }),
+  async handle({ log, query: { timeoutMs }, body: { subject, namespaces } }) {
+    const done = await log.eraseSubject(subject, { namespaces, timeoutMs })
+    const covered = new Set(done.flatMap((each) => each.namespaces))
+    return { json: { positions: done.map((each) => each.position), namespaces: [...covered] } }
+  },
+})
 
 const erase = route({
   id: 'erasePartition',
@@ -67,4 +87,4 @@ const status = route({
   },
 })
 
-export const erasureRoutes = [erase, count, status]
+export const erasureRoutes = [eraseSubject, erase, count, status]

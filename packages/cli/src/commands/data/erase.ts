@@ -1,20 +1,28 @@
 /** `cipherlog erase`: erases a name, a subject or a partition, and waits until every replica has signed that its disk is clear. */
 import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
+import type { HistoryTarget } from '@cipherlog/client/has-history'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { readText } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { parseDuration } from '@cipherlog/common/units'
-import { errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../session/confirm.ts'
 import { noteCluster } from '../../session/chosen-cluster.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { lacksHistory } from '../../session/lookups.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
-interface EraseOptions extends PartitionOptions {
+export interface ErasureOptions extends PartitionOptions {
+  readonly timeout: number
+  readonly yes?: boolean
+  readonly allowEmpty?: boolean
+}
+
+interface EraseOptions extends ErasureOptions {
   readonly subject?: string
   readonly wholePartition?: string
   readonly namespaces?: readonly string[]
@@ -23,8 +31,6 @@ interface EraseOptions extends PartitionOptions {
   readonly export?: string
   readonly from?: string
   readonly status?: readonly string[]
-  readonly timeout: number
-  readonly yes?: boolean
 }
 
 /** The limits of an erasure. They are shown before the prompt, so that the user can weigh them. */
@@ -44,10 +50,13 @@ export function addErase(program: CliCommand): void {
     .argument('[name]', 'the name to erase')
     .option(
       '--subject <subject>',
-      'erase everything that was written with this subject, in all namespaces and partitions',
+      'erase everything that was written with this subject, in all partitions of --namespaces, or of all namespaces',
     )
     .option('--whole-partition <name>', 'erase all records and files of this partition, such as a tenant')
-    .option('--namespaces <name...>', 'with --whole-partition: the log and kv namespaces in which it is erased')
+    .option(
+      '--namespaces <name...>',
+      'with --subject or --whole-partition: the log and kv namespaces in which it is erased',
+    )
     .option('--dry-run', 'with --whole-partition: erase nothing, but count the records')
     .option('--list <file>', 'erase everything on a list that --export wrote')
     .option(
@@ -58,64 +67,72 @@ export function addErase(program: CliCommand): void {
     .option('--status <position...>', 'show the progress of earlier erasures, by the positions that they printed')
   withErasureOptions(erase).handle(
     async (context, namespace: string | undefined, name: string | undefined, options: EraseOptions) => {
-      const { subject, wholePartition, list, status, timeout, yes = false, export: exported, from } = options
+      const { subject, wholePartition, list, status, timeout, export: exported, from } = options
       if ([name, subject, wholePartition, list, status, exported].filter((each) => each !== undefined).length !== 1)
         throw new UsageError(
           'Give a namespace and a name, or --subject, --whole-partition, --list, --status or --export. See --help.',
         )
       if (from === undefined) await noteCluster(context)
-      if (wholePartition !== undefined) {
-        await erasePartition(context, wholePartition, options)
-        return
-      }
-      if (exported !== undefined) {
-        await exportErasures(context, exported, from)
-        return
-      }
-      if (status !== undefined) {
-        await withReadOnlyLog(context, async (log) => {
-          const positions = await Promise.all(status.map((position) => longPosition(log, position)))
-          await waitForErasure(context, log, positions, timeout)
-        })
-        return
-      }
-      const { blindedOf, parseErasures } = await import('@cipherlog/recovery/restore/erasure-list')
-      const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
-      const one =
-        subject === undefined
-          ? `${name} in ${namespace}`
-          : `everything about ${subject}, in all namespaces and partitions`
-      const what = listed === undefined ? one : `everything listed in ${list}`
-      const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
-      if (listed !== undefined) context.output.warn(aboutLaterWrites)
-      await confirmErasure(context, what, yes)
-      await withLog(context, async (log) => {
-        if (name !== undefined) requireNames(log, namespace!)
-        const kv = name === undefined ? undefined : kvOf(log, namespace!, options)
-        const wasStored = await kv?.get(name!).then((read) => read !== undefined, withoutReading)
-        const done =
-          listed !== undefined
-            ? await log.lowLevel.eraseBlinded(listed)
-            : subject !== undefined
-              ? await log.eraseSubject(subject)
-              : [await kv!.erase(name!)]
-        if (wasStored === false) context.output.warn(nothingStored(name!, namespace!))
-        else {
-          context.output.note(`${erasedText} can no longer be read. The replicas are now removing it from their disks.`)
-          if (subject !== undefined) context.output.note(aboutSpelling)
-        }
-        const positions = done.map(({ position }) => position)
-        await waitForErasure(context, log, positions, timeout, wasStored === undefined ? {} : { wasStored })
+      if (name !== undefined) return eraseName(context, namespace!, name, options)
+      if (subject !== undefined) return eraseSubject(context, subject, options)
+      if (wholePartition !== undefined) return erasePartition(context, wholePartition, options)
+      if (list !== undefined) return eraseList(context, list, options)
+      if (exported !== undefined) return exportErasures(context, exported, from)
+      await withReadOnlyLog(context, async (log) => {
+        const positions = await Promise.all(status!.map((position) => longPosition(log, position)))
+        await waitForErasure(context, log, positions, timeout)
       })
     },
   )
 }
 
-async function erasePartition(
-  context: Context,
-  partition: string,
-  { namespaces, dryRun = false, yes, timeout }: EraseOptions,
-): Promise<void> {
+async function eraseName(context: Context, namespace: string, name: string, options: EraseOptions): Promise<void> {
+  const what = `${name} in ${namespace}`
+  await confirmErasure(context, what, options.yes)
+  await withLog(context, async (log) => {
+    requireNames(log, namespace)
+    const kv = kvOf(log, namespace, options)
+    const wasStored = await kv.get(name).then((read) => read !== undefined, withoutReading)
+    const { position } = await kv.erase(name)
+    if (wasStored !== true)
+      await requireHistory(
+        log,
+        [{ namespace, partition: options.partition, name }],
+        options,
+        nothingStored(what, options),
+      )
+    if (wasStored !== false) context.output.note(`${what} ${isBeingRemoved}`)
+    await waitForErasure(context, log, [position], options.timeout, wasStored === undefined ? {} : { wasStored })
+  })
+}
+
+async function eraseSubject(context: Context, subject: string, options: EraseOptions): Promise<void> {
+  const where = options.namespaces?.join(', ') ?? 'all namespaces'
+  await confirmErasure(context, `everything about ${subject}, in all partitions of ${where}`, options.yes)
+  await withLog(context, async (log) => {
+    const done = await log.eraseSubject(subject, { namespaces: options.namespaces })
+    const namespaces = [...new Set(done.flatMap((each) => each.namespaces))]
+    context.output.note(`The data of ${subject} in ${where} ${isBeingRemoved}`)
+    context.output.note(aboutSpelling)
+    await waitForErasure(context, log, positionsOf(done), options.timeout, { namespaces })
+  })
+}
+
+async function eraseList(context: Context, list: string, { yes, timeout }: EraseOptions): Promise<void> {
+  const { parseChanges } = await import('@cipherlog/recovery/restore/erasure-list')
+  const { blindedWithinScope } = await import('@cipherlog/recovery/restore/erasure-scope')
+  const { erasures } = parseChanges(await readText(list))
+  context.output.warn(aboutLaterWrites)
+  await confirmErasure(context, `everything listed in ${list}`, yes)
+  await withLog(context, async (log) => {
+    const done = await log.lowLevel.eraseBlinded(blindedWithinScope(erasures, log.view.current.registry))
+    context.output.note(`The data of the list ${list} ${isBeingRemoved}`)
+    await waitForErasure(context, log, positionsOf(done), timeout)
+  })
+}
+
+async function erasePartition(context: Context, partition: string, options: EraseOptions): Promise<void> {
+  const { namespaces, dryRun = false, yes, timeout } = options
   const { output } = context
   if (partition === '') throw new UsageError('--whole-partition is empty. Give the name of the partition.')
   if (namespaces === undefined)
@@ -137,18 +154,35 @@ async function erasePartition(
       output.note('The partition may be partly erased. Run the same command again to finish it.')
       throw error
     })
-    if (counts === undefined || !areEmpty(counts))
-      output.note(
-        `The partition ${partition} can no longer be read in ${namespaces.join(', ')}. The replicas are now removing it from their disks.`,
+    const where = namespaces.join(', ')
+    if (counts !== undefined && areEmpty(counts)) {
+      const missed = `The partition ${partition} has never had data in ${where}. Check its spelling, and the namespaces.`
+      await requireHistory(
+        log,
+        namespaces.map((namespace) => ({ namespace, partition })),
+        options,
+        missed,
       )
-    await waitForErasure(
-      context,
-      log,
-      done.map(({ position }) => position),
-      timeout,
-      { counts },
-    )
+    } else output.note(`The partition ${partition} in ${where} ${isBeingRemoved}`)
+    await waitForErasure(context, log, positionsOf(done), timeout, { counts })
   })
+}
+
+const positionsOf = (done: readonly { readonly position: string }[]): string[] => done.map(({ position }) => position)
+
+/**
+ * Follows the erasure, so that the search cannot delay it.
+ * @throws CipherlogError `ERR_NOT_FOUND` if the erasure has missed its data.
+ */
+export async function requireHistory(
+  log: Cipherlog,
+  targets: readonly HistoryTarget[],
+  { allowEmpty }: ErasureOptions,
+  missed: string,
+): Promise<void> {
+  if (allowEmpty === true || !(await lacksHistory(log, targets))) return
+  const message = `The erasure was sent, but has erased nothing. ${missed} To accept a target without data, add --allow-empty.`
+  throw new CipherlogError('ERR_NOT_FOUND', message)
 }
 
 function showCounts(
@@ -160,7 +194,7 @@ function showCounts(
 ): void {
   const rows = counts.map(({ namespace, records, uploads }) => [namespace, String(records), String(uploads)])
   const text = table(['namespace', 'records', 'uploads'], rows)
-  if (areEmpty(counts))
+  if (isResult && areEmpty(counts))
     output.warn(`Nothing is stored in the partition ${partition}. Unless it is erased already, check its spelling.`)
   if (isResult) output.result({ cluster, partition, counts }, text)
   else output.note(text)
@@ -186,6 +220,7 @@ export function withErasureOptions(command: CliCommand): CliCommand {
         .argParser(parseDuration)
         .default(60_000, '60s'),
     )
+    .option('--allow-empty', 'end with 0 even if the name or the partition has never had data')
     .option('--yes', 'do not ask for confirmation')
 }
 
@@ -197,6 +232,8 @@ export async function confirmErasure(context: Context, what: string, yes = false
     throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
 }
 
+const isBeingRemoved = 'can no longer be read. The replicas are now removing it from their disks.'
+
 const aboutLaterWrites =
   'This also erases what has been written to the listed names, subjects and partitions since their first erasure.'
 
@@ -204,8 +241,14 @@ const aboutLaterWrites =
 const aboutSpelling =
   'Replicas cannot tell whether the subject had any data. Make sure that the subject is spelled as when it was written.'
 
-const nothingStored = (name: string, namespace: string): string =>
-  `Nothing is stored under ${name} in ${namespace}: make sure that it is spelled right. If the name was deleted, its old values are erased now. To erase a file, run \`cipherlog files erase\`.`
+const nothingStored = (what: string, options: PartitionOptions): string =>
+  `Nothing was ever stored under ${what}${inPartition(options)} To erase a file, run \`cipherlog files erase\`.`
+
+/** Ends the sentence about a name without history, and says what to check. */
+export const inPartition = ({ partition }: PartitionOptions): string =>
+  partition === undefined
+    ? ' outside partitions. Check its spelling, or name its partition with --partition.'
+    : `, in the partition ${partition}. Check the spelling of both.`
 
 /** @throws UsageError if the namespace exists, and has no names. */
 function requireNames({ view }: Cipherlog, namespace: string): void {
@@ -242,7 +285,11 @@ export async function waitForErasure(
   log: Cipherlog,
   positions: readonly string[],
   timeoutMs: number,
-  found: { readonly wasStored?: boolean; readonly counts?: readonly PartitionCount[] | undefined } = {},
+  found: {
+    readonly wasStored?: boolean
+    readonly counts?: readonly PartitionCount[] | undefined
+    readonly namespaces?: readonly string[]
+  } = {},
 ): Promise<void> {
   let status = await log.erasureStatus(positions)
   try {

@@ -17,7 +17,14 @@ import { withLog, withReadOnlyLog } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
-import { confirmErasure, waitForErasure, withErasureOptions } from './erase.ts'
+import {
+  confirmErasure,
+  inPartition,
+  requireHistory,
+  waitForErasure,
+  withErasureOptions,
+  type ErasureOptions,
+} from './erase.ts'
 import { withPartition, type PartitionOptions } from './partition.ts'
 
 interface PutOptions extends PartitionOptions {
@@ -35,11 +42,6 @@ interface GetOptions extends PartitionOptions {
 interface ListOptions extends PartitionOptions {
   readonly prefix?: string
   readonly confirmed?: true
-}
-
-interface EraseOptions extends PartitionOptions {
-  readonly timeout: number
-  readonly yes?: true
 }
 
 export function addFiles(program: CliCommand): void {
@@ -87,13 +89,15 @@ export function addFiles(program: CliCommand): void {
 
   withErasureOptions(ofName('erase'))
     .description('permanently erase every file that a name ever had')
-    .handle(async (context, namespace: string, name: string, options: EraseOptions) => {
+    .handle(async (context, namespace: string, name: string, options: ErasureOptions) => {
       await confirmErasure(context, `the file ${name} in ${namespace}`, options.yes)
       await withLog(context, async (log) => {
         const handle = filesOf(log, namespace, options)
         const wasStored = await handle.get(name).then((file) => file !== undefined, evenIfUnreadable)
         const positions = (await handle.erase(name)).map(({ position }) => position)
-        if (!wasStored) context.output.warn(`${noFile(namespace, name)} Any earlier ones are erased now.`)
+        const missed = `No file was ever stored under ${name} in ${namespace}${inPartition(options)}`
+        if (!wasStored)
+          await requireHistory(log, [{ namespace, partition: options.partition, file: name }], options, missed)
         await waitForErasure(context, log, positions, options.timeout, { wasStored })
       })
     })

@@ -123,7 +123,7 @@ export async function rebuildGroup(
     : describeNode(root, policy, end, entries, logs)
   const { repeats, doubts } = planRepeats(described, evidence)
   const due = repeats.map(({ erasure }) => erasure).filter((each) => isApplicable(each, registry))
-  const { listed, partlyErased } = withinScope(due, registry, found.logTime)
+  const { listed, partlyErased } = withinScope(due, registry)
   const lists = inLists(listed)
   if (lists.length > listsMax) {
     const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
