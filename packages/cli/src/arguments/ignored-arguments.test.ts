@@ -76,7 +76,12 @@ const rows: Readonly<Record<string, Row>> = {
       /^(?!--whole).*--dry-run/,
       /--request/,
     ],
-    warned: [/^staff --status/, /--status .*--(partition|yes)/, /--export .*--(timeout|yes)/],
+    warned: [
+      /^staff --status/,
+      /--status .*--(partition|yes)/,
+      /--export .*--(timeout|yes)/,
+      /^--(subject|list|export|status) .*--allow-empty/,
+    ],
   },
   delete: {
     always: 'staff eve',
