@@ -23,7 +23,12 @@ export interface FastRestore {
 /** The default restore, which replays everything. */
 export async function restoreFully(original: BackedUp, context: BenchContext): Promise<CommandUsage> {
   const directory = await copyOf(original.directory, 'cluster', context)
-  const usage = await runCommand({ software: checkout, directory, scope: context.scope }, 'restore', original.backup)
+  const usage = await runCommand(
+    { software: checkout, directory, scope: context.scope },
+    'restore',
+    original.backup,
+    '--yes',
+  )
   await start(directory, context)
   await checkValues(await connect(directory, context))
   return usage
@@ -33,7 +38,7 @@ export async function restoreFully(original: BackedUp, context: BenchContext): P
 export async function restoreFast(original: BackedUp, context: BenchContext): Promise<FastRestore> {
   const directory = await copyOf(original.directory, 'cluster', context)
   const run = (...words: string[]) => runCommand({ software: checkout, directory, scope: context.scope }, ...words)
-  const command = await run('restore', original.backup, '--fast')
+  const command = await run('restore', original.backup, '--fast', '--yes')
   assert((JSON.parse(command.stdout) as { seed?: string }).seed !== undefined, 'the restore has not used a base')
   const withoutBackfill = ['env', `NODE_OPTIONS=--import=${import.meta.resolve('./without-backfill.ts')}`]
   const nodes = await start(directory, context, { startWith: () => withoutBackfill })

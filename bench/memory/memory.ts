@@ -160,7 +160,7 @@ async function measure(context: BenchContext, original: string): Promise<Figures
     await command('backup after one put, with the kept store', ...backup)
   })
   await command('audit', 'audit', 'verify', join(backups, 'latest/trail'))
-  await command('restore', 'restore', backups, '--nodes', '1')
+  await command('restore', 'restore', backups, '--nodes', '1', '--yes')
   return { commands, megabytes }
 }
 

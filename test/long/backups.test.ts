@@ -114,7 +114,7 @@ test('encrypted backups of a running cluster are tested and rotated, and the new
     code: 78,
     err: expect.stringContaining(nowhere) as string,
   })
-  const restored = await cipherlog('restore', second.folder, '--nodes', '1', '--identity', keyFile)
+  const restored = await cipherlog('restore', second.folder, '--nodes', '1', '--yes', '--identity', keyFile)
   expect([restored.code, restored.err]).toEqual([0, expect.stringContaining('Later erasures were repeated')])
   expect((await cipherlog('up', '--detach')).code).toBe(0)
   const log = await connectAs(await readProfile(cluster.directory), passphrase)

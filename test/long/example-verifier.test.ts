@@ -32,7 +32,7 @@ afterAll(async () => {
 
 async function restore(line: string): Promise<void> {
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
-  await cipherlog(`restore ${line} --nodes 1`)
+  await cipherlog(`restore ${line} --nodes 1 --yes`)
   await cipherlog('up --detach')
 }
 

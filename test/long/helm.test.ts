@@ -25,7 +25,7 @@ async function follow(heading: string): Promise<string> {
   const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`))!
   const lines = [...section.matchAll(/^\$ (?!chart=)(.*)$/gm)].map(([, line]) =>
     line!
-      .replace(/^cipherlog (kubernetes|cluster groups on).*/, '$& --yes')
+      .replace(/^cipherlog (kubernetes|cluster groups on|restore).*/, '$& --yes')
       .replace(/^helm install.*/, '$& --set resources.requests.cpu=10m,resources.requests.memory=100Mi'),
   )
   return shell(lines.join('\n'))

@@ -167,7 +167,7 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     for (const machine of [...nodes.keys()]) await stopNode(machine)
     await shell('host2', 'cipherlog backup saved --node cipherlog')
     await shell('host2', 'mv saved ../admin/saved')
-    await shell('admin', `cipherlog restore saved --hosts ${nameOf(3)} --base-port 7443`)
+    await shell('admin', `cipherlog restore saved --yes --hosts ${nameOf(3)} --base-port 7443`)
     await shell('host3', 'mv cipherlog before')
     await shell('admin', `scp -r .cipherlog/hosts/1 ${nameOf(3)}:cipherlog`)
     await startNode('host3', 'cipherlog-node run --config cipherlog/node.toml')

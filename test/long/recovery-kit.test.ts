@@ -141,7 +141,7 @@ test('with a threshold of two, a restore takes the kits of two operators, and on
   await writeFile(file('otto.txt'), 'kit of otto\n')
   const passphraseOf = (person: string) => ['--kit-passphrase-file', file(`${person}.txt`)]
   const restore = (person: string) =>
-    asked(person, 'restore', file('backup'), '-n', '1', '--identity', join(file(person), 'me.identity'))
+    asked(person, 'restore', file('backup'), '-n', '1', '--yes', '--identity', join(file(person), 'me.identity'))
   await as('alone', 'kit', 'recover', file('olga.kit'), file('second.kit'), ...passphraseOf('olga'))
   expect((await restore('alone')).err).toMatch(/ERR_KEY_MISSING: 2 of those/)
   await as(
@@ -164,7 +164,7 @@ test('a kit can restore a backup that was made before the kit', async () => {
   await as('early', 'kit', 'recover', file('olga.kit'), '--kit-passphrase-file', file('olga.txt'))
   await mkdir(join(file('early'), 'restoring-killed'))
   expect((await asked('early', 'up', '--detach')).err).toMatch(/restore .* has not finished/)
-  await as('early', 'restore', file('first'), '-n', '1', '--allow-running')
+  await as('early', 'restore', file('first'), '-n', '1', '--yes', '--allow-running')
   await as('early', 'up', '--detach')
   expect(await as('early', 'get', 'notes', 'a')).toBe('1')
 })

@@ -1,5 +1,5 @@
 /** A restore from a backup that is older than an erasure does not bring the contents back, if anybody knows of it. */
-import { glob, readFile, rename, rm } from 'node:fs/promises'
+import { glob, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cluster'
@@ -89,9 +89,11 @@ test('exactly the data that was erased after the backup stays erased after a res
 
   const restoreBlindly = async (): Promise<unknown[]> => {
     expect((await cipherlog('down')).code).toBe(0)
-    await rm(join(cluster.directory, 'nodes'), { recursive: true })
+    for (const name of (await readdir(cluster.directory)).filter((each) => /^nodes\b/.test(each)))
+      await rm(join(cluster.directory, name), { recursive: true })
     const blind = await cipherlog('restore', backup, '--nodes', '1')
-    expect([blind.code, blind.err]).toEqual([0, expect.stringContaining('No node here can say')])
+    expect([blind.code, blind.err]).toEqual([2, expect.stringContaining('No node here can say')])
+    expect((await cipherlog('restore', backup, '--nodes', '1', '--yes')).code).toBe(0)
     return valuesNow()
   }
   // The cluster directory has a record of the erasures that earlier restores have repeated.

@@ -44,10 +44,9 @@ test('a rehearsal needs an option while the cluster runs, and a restore keeps se
   }
   await cipherlog('admin', 'namespaces', 'keep', 'trail', 'all')
   await cipherlog('spare', 'kit', 'recover', file('kit'))
-  expect(await readFile(file('spare/generation'), 'utf8')).toBe('unknown\n')
   const restore = ['restore', file('backup'), '--nodes', '1']
   expect((await attempt('spare', ...restore)).err).toContain('ERR_ALREADY_RUNNING')
-  expect((await attempt('spare', ...restore, '--allow-running')).out).toContain('still run at')
+  expect((await attempt('spare', ...restore, '--allow-running', '--yes')).out).toContain('still run at')
 
   await cipherlog('admin', 'down')
   await appendFile(file('admin/nodes/1/node.toml'), '\n[tuning]\npriority = 3\n')
@@ -103,20 +102,6 @@ test('a group is restored in the folder of a node, without a cluster directory, 
   await groups('move', next, '--to', '3')
   await cipherlog('admin', 'put', 'orders', 'new', '2')
   await cipherlog('admin', 'backup', file('backup'), '--node', '1')
-}, 600_000)
-
-test("a node's backup right after a restore of many logs is refused with the cause, and an operator's succeeds", async () => {
-  await cipherlog('admin', 'up', '--detach', '--nodes', '1', '--base-port', '0')
-  await cipherlog('admin', 'cluster', 'groups', 'on', '--members-min', '1', '--yes')
-  await cipherlog('admin', 'backup', file('backup'))
-  const byNode = (to: string) => attempt('nowhere', 'backup', file(to), '--node', file('admin/nodes/1'))
-  expect((await byNode('same point')).code).toBe(0)
-  await cipherlog('admin', 'down')
-  await cipherlog('admin', 'restore', file('backup'), '--nodes', '1')
-  await cipherlog('admin', 'up', '--detach')
-  expect((await byNode('too soon')).err).toContain('ERR_REGISTRY_BACKUP')
-  await cipherlog('admin', 'backup', file('by an operator'))
-  expect((await byNode('new point')).code).toBe(0)
 }, 600_000)
 
 test.each([

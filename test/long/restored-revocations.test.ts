@@ -95,11 +95,19 @@ test('a revocation, a removed grant, new keys and new operators survive restores
     'setOperators',
   ]
   const kindsOf = (revocations: Restored['revocations']['repeated']) => revocations.map(({ kind }) => kind).sort()
-  const skipped = await cipherlog<Restored>('restore', backup, '--nodes', '1', '--skip-revocations')
+  const skipped = await cipherlog<Restored>(
+    'restore',
+    backup,
+    '--nodes',
+    '1',
+    '--skip-revocations',
+    '--generation',
+    '1',
+  )
   expect([kindsOf(skipped.revocations.notRepeated), skipped.mayHaveReturned]).toEqual([kinds, []])
   expect(await rights()).toEqual([true, true, true, true])
   // Only the nodes that the first restore has set aside know the revocations now.
-  const restored = await cipherlog<Restored>('restore', backup, '--nodes', '2')
+  const restored = await cipherlog<Restored>('restore', backup, '--nodes', '2', '--generation', '2')
   expect(kindsOf(restored.revocations.repeated)).toEqual(kinds)
   expect(restored).toMatchObject({
     generation: 2,

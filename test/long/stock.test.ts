@@ -92,7 +92,9 @@ test('a cluster that is restored without its old nodes has the circuit for a new
   const backup = join(dirname(cluster.directory), 'backup')
   expect(JSON.parse(await cipherlog('--json', 'backup', backup, '--node', '2'))).toMatchObject({ filesLacking: [] })
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
-  expect(JSON.parse(await cipherlog('--json', 'restore', backup, '--nodes', '1'))).toMatchObject({ filesLacking: [] })
+  expect(JSON.parse(await cipherlog('--json', 'restore', backup, '--nodes', '1', '--yes'))).toMatchObject({
+    filesLacking: [],
+  })
   await cipherlog('up', '--detach')
   onTestFinished(async () => void (await cipherlog('down')))
   await rm(join(dirname(cluster.directory), 'cache'), { recursive: true, force: true })

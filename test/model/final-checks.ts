@@ -152,7 +152,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
     await stopAll(scene)
     const [directory, backup] = [join(scene.folder, 'recovered'), kept.backups.at(-1)!]
     await cluster.command('--dir', directory, 'kit', 'recover', safe.kit)
-    await cluster.command('--dir', directory, 'restore', backup.path, '--nodes', '1', ...forceFor(backup))
+    await cluster.command('--dir', directory, 'restore', backup.path, '--nodes', '1', '--yes', ...forceFor(backup))
     await cluster.start(directory)
     model.restore(backup.model)
     const log = await cluster.open(directory)

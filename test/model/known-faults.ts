@@ -139,7 +139,7 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'groupsOn' },
     put('admin', 'people'),
     { op: 'backup' },
-    { op: 'restore' },
+    { op: 'restore', counted: true },
     { op: 'erase', by: 'admin', namespace: 'people', name: 'ada' },
   ),
   'erased keys stay in a snapshot from before the groups': onOneNode(

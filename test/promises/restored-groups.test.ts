@@ -8,6 +8,7 @@ import { connectAs, readProfile } from '@cipherlog/cluster'
 import { Cipherlog, inMemory, type ClientMemory, type WatchEntry } from '@cipherlog/client'
 import type { CopiedGroups } from '@cipherlog/server'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 
 const passphrase = 'of the tests'
 let folder: string
@@ -80,10 +81,14 @@ test('a cluster with groups is restored from a backup, with all its data', async
   // As a timer does it on a host that has the folder of a node, and no key of a client or operator.
   const node = join(folder, 'cluster', 'nodes', '1')
   const byTimer = ['--dir', join(folder, 'nowhere'), 'backup', '--node', node]
-  const { groups } = await json<{ groups: CopiedGroups }>(...byTimer, backup)
-  // One on another host, soon after, copies the same moment.
-  const again = await json<{ groups: CopiedGroups }>(...byTimer, '--keep', '2', join(folder, 'backups'))
-  expect(again.groups).toEqual(groups)
+  const first = await json<{ groups: CopiedGroups }>(...byTimer, join(folder, 'first'))
+  // One on another host, soon after, may not set a backup point, and waits for that of an operator.
+  const io = testIo()
+  const waiting = run([...byTimer, '--keep', '2', join(folder, 'backups')], io)
+  await expect.poll(io.err, { timeout: 60_000 }).toContain('Waiting for the next one')
+  const { groups } = await json<{ groups: CopiedGroups }>('backup', backup)
+  expect([await waiting, groups.event > first.groups.event]).toEqual([0, true])
+  expect(await readdir(join(folder, 'backups', 'latest', 'groups'))).toHaveLength(3)
   expect([groups.copied.length, groups.missing]).toEqual([3, []])
   expect((await readdir(join(backup, 'groups'))).sort()).toEqual([...groups.copied].sort())
   const afterBackup = Date.now()

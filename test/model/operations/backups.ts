@@ -33,7 +33,13 @@ export const backups = {
   restore: operation(
     'alone',
     4,
-    { older: oneOf(0, 0, 1, 2), survives: oneOf<Survivor>('nodes', 'nodes', 'list', 'nothing'), killedAfter, ...speed },
+    {
+      older: oneOf(0, 0, 1, 2),
+      survives: oneOf<Survivor>('nodes', 'nodes', 'list', 'nothing'),
+      counted: oneOf(false, true),
+      killedAfter,
+      ...speed,
+    },
     async (scene, step) => {
       if (scene.kept.backups.length === 0) return backUp(scene).then(() => skipped)
       await stopAll(scene)
@@ -79,7 +85,8 @@ export async function stopAll(scene: Scene): Promise<void> {
 /** Continues from the newest backup, or an older one. The nodes must be stopped. */
 export async function restore(
   scene: Scene,
-  step: Interruption & Speed & { readonly older?: number; readonly survives?: Survivor } = {},
+  step: Interruption &
+    Speed & { readonly older?: number; readonly survives?: Survivor; readonly counted?: boolean } = {},
   backup: Omit<KeptBackup, 'path'> & { readonly path: string | readonly string[] } = picked(
     scene.kept.backups,
     step.older ?? 0,
@@ -95,6 +102,9 @@ export async function restore(
     '--nodes',
     String(cluster.shape.nodes),
     ...(survives === 'list' ? ['--erasures', list] : []),
+    '--yes',
+    // The first restores of earlier releases have numbers that groups have too.
+    ...(step.counted === true && history.restores === 0 && step.killedAfter === undefined ? ['--generation', '1'] : []),
     ...further,
     ...forceFor(backup),
   ]

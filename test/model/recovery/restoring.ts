@@ -74,7 +74,7 @@ export async function recoverCluster(scene: Scene, step: ClusterRestore): Taken 
   const prediction = loseMissing(model, sources)
   const words = [
     ...['restore', step.from === 'series' ? seriesOf(scene) : chosen.path, ...numbers],
-    ...['--nodes', String(step.nodes ?? 1), ...lists.options],
+    ...['--nodes', String(step.nodes ?? 1), '--yes', ...lists.options],
     ...(moment === undefined ? [] : ['--until', new Date(moment.time).toISOString()]),
     ...(step.fast === true ? ['--fast'] : []),
   ]

@@ -103,7 +103,7 @@ test('every write older than ten seconds returns, and the total of the accounts 
 
   const promised = await completeUntil()
   await cipherlog(recovered, 'kit', 'recover', kit)
-  await cipherlog(recovered, 'restore', followed, '--nodes', '1')
+  await cipherlog(recovered, 'restore', followed, '--nodes', '1', '--yes')
   onTestFinished(() => cipherlog(recovered, 'down'))
   await cipherlog(recovered, 'up', '--detach')
   const after = await Cipherlog.open(recovered, { passphrase })

@@ -106,7 +106,7 @@ test('a rescue keeps a receipt that no trail has, and neither its client nor an 
   await everyNode((number) => cluster.kill(number))
   await log.close()
   await cipherlog('backup', at('saved'), '--node', String(signer.number))
-  await cipherlog('restore', at('saved'), '--nodes', '1')
+  await cipherlog('restore', at('saved'), '--nodes', '1', '--yes')
   await cipherlog('up', '--detach')
   await using restored = await open(memory)
   expect(await restored.kv('deeds').get('plot')).toMatchObject({ position })

@@ -26,7 +26,7 @@ async function start(options: ProcessOptions) {
   }
   async function restore(line: string): Promise<Record<string, unknown>> {
     await stop()
-    const result = JSON.parse(await cipherlog(`--json restore ${line} --nodes ${options.nodes}`))
+    const result = JSON.parse(await cipherlog(`--json restore ${line} --yes --nodes ${options.nodes}`))
     await cipherlog('up --detach')
     return result
   }

@@ -29,7 +29,7 @@ async function isInView(log: Cipherlog): Promise<boolean> {
 async function restore(line: string): Promise<void> {
   await cipherlog('down')
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
-  await cipherlog(`restore ${line} --nodes 1`)
+  await cipherlog(`restore ${line} --yes --nodes 1`)
   await cipherlog('up --detach')
 }
 

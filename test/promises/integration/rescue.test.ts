@@ -115,7 +115,7 @@ test('a single survivor brings back every write, erasure and revocation, and who
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
 
   expect(await ok('backup', at('saved'), '--node', at('disk'))).toMatch(/root log .*disk[^]*follows rules 7/)
-  await ok('restore', at('saved'), '--nodes', '1')
+  await ok('restore', at('saved'), '--nodes', '1', '--yes')
   await ok('up', '--detach')
   const restored = await open(memory)
   const found = await Promise.all(acknowledged.map(([namespace, name]) => restored.kv(namespace).get(name)))
@@ -180,7 +180,7 @@ test('a survivor without one group needs a further source or --force', async () 
     'lacks its part',
   )
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
-  expect(await ok('restore', at('part'), '--nodes', '1')).toContain('application.memory and me.memory')
+  expect(await ok('restore', at('part'), '--nodes', '1', '--yes')).toContain('application.memory and me.memory')
   await ok('up', '--detach')
   await ok('backup', at('last'))
   await expect(open(memory)).rejects.toMatchObject({ code: 'ERR_POLICY_RESTORED' })

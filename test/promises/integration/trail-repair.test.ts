@@ -118,7 +118,7 @@ describe('rotten trails', () => {
       await cipherlog('backup', at('backup'))
       await cipherlog('down')
       fs.renameSync(at('cluster/nodes'), at('lost'))
-      await cipherlog('restore', at('backup'), '--nodes', '3')
+      await cipherlog('restore', at('backup'), '--nodes', '3', '--yes')
       await cipherlog('up', '--detach')
       await cipherlog('cluster', 'status', '--wait')
       await cipherlog('down')

@@ -21,7 +21,7 @@ test('a cluster on which 0.5.0 has accepted a loss is upgraded, backed up and re
   await cipherlog('backup', join(folder, 'backups'), '--keep', '1')
   await cipherlog('down')
   fs.rmSync(join(directory, 'nodes'), { recursive: true })
-  await cipherlog('restore', join(folder, 'backups'), '--force', '--nodes', '1')
+  await cipherlog('restore', join(folder, 'backups'), '--force', '--nodes', '1', '--yes')
   await cipherlog('up', '--detach')
   await append(6)
   await using log = await open()

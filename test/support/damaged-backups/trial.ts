@@ -67,6 +67,7 @@ export class Trial {
       this.directory,
       'restore',
       ...this.#paths,
+      '--yes',
       '--nodes',
       '1',
       ...identity,

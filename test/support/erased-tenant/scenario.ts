@@ -147,6 +147,7 @@ export class Scenario {
       const { warnings, seed } = await run<{ warnings: string[]; seed?: string }>(
         'restore',
         ...words,
+        '--yes',
         '--nodes',
         String(nodes),
         ...more,

@@ -136,6 +136,7 @@ const rows: Readonly<Record<string, Row>> = {
       '--skip-revocations',
       '--generation 5',
       '--allow-running',
+      '--yes',
       '--until 2h',
       '--dry-run',
       '--fast',

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, decode, errorCode, pollUntil, RefusedError, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { batchRecord, type GroupEntry, type NodeKeys } from '@cipherlog/format'
 import { announcedBackupsSince, backupAnnouncedMsMax, signAsNode } from '@cipherlog/registry'
 
@@ -23,7 +23,7 @@ export function hasGroups(dataDir: string): boolean {
 }
 
 export interface BackupPoint {
-  /** False if the node may not sign yet, so soon after the last backup. That backup point is reused. */
+  /** False if the node may not sign yet, so soon after the last backup. */
   readonly isNew: boolean
   /** The reason why a new backup point may have a write and lack an earlier one in another group. */
   readonly gap?: 'rules' | 'announcement'
@@ -46,16 +46,6 @@ export async function submitBackupBarrier(operator: Operator, log: Cipherlog, no
   if (!mayAnnounce) return { isNew: true, gap: 'rules' }
   // An event in between may be the backup of another command, which ends the announcement.
   return announcement === backup - 1 && isInTime ? { isNew: true } : { isNew: true, gap: 'announcement' }
-}
-
-/** The logs that a restore has begun have no backup point of an earlier event. @throws RefusedError `ERR_REGISTRY_BACKUP` */
-export function requireEarlierPoint({ view }: Cipherlog): void {
-  const { policy, registry } = view.current
-  if (!policy.groupStarts.some(({ start }) => start.registryHead.number >= registry.lastBackup)) return
-  throw new RefusedError(
-    'ERR_REGISTRY_BACKUP',
-    'The cluster was restored from a backup that is less than ten minutes old, and a node cannot begin another one so soon. Try again in ten minutes, or run this command with the key of an operator and without --node.',
-  )
 }
 
 async function syncedByAll(log: Cipherlog, event: number, end: number): Promise<void> {

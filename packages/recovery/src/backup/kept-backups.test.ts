@@ -68,9 +68,9 @@ test('two commands that write the same backup do not mix their files', async () 
   expect(await readdir(folder)).toEqual(['one'])
 })
 
-/** Adds a backup with this manifest, and keeps one. */
-const addWith = (manifest: object) =>
-  addBackupTo(folder, 1, (to) =>
+/** Adds a backup with this manifest. */
+const addWith = (manifest: object, keep = 1) =>
+  addBackupTo(folder, keep, (to) =>
     writeFile(join(to, 'backup.json'), JSON.stringify({ version: 1, time: 0, encryptedTo: [], logs: [], ...manifest })),
   )
 
@@ -80,6 +80,21 @@ test('the last fully checked backup is kept until a newer one is fully checked',
   const last = await addWith({ checked: 'files' })
   expect(last).toMatchObject({ removed: [partly.path], spared: [{ path: good.path, reason: 'checked' }] })
   expect(await addWith({ checked: 'restore' })).toMatchObject({ removed: [last.path, good.path], spared: [] })
+})
+
+test('unconfirmed backups replace only each other, and do not count among those that are kept', async () => {
+  const lagging = { checked: 'restore', mayLag: true }
+  const confirmed = await addWith({ checked: 'restore' })
+  const first = await addWith(lagging)
+  const second = await addWith(lagging)
+  expect([first.removed, second.removed]).toEqual([[], [first.path]])
+  expect((await addWith({ checked: 'restore' }, 2)).removed).toEqual([])
+  expect((await addWith({ checked: 'restore' }, 2)).removed).toEqual([second.path, confirmed.path])
+})
+
+test('a backup that lacks a file of a circuit removes no other', async () => {
+  await addBackupTo(folder, 1, make)
+  expect((await addBackupTo(folder, 1, make, () => true)).removed).toEqual([])
 })
 
 test('a backup of an earlier version counts as fully checked', async () => {

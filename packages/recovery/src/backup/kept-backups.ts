@@ -23,7 +23,7 @@ import {
   seriesPattern,
   type Manifest,
 } from '@cipherlog/server/backup-folder'
-import { canBeSearched, mayHoldAny } from './losses/older-bodies.ts'
+import { canBeSearched, mayHoldAny, type ListedBackup } from './losses/older-bodies.ts'
 
 const unfinished = '.unfinished-'
 const removed = '.removed-'
@@ -104,14 +104,16 @@ export async function makeBackup<T>(
 
 /**
  * Adds a backup, and then removes the oldest ones. Nothing is removed unless the new one is complete. One command at a time does this.
- * @param keep - number of backups that stay.
+ * @param keep - number of backups that stay. Those that no quorum has confirmed do not count, and replace only each other.
  * @param make - writes a backup into a new folder. It gets earlier ones with what is left of failed attempts, and the complete ones.
+ * @param lacksFiles - whether the new one lacks a file that an older one may have.
  * @returns the path of the new one, those that were removed, and those that stay beyond `keep`.
  */
 export async function addBackupTo<T>(
   folder: string,
   keep: number,
   make: (to: string, earlier: readonly string[], complete: readonly string[]) => Promise<T>,
+  lacksFiles: (made: T) => boolean = () => false,
 ): Promise<{
   readonly made: T
   readonly path: string
@@ -137,9 +139,12 @@ export async function addBackupTo<T>(
     requireHeld()
     await rename(attempt, path)
     await replaceLink(folder, basename(path))
-    const all = await backupsIn(folder)
-    const spared = (await stillNeeded(all)).filter((each) => all.indexOf(each.path) >= keep)
-    const old = all.slice(keep).filter((each) => !spared.some((other) => other.path === each))
+    const all = await Promise.all(
+      (await backupsIn(folder)).map(async (each) => ({ path: each, manifest: await readableManifest(each) })),
+    )
+    const surplus = lacksFiles(made) ? [] : findSurplus(all, keep).map((each) => each.path)
+    const spared = stillNeeded(all).filter((each) => surplus.includes(each.path))
+    const old = surplus.filter((each) => !spared.some((other) => other.path === each))
     // From here on they do not count as backups, wherever this stops.
     for (const each of old) await rename(each, join(folder, `${removed}${basename(each)}`))
     await syncDirectory(folder)
@@ -165,12 +170,18 @@ export interface Spared {
   readonly reason: 'checked' | 'lost values'
 }
 
-/** @param backups - the newest first. */
-async function stillNeeded(backups: readonly string[]): Promise<Spared[]> {
-  const all = await Promise.all(backups.map(async (path) => ({ path, manifest: await readableManifest(path) })))
+/** @param all - the newest first. */
+function findSurplus(all: readonly ListedBackup[], keep: number): readonly ListedBackup[] {
+  const confirmed = all.filter(({ manifest }) => manifest?.mayLag !== true)
+  if (confirmed[0] !== all[0]) return all.slice(1, confirmed[0] && all.indexOf(confirmed[0]))
+  return confirmed.length < keep ? [] : all.slice(all.indexOf(confirmed[keep - 1]!) + 1)
+}
+
+/** @param all - the newest first. */
+function stillNeeded(all: readonly ListedBackup[]): Spared[] {
   const newest = all[0]!.manifest
   // Any older backup may have the last copy of a body that the newest one lacks.
-  if (newest?.checked === 'gaps') return backups.map((path) => ({ path, reason: 'checked' }))
+  if (newest?.checked === 'gaps') return all.map(({ path }) => ({ path, reason: 'checked' }))
   const checked = all.find(({ manifest }) => manifest?.checked === 'restore')
   // Any backup of an earlier version may be the last good one.
   const unknown = newest?.checked === undefined ? [] : all.filter(({ manifest }) => manifest?.checked === undefined)

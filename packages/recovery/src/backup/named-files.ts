@@ -18,7 +18,8 @@ import {
   type FileSource,
 } from '@cipherlog/cluster/named-files'
 import { unlessMissing } from '@cipherlog/common/files'
-import { equalBytes, errorCode, fromHex } from '@cipherlog/core'
+import { shown } from '@cipherlog/common/shown-path'
+import { CipherlogError, equalBytes, errorCode, fromHex } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
 import { checkEventSignatures, decodeKeyEvent, openGenesis, type OperatorSet } from '@cipherlog/registry'
 import { loadMachine, type Backup } from '@cipherlog/server'
@@ -71,6 +72,13 @@ export async function addNamedFiles(
   const { found, lacking } = await findFiles(await namedFiles(backup, cluster), sources)
   await writeFiles(dirname(backup.trail), found)
   return lacking
+}
+
+/** @param filesLacking - the users of the files that no source has. @throws CipherlogError `ERR_FILE` unless it is empty. */
+export function requireNamedFiles(folder: string, filesLacking: readonly string[]): void {
+  if (filesLacking.length === 0) return
+  const message = `The backup in ${shown(folder)} was written, but it lacks the file of ${filesLacking.join(' and ')}, because no node has offered it. For a state machine, set CIPHERLOG_MACHINES_DIR to the folder of its module. For a circuit, run \`cipherlog ceremony register\` or \`cipherlog circuits register\` with its file. Then back up again.`
+  throw new CipherlogError('ERR_FILE', message, { details: { folder, filesLacking } })
 }
 
 /** The modules of a backup that its log names. */

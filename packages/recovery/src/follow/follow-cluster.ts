@@ -4,6 +4,7 @@ import { withLock } from '@cipherlog/client/lock'
 import { createFolder } from '@cipherlog/common/files'
 import { BoundedCache, CipherlogError, equalBytes, errorCode, sleep, systemClock } from '@cipherlog/core'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
+import { requireNamedFiles } from '../backup/named-files.ts'
 import { ClusterViewer, titleOf, type ClusterView } from './cluster-view.ts'
 import { FollowedFolder, lockName } from './followed-folder.ts'
 import { Nodes, type FollowedNode } from './nodes.ts'
@@ -135,6 +136,7 @@ async function followUntilRestore(
       if (once && isTidy && upkeep.damage !== undefined) throw new CipherlogError('ERR_BACKUP_TRAIL', upkeep.damage)
       if (upkeep.isWhole && (once ? isTidy : lagMs <= lagMsMax && state !== 'current')) {
         if (once) await Promise.all(told)
+        if (once) requireNamedFiles(folder.path, rounds.usersWithoutFile)
         state = 'current'
         const { time: completeUntil, followed, logs } = folder.manifest
         onCurrent({

@@ -57,6 +57,8 @@ export class Rounds {
   #chain: Uint8Array | undefined
   #filesAt = 0
   #filesLacking = 0
+  /** The circuits and state machines whose files no node has offered. */
+  usersWithoutFile: readonly string[] = []
   /** The folder has every write that was acknowledged before this moment. Undefined if this run has not got that far. */
   complete: Moment | undefined
   /** The log that is furthest behind. */
@@ -247,6 +249,7 @@ export class Rounds {
     for (const { path, bytes } of found) await folder.add(path, bytes)
     for (const user of lacking)
       warn(`The backup lacks the file of ${user}, because no node has offered it. Keep that file with the backup.`)
+    this.usersWithoutFile = lacking
     this.#filesLacking = missing.length - found.length
     this.#filesAt = performance.now() + filesEveryMs
   }

@@ -14,7 +14,6 @@ import { CipherlogError, decode, DecodeError, encode, equalBytes, errorCode, sys
 import { sealWithPassphrase } from '@cipherlog/crypto/seal'
 import { recoveryKit, type RecoveryKit } from '@cipherlog/format/recovery-kit'
 import { encodeTrustPolicy, Registry } from '@cipherlog/registry'
-import { recordGeneration } from '../restore/generation.ts'
 
 const fileBytesMax = 64 * 1024 * 1024
 /** The file of a recovered directory that decrypts backups. */
@@ -86,7 +85,6 @@ export async function recoverDirectory(directory: string, kits: readonly Recover
     if (identities.length > 0) await writeNew(join(draft, identityFile), `${identities.join('\n')}\n`, 0o600)
     const paths = { trustPolicyFile: file('trustPolicy'), keyringFile: file('keyring'), memoryFile: file('memory') }
     await writeFile(file('profile'), formatProfile({ directory: draft, name, endpoints, client, token, ...paths }))
-    await recordGeneration(draft, 'unknown')
     await moveIntoPlace(draft, target)
     return { name, client, operatorKeys: keyring.operators(cluster).length, hasIdentity: identities.length > 0 }
   } catch (error) {

@@ -7,7 +7,8 @@ import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { erasuresInList, type Erasure } from '@cipherlog/audit/rescue'
-import { readText, unlessMissing } from '@cipherlog/common/files'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import { readBytes, readText, unlessMissing } from '@cipherlog/common/files'
 import { decode, errorCode, plainBytes } from '@cipherlog/core'
 import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
@@ -18,7 +19,7 @@ import {
   openPolicyChain,
   originOfGroup,
   policyChainBytesMax,
-  type Registry,
+  Registry,
 } from '@cipherlog/registry'
 import { trailsIn } from '@cipherlog/server/backup-folder'
 import {
@@ -53,7 +54,7 @@ export interface ChangesOnNodes extends Changes {
 export async function changesOnNodes(
   clusterDirectory: string,
   endOf: EndOf,
-  log: Pick<Registry, 'cluster' | 'genesis' | 'generation' | 'origin' | 'cosignerSets'>,
+  log: Pick<Registry, 'cluster' | 'genesis' | 'generation' | 'cosignerSets'>,
 ): Promise<ChangesOnNodes> {
   const cosigners = log.cosignerSets.at(-1)!.set.members.length
   // An earlier restore has dealt with the generations before the backup's, and their erased names may be in use again.
@@ -76,7 +77,7 @@ export async function changesOnNodes(
         isOlder = true
         continue
       }
-      for (const origin of await groupsOf(dataDirectory, log)) if (endOf(origin) < Infinity) wanted.add(origin)
+      for (const origin of await groupsBeyond(endOf, dataDirectory, log)) wanted.add(origin)
       const beside = await changesBeside(dataDirectory, endOf)
       found.push(...(root === undefined ? [] : [root]), ...beside)
       if (end === undefined || end.size < endOf(end.origin)) continue
@@ -98,6 +99,46 @@ export async function changesOnNodes(
     wanted.size === 0 || (unknown.length === 0 && folders.every(({ missing, partial }) => missing + partial < 2))
   const isKnown = folders.some(({ generation }) => generation >= 0)
   return { ...changes, isKnown, unknown, hasAllEvents, hasAllErasures: hasAllEvents && hasAllGroups }
+}
+
+/**
+ * The logs of which no node of the cluster directory can say what was erased or revoked after these backups. It reads only the
+ * backups' checkpoints, so that a restore can ask before its replay.
+ * @returns their origins; undefined if there are none; an empty list if nothing is known at all.
+ */
+export async function findUnknownLogs(
+  clusterDirectory: string,
+  backups: readonly string[],
+): Promise<readonly string[] | undefined> {
+  const first = Registry.fromGenesis(await readBytes(join(clusterDirectory, clusterFiles.genesis)))
+  const { prefix, group } = splitOrigin(first.origin)
+  const isRoot = (origin: string): boolean => origin.startsWith(`${prefix}/${group}/`)
+  const held = await sizesIn(backups)
+  const generation = Math.max(0, ...[...held.keys()].filter(isRoot).map((each) => splitOrigin(each).generation))
+  const { cluster, genesis, cosignerSets } = first
+  const log = { cluster, genesis, cosignerSets, generation }
+  const endOf: EndOf = (origin) => (splitOrigin(origin).prefix === prefix ? (held.get(origin) ?? 0) : Infinity)
+  const local = await changesOnNodes(clusterDirectory, endOf, log)
+  // A crash can tear the leaves after the checkpoint, which is worth a warning and no question.
+  const unknown = [...local.unknown, ...findUnverified(local).flatMap((each) => (each.isPublished ? each.origin : []))]
+  if (!local.isKnown || unknown.some(isRoot)) return []
+  return unknown.length === 0 ? undefined : unknown
+}
+
+/** By origin: the size of the newest checkpoint in these folders. The replay reports those that are damaged. */
+async function sizesIn(folders: readonly string[]): Promise<Map<string, number>> {
+  const sizes = new Map<string, number>()
+  for (const folder of folders.filter((each) => existsSync(each))) {
+    for (const { name } of await trailsIn(folder)) {
+      try {
+        const { origin, size } = await checkpointOfTrail(join(folder, name))
+        sizes.set(origin, Math.max(size, sizes.get(origin) ?? 0))
+      } catch (error) {
+        if (!isDamage(error)) throw error
+      }
+    }
+  }
+  return sizes
 }
 
 export async function dataDirectoriesIn(folder: string): Promise<string[]> {
@@ -246,8 +287,12 @@ async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefin
   }
 }
 
-/** Origins of the groups that a stopped node knows. */
-async function groupsOf(dataDirectory: string, log: Pick<Registry, 'cluster' | 'genesis'>): Promise<string[]> {
+/** Origins of the groups that a stopped node knows, except those that have ended and that the backup has whole. */
+async function groupsBeyond(
+  endOf: EndOf,
+  dataDirectory: string,
+  log: Pick<Registry, 'cluster' | 'genesis'>,
+): Promise<string[]> {
   if (!hasGroups(dataDirectory) || !existsSync(join(dataDirectory, 'state'))) return []
   // Opening a store repairs it, and a restore changes nothing in the old nodes.
   const copy = await createScratch(tmpdir(), 'cipherlog-state')
@@ -255,7 +300,11 @@ async function groupsOf(dataDirectory: string, log: Pick<Registry, 'cluster' | '
     await copyFolderWithHoles(join(dataDirectory, 'state'), copy, { durable: false })
     const state = await createLevelStateStore(copy)
     try {
-      return (await groupsIn(state)).map((entry) => originOfGroup(log, entry))
+      return (await groupsIn(state)).flatMap((entry) => {
+        const origin = originOfGroup(log, entry)
+        const size = (entry.successors && entry.recorded?.treeSize) ?? Infinity
+        return endOf(origin) < size ? origin : []
+      })
     } finally {
       await state.close()
     }

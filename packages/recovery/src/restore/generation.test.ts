@@ -9,9 +9,12 @@ beforeEach(async () => void (directory = await mkdtemp(join(tmpdir(), 'cipherlog
 afterEach(() => rm(directory, { recursive: true }))
 
 const choose = (options: Partial<Parameters<typeof chooseGeneration>[1]> = {}) =>
-  chooseGeneration({ directory, memoryFile: join(directory, 'me.memory') }, { newestFound: 0, ...options })
+  chooseGeneration(
+    { directory, memoryFile: join(directory, 'me.memory') },
+    { newestFound: 0, clock: { now: () => 0 }, random: { bytes: (length) => new Uint8Array(length) }, ...options },
+  )
 
-test('an ordinary directory counts from 1, and never uses a number again', async () => {
+test('a directory never uses a number again, even if the clock and chance stand still', async () => {
   expect(await choose()).toEqual({ ended: 0, generation: 1 })
   await mkdir(join(directory, 'nodes.0'))
   expect(await choose()).toEqual({ ended: 1, generation: 2 })
@@ -23,8 +26,8 @@ test('an ordinary directory counts from 1, and never uses a number again', async
   await expect(choose()).rejects.toMatchObject({ code: 'ERR_FILE' })
 })
 
-test('a recovered directory draws a number above the clock and above the backup', async () => {
-  await recordGeneration(directory, 'unknown')
+test.each([false, true])('the number is drawn above the clock and the backup (from a kit: %s)', async (isRecovered) => {
+  if (isRecovered) await writeFile(join(directory, 'generation'), 'unknown\n')
   const draw = async (date: string, byte: number, newestFound = 0) => {
     const random = { bytes: (length: number) => new Uint8Array(length).fill(byte) }
     return (await choose({ newestFound, random, clock: { now: () => Date.parse(date) } })).generation

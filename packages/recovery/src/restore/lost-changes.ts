@@ -23,11 +23,6 @@ export interface SearchOptions {
 export interface LostChanges extends Omit<Changes, 'erasures'> {
   readonly repeats: readonly Repeat[]
   readonly doubts: readonly Erasure[]
-  /**
-   * Set if nobody can say what was erased or revoked after the backup. Empty: nothing is known at all. Else the origins of
-   * groups of which nothing is known.
-   */
-  readonly unknown: readonly string[] | undefined
   /** The newest generation of the root log that any source has. */
   readonly generation: number
   /** The kinds of changes that may be undone if they came after `searchedUntil`. */
@@ -90,10 +85,6 @@ export async function lostChanges(
   const isRoot = (log: string): boolean => log.startsWith(`${prefix}/${group}/`)
   const hasAllEvents = local.hasAllEvents && !unverified.some((each) => isRoot(each.origin))
   const hasAllErasures = local.hasAllErasures && unverified.length === 0
-  // A crash can tear the leaves after the checkpoint, which is worth a warning and no question.
-  const unknown = [...local.unknown, ...unverified.flatMap((each) => (each.isPublished ? each.origin : []))]
-  const isKnown = local.isKnown && !unknown.some(isRoot)
-  const isBlind = found.length === 0 && (!isKnown || unknown.length > 0)
   const roots = ends.filter((end) => isRoot(end.origin))
   // A later generation says nothing about the end of the backup's own.
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
@@ -107,7 +98,6 @@ export async function lostChanges(
   return {
     laterLeavesHere: [...later.values()].reduce((sum, count) => sum + count, 0),
     ...planned,
-    unknown: isBlind ? (isKnown ? unknown : []) : undefined,
     events,
     ends: joinChanges([...found, local]).ends,
     generation: Math.max(registry.generation, ...roots.map((end) => splitOrigin(end.origin).generation)),

@@ -72,7 +72,6 @@ export async function prepareRestore(
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
   const { rescue } = rebuilt.rescued?.plan ?? {}
-  if (found.unknown !== undefined) await options.onUnknownErasures(found.unknown)
   for (const warning of doubtWarnings(found.doubts)) options.warn(warning)
   for (const position of found.unverified)
     options.warn(

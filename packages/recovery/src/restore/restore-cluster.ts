@@ -39,8 +39,6 @@ export interface RestoreOptions extends SearchOptions {
   readonly skipRevocations?: boolean | undefined
   /** Accepts a tail and rules 6, so that `settle` leaves may carry the repeated erasures. */
   readonly settle?: boolean | undefined
-  /** Called if nobody can say what was erased or revoked after the backup. Nothing has changed yet, so it may throw. */
-  readonly onUnknownErasures: (groups: NonNullable<LostChanges['unknown']>) => Promise<void>
   readonly onStep?: (step: string) => void
   /** Leaves out what was written after this time, in milliseconds. */
   readonly until?: number | undefined

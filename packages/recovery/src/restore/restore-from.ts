@@ -19,9 +19,13 @@ import type { Display } from '../display.ts'
 import { dryRun, restoreCluster, type DryRun, type Restored, type RestoreOptions } from './restore-cluster.ts'
 import { allDecrypted, isAnyEncrypted, withSources } from './opened-sources.ts'
 import { withOlderSources } from './older-sources.ts'
+import { findUnknownLogs } from './changes-since.ts'
+import { restoredNodesMax } from './generation.ts'
 import { findAnswering } from './old-replicas.ts'
 
-export interface RestoreSession extends Display, Pick<RestoreOptions, 'onUnknownErasures'> {
+export interface RestoreSession extends Display {
+  /** Asks a person. Without one, the answer is no. */
+  readonly confirm: (question: string) => Promise<boolean>
   /** It is asked for after the quick checks. */
   readonly passphrase: () => Promise<string>
 }
@@ -29,8 +33,12 @@ export interface RestoreSession extends Display, Pick<RestoreOptions, 'onUnknown
 /** The options of `cipherlog restore`, whose help describes them. */
 export interface RestoreRequest extends Pick<
   RestoreOptions,
-  'nodes' | 'hosts' | 'basePort' | 'generation' | 'until' | 'fast' | 'settle' | 'skipRevocations'
+  'hosts' | 'basePort' | 'generation' | 'until' | 'fast' | 'settle' | 'skipRevocations'
 > {
+  /** Default: one for each of `hosts`, or else as many as the directory lists. */
+  readonly nodes?: number | undefined
+  /** Accepts that erased data and revoked rights return if no source knows of them. */
+  readonly yes?: boolean | undefined
   readonly erasures?: readonly string[] | undefined
   readonly identity?: string | undefined
   readonly force?: boolean | undefined
@@ -74,7 +82,12 @@ async function fromSources(
 ): Promise<RestoreOutcome> {
   const [{ output }, { directory }] = [session, profile]
   const { until, erasures = [], force = false, identity, fast, generation, skipRevocations, settle } = options
-  const { nodes, hosts, basePort } = options
+  const { hosts, basePort } = options
+  const nodes = hosts?.length ?? options.nodes ?? profile.endpoints.length
+  if (nodes > restoredNodesMax) {
+    const message = `The cluster directory lists ${nodes} nodes, and a restore creates at most ${restoredNodesMax}. Give --nodes, and run \`cipherlog cluster add\` afterwards.`
+    throw new UsageError(message)
+  }
   // Fails early, before the long audit.
   for (const path of erasures) await access(path)
   const passphrase = await session.passphrase()
@@ -87,6 +100,7 @@ async function fromSources(
   const open = { identity, scratch: directory, onDamage }
   let plan: PlanSummary | undefined
   let isMended = false
+  let needsCheck = options.yes !== true && erasures.length === 0 && !named.some(({ isNode }) => isNode)
   // An ordinary restore that continues as a rescue reads its backup twice.
   const said = new Set<string>()
   const isNew = (text: string): boolean => said.size < said.add(text).size
@@ -97,10 +111,12 @@ async function fromSources(
     return allDecrypted(
       sources.map(({ folder }) => folder),
       open,
-      (folders) =>
-        withSources(backups, erasures, open, (searched) =>
+      async (folders) => {
+        if (needsCheck) await requireKnownErasures(session, directory, folders, options.dryRun === true)
+        needsCheck = false
+        return withSources(backups, erasures, open, (searched) =>
           action(profile, {
-            nodes: hosts?.length ?? nodes,
+            nodes,
             hosts,
             basePort,
             generation,
@@ -129,9 +145,9 @@ async function fromSources(
               plan = planSummary(found)
             },
             onStep: (step) => output.progress(step),
-            onUnknownErasures: session.onUnknownErasures,
           }),
-        ),
+        )
+      },
     )
   }
   const done = await withOlderSources(
@@ -143,6 +159,25 @@ async function fromSources(
   if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
   if (settle === true && !done.addsTail) output.warn('--settle has no effect, because the erasures need no new tail.')
   return { done, plan, hasSurvivors: named.some(({ isNode }) => isNode) }
+}
+
+/**
+ * A backup cannot know what was erased or revoked after it. The replay may take hours, so the question comes before it.
+ * @throws UsageError unless the nodes of the directory know it, or the operator agrees.
+ */
+async function requireKnownErasures(
+  { output, confirm }: RestoreSession,
+  directory: string,
+  backups: readonly string[],
+  isDryRun: boolean,
+): Promise<void> {
+  const groups = await findUnknownLogs(directory, backups)
+  if (groups === undefined) return
+  const what = groups.length === 0 ? 'erased or revoked' : `erased in ${groups.join(', ')}`
+  const loss = `No node here can say what was ${what} after the backup, so that comes back.`
+  const remedy = 'Name a list, a newer backup or an old node with --erasures, or accept this with --yes.'
+  if (isDryRun) return output.warn(`${loss} ${remedy}`)
+  if (!(await confirm(`${loss} Restore anyway?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
 }
 
 /** The cluster is needed whatever else is wrong, so this comes last. @throws CipherlogError `ERR_BACKUP_ERASURES` */
@@ -180,9 +215,11 @@ async function requireStopped(directory: string): Promise<void> {
 /** As {@link requireStopped}, for nodes that run elsewhere. */
 async function requireSilent(output: Reporter, profile: Profile, isAllowed: boolean): Promise<void> {
   const loss = 'The restored cluster will lack every write that they acknowledge.'
-  // The old pods keep their volumes until the restore has succeeded, and `kubernetes approve` refuses to begin beside them.
+  // The old pods keep their volumes until the restore has succeeded, and their names may not resolve here.
   if (await exists(join(profile.directory, clusterFiles.release))) {
-    return output.warn(`The old pods may still run, so stop your clients until they are deleted. ${loss}`)
+    if (isAllowed) return
+    const message = `The old pods run until you delete them. ${loss} Stop your clients, and add --allow-running.`
+    throw new CipherlogError('ERR_ALREADY_RUNNING', message)
   }
   const endpoints = await findAnswering(profile)
   if (endpoints.length === 0) return

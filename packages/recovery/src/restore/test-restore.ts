@@ -96,8 +96,6 @@ export async function testBackup(
         onPlan,
         warn,
         generation: generationMin + (readU32(systemRandom.bytes(4), 0) % generationMin),
-        // Later erasures do not matter here.
-        onUnknownErasures: () => Promise.resolve(),
       },
     )
     if (bases.lacksUsed) {

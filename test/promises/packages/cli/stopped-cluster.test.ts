@@ -1,7 +1,8 @@
-import { appendFile, mkdtemp, rm } from 'node:fs/promises'
+import { appendFile, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { clusterFiles } from '@cipherlog/cluster/layout'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { run } from '../../../../packages/cli/src/program.ts'
 import { testIo } from '../../../../packages/cli/src/streams.fixture.ts'
 
@@ -18,10 +19,22 @@ beforeAll(async () => {
 })
 afterAll(() => rm(directory, { recursive: true }))
 
-test('`restore` warns before it reads a source if its default would shrink the cluster', async () => {
-  const words = ['restore', join(directory, 'saved'), '--dry-run']
-  expect((await cipherlog(...words)).err).toContain('lists 4 nodes, but the restore creates only 3')
-  expect((await cipherlog(...words, '--nodes', '3')).err).not.toContain('creates only')
+test('`restore` demands consent before it replays a backup of which no node knows the later erasures', async () => {
+  const saved = join(directory, 'saved')
+  await mkdir(saved)
+  const refused = { code: 2, err: expect.stringMatching(/No node here can say.*--erasures.*--yes/s) }
+  expect(await cipherlog('restore', saved)).toMatchObject(refused)
+  expect(await cipherlog('restore', saved, '--force')).toMatchObject(refused)
+  expect((await cipherlog('restore', saved, '--yes')).err).toContain('ERR_BACKUP_FOLDER')
+})
+
+test('`restore` of a cluster on Kubernetes demands --allow-running', async () => {
+  const release = join(directory, clusterFiles.release)
+  await writeFile(release, '{}')
+  onTestFinished(() => rm(release))
+  const words = ['restore', join(directory, 'saved'), '--yes']
+  expect((await cipherlog(...words)).err).toContain('ERR_ALREADY_RUNNING')
+  expect((await cipherlog(...words, '--allow-running')).err).toContain('ERR_BACKUP_FOLDER')
 })
 
 test('`doctor` tells an archive that is away from a setting that prevents a start', async () => {

@@ -104,7 +104,7 @@ async function serve(cluster: Folder): Promise<void> {
 async function restoreFast(backup: string): Promise<void> {
   const restored = new Folder(join(data, `from-${backup}`))
   await cp(unstarted.path, restored.path, { recursive: true })
-  const { plan } = await restored.cli('restore', join(files, backup), '--fast', '--nodes', '1')
+  const { plan } = await restored.cli('restore', join(files, backup), '--fast', '--nodes', '1', '--yes')
   same('the logs that begin at a base', plan.logs.filter(({ base }: Json) => base !== undefined).length, expected.bases)
   await serve(restored)
   await restored.stopAndAudit()

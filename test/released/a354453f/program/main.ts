@@ -135,7 +135,7 @@ async function recover(backup: string, permissions: readonly string[], ...words:
   const recovered = new Folder(join(data, `from-${backup}`))
   const passphrases = { CIPHERLOG_KIT_PASSPHRASE: passphraseOf('kit'), CIPHERLOG_NEW_PASSPHRASE: passphrase }
   has('the recovery', await recovered.outcome(['kit', 'recover', join(files, 'me.kit')], passphrases), { code: 0 })
-  await recovered.cli('restore', join(files, backup), ...words)
+  await recovered.cli('restore', join(files, backup), '--yes', ...words)
   await movePorts(recovered.path)
   await recovered.up()
   await recovered.use(async (log) => {

@@ -126,7 +126,7 @@ await part('its backup, restored now', async () => {
   await mkdir(folder.path)
   for (const file of ['cipherlog.toml', 'genesis.cbor', 'trust-policy.cbor', 'me.keyring'])
     await cp(join(me.path, file), join(folder.path, file))
-  await folder.cli('restore', join(data, 'backup'), '--nodes', '1')
+  await folder.cli('restore', join(data, 'backup'), '--nodes', '1', '--generation', '1', '--yes')
   await continueRestored(folder, { values: expected.restored.values.slice(0, 1), counters: [] })
 })
 finish()

@@ -140,7 +140,7 @@ async function readAroundLoss(): Promise<void> {
   same('the events', await eventsAfter(5), [1, 'ERR_DECODE_BODY', 3, 4, 5])
   await damaged.stopAndAudit('--accept-loss', expected.lost)
   await rm(join(damaged.path, 'nodes'), { recursive: true })
-  await damaged.cli('restore', join(files, 'backup-with-loss'), '--force', '--nodes', '1')
+  await damaged.cli('restore', join(files, 'backup-with-loss'), '--force', '--nodes', '1', '--yes')
   await rm(join(damaged.path, 'application.memory'), { force: true })
   same('the events of the backup', await eventsAfter(6), [1, 'ERR_DECODE_BODY', 3, 4, 6])
   await damaged.cli('down')

@@ -192,7 +192,7 @@ async function recover(): Promise<void> {
     }),
     { code: 0 },
   )
-  await recovered.cli('restore', join(files, 'backup'))
+  await recovered.cli('restore', join(files, 'backup'), '--yes')
   await movePorts(recovered.path)
   await recovered.up()
   await recovered.use(readBack)

@@ -158,10 +158,7 @@ const sparedBecause: Record<Spared['reason'], string> = {
 
 function showBackup({ output }: Context, { folder, ...contents }: TakenBackup): void {
   output.progress(undefined)
-  const { treeSize, envelopes, groups, newFiles, checked, filesLacking, removed = [], spared = [] } = contents
-  for (const user of filesLacking) {
-    output.warn(`The backup lacks the file of ${user}, because no node has offered it. Keep that file with the backup.`)
-  }
+  const { treeSize, envelopes, groups, newFiles, checked, removed = [], spared = [] } = contents
   for (const { path, reason } of spared)
     output.warn(`${shown(path)} was not removed, because ${sparedBecause[reason]}.`)
   if (contents.lostValues !== undefined) output.warn(acceptedWarning(contents.lostValues))
@@ -178,21 +175,12 @@ function showBackup({ output }: Context, { folder, ...contents }: TakenBackup): 
     output.note(
       `Those leaves are the root log's. The backup also has the leaves of ${counted(groups.copied.length, 'group')}.`,
     )
-  if (contents.hasCaughtUp === false) {
-    output.warn(
-      'No quorum confirmed that this replica is up to date, so the backup may lack the newest writes. Check `cipherlog cluster status`, and back up again.',
-    )
-  }
   if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
   if (checked === 'incremental') {
     output.note(
       `All files and wrapped keys were checked. The clients' signatures, proofs, verdicts and sums of ${contents.leavesReplayedBefore} leaves were not checked again, because the store holds the result of an earlier replay.`,
     )
   }
-  if (checked !== 'files') return
-  output.note(
-    "Its files are intact. The log has an application's own state machine, so verdicts and wrapped keys were not checked: set CIPHERLOG_MACHINES_DIR to the folder of its module.",
-  )
 }
 
 async function test(

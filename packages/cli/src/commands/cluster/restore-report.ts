@@ -20,13 +20,13 @@ interface Circumstances {
 
 export function showDryRun({ output }: Context, found: DryRun, circumstances: Circumstances): void {
   const { plan } = circumstances
-  const { generation, logs, newestLeafAt, laterEvents } = found
+  const { logs, newestLeafAt, laterEvents } = found
   const warnings = warningsOf(found, circumstances)
   const erasures = hasErasures(found, plan) ? 'later erasures, which it repeats,' : 'no later erasure'
   const rows = logs.map(({ origin, size, state }) => [origin, String(size), state.slice(0, 16)])
   const lines = [
     table(['log', 'leaves', 'digest of its state'], rows),
-    `A restore would begin generation ${generation}, with the writes up to ${new Date(newestLeafAt).toISOString()}.`,
+    `A restore would begin a new generation, with the writes up to ${new Date(newestLeafAt).toISOString()}.`,
     `It has found ${erasures} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
   ]
   output.result({ dryRun: true, ...found, plan, warnings }, lines.join('\n'))

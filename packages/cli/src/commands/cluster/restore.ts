@@ -2,10 +2,8 @@
 import { tmpdir } from 'node:os'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { hostList, requireHosts } from '@cipherlog/cluster/hosts'
-import { isOnDemand } from '@cipherlog/cluster/local/on-demand'
-import { UsageError } from '@cipherlog/common/exit-codes'
 import { parseMoment } from '@cipherlog/common/units'
-import { generationMax } from '@cipherlog/recovery/restore/generation'
+import { generationMax, restoredNodesMax } from '@cipherlog/recovery/restore/generation'
 import type { RestoreRequest } from '@cipherlog/recovery/restore/restore-from'
 import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
@@ -26,9 +24,8 @@ export function addRestore(program: CliCommand): void {
     .option('--identity <file>', 'the age identity file, if the backup is encrypted')
     .option(
       '-n, --nodes <n>',
-      'the number of replicas in the new generation; a local node of `open` stays alone',
-      integer(1, 7),
-      3,
+      'the number of replicas in the new generation; default: as many as before',
+      integer(1, restoredNodesMax),
     )
     .option('--hosts <list>', 'hosts of the new replicas, separated by commas; default: this machine', hostList)
     .option('--base-port <port>', 'with --hosts: the first API port, as for `init`', integer(1, 65_000))
@@ -51,25 +48,19 @@ export function addRestore(program: CliCommand): void {
     .option('--skip-revocations', 'name the revocations that came after the backup, but do not repeat them')
     .option(
       '--generation <n>',
-      'the number of the new generation, above that of every earlier attempt; default: the next one, or a random one after `kit recover`',
+      'the number of the new generation, above that of every earlier attempt; default: drawn from the clock',
       integer(1, generationMax),
     )
-    .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
-    .handle(async (context, paths: string[], given: RestoreRequest, command: CliCommand) => {
+    .option(
+      '--allow-running',
+      'restore although the old nodes still run on other hosts, as in a rehearsal or on Kubernetes',
+    )
+    .option('--yes', 'restore although no source knows the later erasures and revocations, so that they are undone')
+    .handle(async (context, paths: string[], request: RestoreRequest) => {
       const profile = await readProfile(context.directory)
-      const isCountGiven = command.getOptionValueSource('nodes') === 'cli'
-      const staysAlone = !isCountGiven && isOnDemand(profile)
-      const nodes = staysAlone ? 1 : given.nodes
-      const { hosts } = given
-      if (hosts !== undefined) {
-        const named = hosts.map((name) => ({ name }))
-        await requireHosts(named, isCountGiven ? nodes : undefined)
-      } else if (!isCountGiven && profile.endpoints.length > nodes) {
-        context.output.warn(
-          `The cluster directory lists ${profile.endpoints.length} nodes, but the restore creates only ${nodes}. Pass --nodes, or run \`cipherlog cluster add\` afterwards.`,
-        )
-      }
-      await restore(context, profile, paths, { ...given, nodes })
+      const hosts = request.hosts?.map((name) => ({ name }))
+      if (hosts !== undefined) await requireHosts(hosts, request.nodes)
+      await restore(context, profile, paths, request)
     })
 }
 
@@ -84,7 +75,7 @@ async function restore(
   const session = {
     ...displayOn(context.output),
     passphrase: () => context.passphrase(),
-    onUnknownErasures: (groups: readonly string[]) => acceptReturning(context, groups, request.dryRun !== true),
+    confirm: (question: string) => confirm(context, question),
   }
   const { done, ...found } = await removingScratch([context.directory, tmpdir()], () =>
     restoreFrom(session, profile, paths, request),
@@ -94,15 +85,4 @@ async function restore(
   if ('logs' in done) showDryRun(context, done, circumstances)
   else showRestored(context, done, { ...circumstances, areLocal: request.hosts === undefined })
   requireApplied(done)
-}
-
-/** Prompts at a terminal; otherwise continues with a warning. @throws UsageError if the user declines. */
-async function acceptReturning(context: Context, groups: readonly string[], mayAsk: boolean): Promise<void> {
-  context.output.progress(undefined)
-  const where = groups.length === 0 ? '' : ` in ${groups.join(', ')}`
-  context.output.warn(
-    `No node here can say what was erased${where === '' ? ' or revoked' : ''} after the backup${where}. That comes back, unless --erasures names a newer backup or a list.`,
-  )
-  if (!mayAsk || context.output.json || context.stdin.isTTY !== true) return
-  if (!(await confirm(context, 'Restore anyway?'))) throw new UsageError('Nothing was restored.')
 }

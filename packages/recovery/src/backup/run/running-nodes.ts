@@ -5,7 +5,7 @@ import { openAdmin } from '@cipherlog/cluster/members/local-members'
 import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import type { ClusterClient } from '@cipherlog/server'
 import type { FetchOptions } from '../fetch-backup.ts'
-import { requireEarlierPoint, submitBackupBarrier, type BackupPoint } from '../backup-barrier.ts'
+import { submitBackupBarrier, type BackupPoint } from '../backup-barrier.ts'
 import { keysOf, listedIn, logOf, othersOf, replicaOf } from '../replicas.ts'
 import type { BackupSession, ChosenNode } from './session.ts'
 
@@ -73,23 +73,17 @@ export async function openReplicas(
       if (point.isNew) return noteGap(point)
       // The folder of the cluster has an operator's key.
       if (node.files !== undefined) return byOperator()
-      if (after !== undefined) {
-        session.output.progress(
-          'Values were erased during the copy. Waiting up to ten minutes for a later backup point …',
-        )
-        const later = await pollUntil(systemClock, laterPointLimits, async () => {
-          const next = await byNode()
-          return (next.isNew || log.view.current.registry.lastBackup > after) && next
-        })
-        if (later !== undefined) return noteGap(later)
-        throw new CipherlogError(
-          'ERR_TIMEOUT',
-          'This node may not set a later backup point. Check the clocks of the nodes.',
-        )
-      }
-      requireEarlierPoint(log)
-      session.output.warn(
-        'Another backup was made in the last ten minutes. This one has the same backup point, and contains nothing that was written later.',
+      // The present point lacks what was written or erased since, so a later one is needed, whoever sets it.
+      const tooOld = after ?? log.view.current.registry.lastBackup
+      session.output.note('A node may set one backup point in ten minutes. Waiting for the next one …')
+      const later = await pollUntil(systemClock, laterPointLimits, async () => {
+        const next = await byNode()
+        return (next.isNew || log.view.current.registry.lastBackup > tooOld) && next
+      })
+      if (later !== undefined) return noteGap(later)
+      throw new CipherlogError(
+        'ERR_TIMEOUT',
+        'This node may not set a later backup point. Check the clocks of the nodes.',
       )
     },
     async close() {
@@ -100,7 +94,7 @@ export async function openReplicas(
 }
 
 /** A node may set one backup point in ten minutes. */
-const laterPointLimits = { msMax: 12 * 60_000, pollMs: 20_000 }
+const laterPointLimits = { msMax: 12 * 60_000, pollMs: 5_000 }
 
 const mayHaveGap = 'This backup may contain a write and lack an earlier write of another program to another group'
 

@@ -4,12 +4,14 @@ import { resolve, sep } from 'node:path'
 import { replicaSource } from '@cipherlog/cluster/named-files'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable } from '@cipherlog/common/files'
+import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError } from '@cipherlog/core'
 import type { ClusterClient } from '@cipherlog/server'
 import { checkedBackup, fromIntactReplica, requireAllBodies, requireAllGroups } from '../checked-backup.ts'
 import { fetchBackup, type FetchedBackup, type FetchOptions } from '../fetch-backup.ts'
 import { acceptedByQuorum } from '../losses/accepted-losses.ts'
 import { addBackupTo, isFullCheckDue, makeBackup } from '../kept-backups.ts'
+import { requireNamedFiles } from '../named-files.ts'
 import { claimStore, type StoreOptions } from '../../replay/kept-store.ts'
 import { encrypterTo } from '../age-keys.ts'
 import { Nodes } from '../../follow/nodes.ts'
@@ -17,8 +19,27 @@ import { clusterOf, type BackupSession, type ChosenNode, type TakeOptions, type 
 import { openReplicas, type Replicas } from './running-nodes.ts'
 import { rescue, howToComplete, copyStopped } from './stopped-nodes.ts'
 
-/** @throws CipherlogError unless the backup is complete and has passed its checks. */
+/** @throws CipherlogError unless the backup is complete and has passed its checks. Its message says if the copy was kept. */
 export async function takeBackup(session: BackupSession, folder: string, options: TakeOptions): Promise<TakenBackup> {
+  const taken = await copyNodes(session, folder, options)
+  requireWhole(taken.folder, taken)
+  return taken
+}
+
+function requireWhole(folder: string, made: Omit<TakenBackup, 'folder'>): void {
+  requireAllBodies(folder, made)
+  const written = `The backup in ${shown(folder)} was written`
+  if (made.hasCaughtUp === false) {
+    const message = `${written}, but no quorum confirmed that its replica is up to date, so it may lack the newest writes. No confirmed backup was removed. Check \`cipherlog cluster status\`, and back up again. If the majority is lost for good, stop this node, and back up its disk without --keep.`
+    throw new CipherlogError('ERR_UNAVAILABLE', message, { details: { folder } })
+  }
+  requireNamedFiles(folder, made.filesLacking)
+  if (made.checked !== 'files') return
+  const message = `${written}, but its verdicts and wrapped keys were not checked, because the log has an application's own state machine. Set CIPHERLOG_MACHINES_DIR to the folder of its module, and back up again.`
+  throw new CipherlogError('ERR_FILE', message, { details: { folder } })
+}
+
+async function copyNodes(session: BackupSession, folder: string, options: TakeOptions): Promise<TakenBackup> {
   const { nodes, keep, recipients = [], older, force, published } = options
   if (keep === undefined) await requireWritable(folder)
   if (recipients.length > 0) await encrypterTo(recipients)
@@ -85,17 +106,21 @@ export async function takeBackup(session: BackupSession, folder: string, options
     if (keep === undefined) {
       const made = await makeBackup(folder, make)
       requireAllGroups(made, howToComplete(folder))
-      requireAllBodies(folder, made)
       return { folder, ...made }
     }
-    const { made, path, removed, spared } = await addBackupTo(folder, keep, async (to, earlier, previous) => {
-      const contents = await make(to, earlier, previous)
-      requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
-      return contents
-    })
-    requireAllBodies(path, made)
-    // The alert for an old backup must fire if the job keeps copying a node that is cut off.
-    if (made.hasCaughtUp) await replicas.tell(made.time)
+    const { made, path, removed, spared } = await addBackupTo(
+      folder,
+      keep,
+      async (to, earlier, previous) => {
+        const contents = await make(to, earlier, previous)
+        requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
+        return contents
+      },
+      ({ filesLacking }) => filesLacking.length > 0,
+    )
+    // The alert for an old backup must fire if the job keeps making partial copies.
+    requireWhole(path, made)
+    await replicas.tell(made.time)
     return { folder: path, ...made, removed, spared }
   } finally {
     await replicas.close()
