@@ -179,6 +179,10 @@ describe('rotten trails', () => {
     await cipherlog('down')
     fs.rmSync(ofNode(1, 'data/trail'), { recursive: true })
     expect((await attempt('up', '--detach')).err).toContain('`storage.seed`')
+    fs.mkdirSync(at('foreign/trail'), { recursive: true })
+    fs.writeFileSync(at('foreign/trail/checkpoint'), 'example.test/other/0\n')
+    const useless = `seed = ${JSON.stringify(`${at('deleted')}:${at('foreign')}`)}`
+    await expect(restart(useless)).rejects.toThrow('`storage.seed`')
     expect(fs.existsSync(ofNode(1, 'data/trail'))).toBe(false)
 
     await restart(`seed = ${JSON.stringify(at('backup'))}`)

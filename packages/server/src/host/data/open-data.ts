@@ -24,6 +24,8 @@ import { openOlderTrails } from './older-trails.ts'
 import { openState } from './open-state.ts'
 import type { Disposables } from '../disposables.ts'
 import { openInterimHead } from './interim-head.ts'
+import { splitPaths } from '../config/path-list.ts'
+import { TrailSeed } from './trail-seed.ts'
 import { openSignedHead } from './signed-head.ts'
 import type { KeysUsedMarker } from './keys-used-marker.ts'
 
@@ -125,7 +127,13 @@ export async function openFolder(
       state,
       snapshots,
       trail: {
-        isLost: config.storage.seed === undefined && (await createFileDisk(at('trail')).list('tile')).length === 0,
+        isLost: (await createFileDisk(at('trail')).list('tile')).length === 0,
+        async isInSeed(origin) {
+          const { seed } = config.storage
+          for (const path of seed === undefined ? [] : splitPaths(seed))
+            if (await new TrailSeed(path).has(origin)) return true
+          return false
+        },
         async open(treeSize) {
           const trail = await openFileTrail(at('trail'), treeSize)
           trail.flush = diskTimes.timed('trail', trail.flush.bind(trail))

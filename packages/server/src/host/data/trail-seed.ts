@@ -25,6 +25,16 @@ export class TrailSeed {
     return folders
   }
 
+  /** Whether one of its trails has a checkpoint of this log. */
+  async has(origin: string): Promise<boolean> {
+    if (!(await isThere(this.path))) return false
+    for (const folder of await this.folders()) {
+      const note = await (await diskOfTrail(await trailIn(folder, origin)))?.readFile('checkpoint')
+      if (note !== undefined && Buffer.from(note).toString().startsWith(`${origin}\n`)) return true
+    }
+    return false
+  }
+
   /** One source for each folder, and one for a folder that has appeared since the last listing. */
   sourcesOf(origin: string): TrailSource[] {
     let folders: Promise<string[]> | undefined

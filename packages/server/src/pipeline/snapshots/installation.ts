@@ -44,8 +44,10 @@ export interface MemberStores {
   readonly state: StateStore
   readonly snapshots: SnapshotStore
   readonly trail: {
-    /** Its folder was gone when the node started, and no backup is named from which the leaves could come. */
+    /** Its folder was gone when the node started. */
     readonly isLost?: boolean
+    /** Whether a folder in `storage.seed` has this log. */
+    readonly isInSeed?: (origin: string) => Promise<boolean>
     open(treeSize: number): Promise<TrailStore>
     /** Replaces the closed trail by one that begins with this snapshot. */
     install(manifest: SnapshotManifest, pairs: AsyncIterable<SnapshotPair>, isInPlace?: boolean): Promise<void>
@@ -240,8 +242,10 @@ async function openTrail(
       const remedy = 'replace this replica by one with new keys (`cipherlog cluster replace`)'
       throw new TrailShortError('The trail', ledger.treeSize, reason, remedy)
     }
-    if (isAlone && trail.isLost === true && snapshot !== undefined && trailFromOf(snapshot.manifest.treeSize) > 0) {
-      const remedy = 'put its folder back, or name a backup in `storage.seed` and start this node again'
+    const lacksLeaves = trail.isLost === true && snapshot !== undefined && trailFromOf(snapshot.manifest.treeSize) > 0
+    if (isAlone && lacksLeaves && (await trail.isInSeed?.(ledger.origin)) !== true) {
+      const remedy =
+        'put its folder back, or name an unencrypted backup of this log in `storage.seed`, and start this node again'
       throw new TrailShortError('The trail', ledger.treeSize, 'is gone, and no other replica has its leaves', remedy)
     }
     logger.warn({ err: error, from: snapshot?.manifest.index ?? 0 }, 'the trail is damaged: it is being rebuilt')
