@@ -235,10 +235,10 @@ const trustMutants: readonly UnitMutant[] = [
     'waits once for a group on this node',
   ),
   server(
-    'ended-log-asks-no-other-node',
-    ['pipeline/read/later-erasures', 'if (!mayAnswer()) return []', 'if (local === undefined) return []'],
+    'ended-log-serves-without-a-verdict',
+    ['pipeline/read/later-erasures', '(elsewhere.every(isKnown)) return', '(elsewhere.length > 0) return'],
     'pipeline/read/later-erasures',
-    'asks a group on other nodes',
+    'fails if a group gives no verdict',
   ),
 ]
 

@@ -266,7 +266,7 @@ it('a node outside a group serves no value of the ended log, because it cannot k
   )
 })
 
-it('a node that has only the other half of a split group withholds an old value as soon as it is erased', async () => {
+it('a node that has only the other half of a split group refuses an old value while it cannot ask, and withholds it as soon as it is erased', async () => {
   many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
   const fourth = many.nodes[3]!
   await letErase('dpo')
@@ -286,6 +286,17 @@ it('a node that has only the other half of a split group withholds an old value 
     return (await Promise.all(leaves)).map((each) => each.withheld)
   }
   expect(await withheld()).toEqual([[], [], []])
+
+  // The other half keeps its majority, but the half with the value loses it.
+  await (await leading()).groups.move(other.ledger.group, { goes: idOf('r1') })
+  await until(() => half(false)(many.nodes[0]!) === undefined, 'the first has left the other half')
+  const away = many.nodes.slice(0, 2)
+  for (const node of away) await node.stop()
+  for (const read of [() => leafBefore(other, leaf), () => leafBefore(root, leaf), () => other.replica.leaf(leaf, 0)])
+    await expect(read()).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_(UNAVAILABLE|NOT_LEADER)$/) })
+  for (const node of away) await node.start()
+  await poll(() => withheld().catch(String)).toEqual([[], [], []])
+
   await erase(half(true), 'before')
   // More readers than a member answers at once.
   const readers = await Promise.all(Array.from({ length: 100 }, withheld))

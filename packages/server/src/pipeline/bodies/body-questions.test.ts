@@ -47,17 +47,3 @@ test('one member cannot have a body erased by answering twice, for another membe
   questions.stop()
   expect(await verdict).toBe('unknown')
 })
-
-test('a log may answer unless its majority is out of reach, or has never answered', async () => {
-  const { questions, answer, verdict } = asking()
-  const mayAnswer = (connected: string) =>
-    questions.mayAnswer({ members: ['a', 'b', 'c'], quorum: 2 }, (peer) => connected.includes(peer))
-  expect([mayAnswer('ab'), mayAnswer('a')]).toEqual([true, false])
-  for (const peer of 'ab') questions.receive(peer, { type: 'bodyAnswer', id: 0, verdicts: new Uint8Array() })
-  for (let tick = 0; tick < 200; tick++) questions.tick()
-  expect([await verdict, mayAnswer('ab'), mayAnswer('ac')]).toEqual(['unknown', true, false])
-  answer('c', [required])
-  expect(mayAnswer('ac')).toBe(true)
-  questions.stop()
-  expect(mayAnswer('')).toBe(true)
-})

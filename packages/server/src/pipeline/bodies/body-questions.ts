@@ -48,8 +48,6 @@ export class BodyQuestions {
   readonly #options: BodyQuestionsOptions
   readonly #waiting = new Map<number, Waiting>()
   readonly #peers = new Map<string, 'answers' | 'silent'>()
-  /** The peers that have ever sent one of these frames. */
-  readonly #heard = new Set<string>()
   #nextId: number
   #answering = 0
   #stopped = false
@@ -68,14 +66,6 @@ export class BodyQuestions {
       verdicts.push(...(await this.#askQuorum(voters, { of, generation, bodies: part })))
     }
     return verdicts
-  }
-
-  /** Whether a quorum of these voters may answer soon. If not, the log has no majority that this node can ask. */
-  mayAnswer({ members, quorum }: Voters, connected: (peer: string) => boolean): boolean {
-    const isOld = (peer: string): boolean => this.#peers.get(peer) === 'silent' && !this.#heard.has(peer)
-    const able = members.filter((peer) => peer === this.#options.selfId || (connected(peer) && !isOld(peer)))
-    // A node that stops closes its connections, which says nothing about the log.
-    return this.#stopped || able.length >= quorum
   }
 
   #askQuorum({ members, quorum }: Voters, question: Omit<BodyQuestion, 'type' | 'id'>): Promise<LogVerdict[]> {
@@ -127,7 +117,6 @@ export class BodyQuestions {
 
   receive(from: string, frame: BodyFrame): void {
     this.#peers.set(from, 'answers')
-    this.#heard.add(from)
     if (frame.type === 'bodyQuestion') this.#answer(from, frame).catch(this.#options.onFatal)
     else if (this.#waiting.get(frame.id)?.peer === from) this.#end(frame.id, frame.verdicts)
   }

@@ -25,8 +25,6 @@ export interface Successor {
   readonly local?: LocalLog | undefined
   /** Asks a quorum of its members. */
   readonly ask?: ((bodies: readonly AskedBody[]) => Promise<LogVerdict[]>) | undefined
-  /** Whether enough of its members can be asked. Default: they can. */
-  readonly mayAnswer?: (() => boolean) | undefined
 }
 
 export interface NodeJudgeOptions {
@@ -36,6 +34,7 @@ export interface NodeJudgeOptions {
   /** Any ledger. Its registry says which bodies can be erased. */
   readonly ledger: () => Ledger
   readonly isAccepted?: (generation: number, leaf: number, command: number) => boolean
+  readonly isListed?: (group: Uint8Array) => boolean
   readonly isLeftOut?: (generation: number, leaf: number) => boolean
   /** Default: an index without records, whose searches read every leaf. */
   readonly index?: TrailIndex | undefined
@@ -209,6 +208,11 @@ export class NodeJudge {
 
   successorsOf(generation: number): readonly Successor[] {
     return this.#options.successorsOf(generation)
+  }
+
+  /** If not, the root log lags on this node, and {@link successorsOf} may lack some successors of that group. */
+  isListed(group: Uint8Array): boolean {
+    return this.#options.isListed?.(group) !== false
   }
 
   /** Asks the other members of a log on behalf of a reader. */

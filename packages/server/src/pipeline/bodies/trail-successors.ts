@@ -12,7 +12,6 @@ export interface TrailSuccessorsOptions extends Pick<
   BodyQuestionsOptions,
   'selfId' | 'send' | 'isReceiving' | 'onFatal'
 > {
-  readonly connected: (peer: string) => boolean
   /** The logs that run here, the root log first. */
   readonly running: () => readonly GroupMember[]
   readonly entries: () => readonly GroupEntry[]
@@ -39,6 +38,8 @@ export class TrailSuccessors {
       ledger: () => running()[0]!.ledger,
       isAccepted: (generation, leaf, command) =>
         storeOf(generation)?.marks.accepted.get(leaf)?.includes(command) === true,
+      isListed: (group) =>
+        equalBytes(group, group0) || options.entries().some((entry) => equalBytes(entry.group, group)),
       isLeftOut: (generation, leaf) => {
         const { successors, recorded } =
           options
@@ -109,7 +110,6 @@ export class TrailSuccessors {
       byGroup.set(toHex(log.group), {
         range: log.range,
         ask: (bodies) => this.questions.ask(log.group, log, generation, bodies),
-        mayAnswer: () => this.questions.mayAnswer(log, this.#options.connected),
       })
     }
     // A group enters the directory right after it has begun.

@@ -38,7 +38,6 @@ const removeAgainMs = 60_000
 export interface NodeTrailsOptions
   extends
     Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'isReceiving' | 'logger' | 'onFatal'>,
-    Pick<TrailSuccessorsOptions, 'connected'>,
     Pick<EarlierLogsOptions, 'entries' | 'nodes'> {
   /** Peer id of this node, in hex. */
   readonly selfId: string
@@ -93,7 +92,6 @@ export class NodeTrails {
       selfId,
       send,
       isReceiving: options.isReceiving,
-      connected: options.connected,
       running,
       entries,
       lineageOf: (group) => this.#lineageOf(group),

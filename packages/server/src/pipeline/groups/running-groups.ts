@@ -110,7 +110,6 @@ export class RunningGroups {
       seed: options.seed,
       index: options.index,
       isReceiving: options.isReceiving,
-      connected,
       oldestFirst: options.oldestFirst,
       claimRoom: options.claimRoom,
       router,

@@ -15,11 +15,12 @@ const answering = (...erased: number[]) =>
 const silent = () => vi.fn(async (bodies: readonly AskedBody[]) => bodies.map(() => ({ verdict: 'unknown' })))
 
 type Answer = ReturnType<typeof answering | typeof silent>
-type Groups = Record<string, { readonly local?: Answer; readonly ask?: Answer; readonly mayAnswer?: () => boolean }>
+type Groups = Record<string, { readonly local?: Answer; readonly ask?: Answer }>
 
 /** The reader's own group has the namespace `a`. Each of `groups` has the namespace of its name. */
-function laterErasures(groups: Groups): LaterErasures {
+function laterErasures(groups: Groups, isListed = true): LaterErasures {
   const judge = {
+    isListed: () => isListed,
     successorsOf: () =>
       Object.entries(groups).map(([name, group]) => ({
         ...group,
@@ -42,12 +43,7 @@ function read(groups: Groups, namespaces: string, { bytes = 1, end = (): void =>
   async function* source(): AsyncGenerator<WatchedLeaf> {
     for (const [leaf, namespace] of [...namespaces].entries()) {
       const sent = { leaf, record: emptyBytes, signed: emptyBytes, body: new Uint8Array(bytes) }
-      later.note(
-        sent,
-        bundleOf(namespace),
-        (head) => head.namespace !== 'x',
-        async (withheld) => ({ ...sent, body: emptyBytes, withheld }),
-      )
+      later.note(sent, bundleOf(namespace), async (withheld) => ({ ...sent, body: emptyBytes, withheld }))
       seen.ahead = Math.max(seen.ahead, ++seen.read - seen.leaves.length)
       yield sent
     }
@@ -81,14 +77,15 @@ test('the other members answer for a replica here that cannot catch up', async (
   expect((await read({ b }, 'b'.repeat(10)).done).withheld).toEqual([0, 9])
 })
 
-test('a read fails if a group with a majority gives no verdict, and sends none of its values', async () => {
+test('a read fails if a group gives no verdict, and sends none of its values', async () => {
   const { seen, done } = read({ b: { ask: silent() } }, 'abb')
   await expect(done).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
   expect(seen.leaves).toEqual([0])
 })
 
-test('a command that the reader ignores cannot fail its read', async () => {
-  expect((await read({ x: { ask: silent() } }, 'axa').done).leaves).toEqual([0, 1, 2])
+test('a leaf is refused while the directory on this node does not name its group', async () => {
+  const served = { leaf: 0, bundle: bundleOf('b'), commands: [0] }
+  await expect(laterErasures({}, false).of(served)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
 })
 
 test('a read asks the successor of a group that has ended meanwhile', async () => {
@@ -96,13 +93,6 @@ test('a read asks the successor of a group that has ended meanwhile', async () =
   const ending = answering()
   groups['b'] = { ask: vi.fn((bodies) => ((groups['b'] = { ask: answering(3) }), ending(bodies))) }
   expect((await read(groups, 'bbbb').done).withheld).toEqual([3])
-})
-
-test('a group without a majority delays no read, and hides no erasure of another group', async () => {
-  const groups = { b: { ask: silent(), mayAnswer: () => false }, c: { ask: answering(9) } }
-  const { leaves, withheld } = await read(groups, 'bbbbbbbbbc').done
-  expect([leaves.length, withheld]).toEqual([10, [9]])
-  expect(groups.b.ask).not.toHaveBeenCalled()
 })
 
 test.each([

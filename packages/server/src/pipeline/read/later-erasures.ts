@@ -3,7 +3,7 @@
  * The group that has a key now may run on other nodes, or its follower here may not have applied an acknowledged erasure.
  */
 import type { WatchedLeaf } from '@cipherlog/api'
-import type { CommandBundle, CommandHead } from '@cipherlog/format'
+import type { CommandBundle } from '@cipherlog/format'
 import type { AskedBody } from '@cipherlog/format/peer-frame'
 import type { Ledger } from '@cipherlog/machine'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
@@ -17,7 +17,7 @@ const [heldLeavesMax, heldBytesMax] = [256, 1024 * 1024]
 /** The commands of a leaf that a reader is about to get. */
 interface Served {
   readonly leaf: number
-  readonly bundle: Pick<CommandBundle, 'generation' | 'heads'>
+  readonly bundle: Pick<CommandBundle, 'group' | 'generation' | 'heads'>
   readonly commands: readonly number[]
 }
 
@@ -30,12 +30,12 @@ interface Doubt {
 /** Reads a leaf again, without the bodies of these commands. */
 type Reread = (erased: readonly number[]) => Promise<WatchedLeaf>
 
-type Judge = Pick<NodeJudge, 'successorsOf' | 'answer' | 'askForReader'>
+type Judge = Pick<NodeJudge, 'successorsOf' | 'isListed' | 'answer' | 'askForReader'>
 type OwnLedger = Pick<Ledger, 'generation' | 'hasEnded' | 'range' | 'erasures'>
 
 /**
  * Serves one read. It asks only the groups that have keys of the wanted commands, so its cost does not grow with the others.
- * Its calls throw `ERR_UNAVAILABLE` if such a group has a majority but gives no answer, as during an election.
+ * Its calls throw `ERR_UNAVAILABLE` if such a group gives no answer, as during an election or while its majority is out of reach.
  */
 export class LaterErasures {
   readonly #judge: Judge
@@ -63,14 +63,11 @@ export class LaterErasures {
     return generation === this.#own.generation && !this.#own.hasEnded
   }
 
-  /**
-   * Describes a leaf before {@link filter} gets it.
-   * @param isWanted - false for a command that the reader ignores, and whose group therefore must not hold the read up.
-   */
-  note(sent: WatchedLeaf, bundle: Served['bundle'], isWanted: (head: CommandHead) => boolean, reread: Reread): void {
+  /** Describes a leaf before {@link filter} gets it. Every body that is sent counts, also one that the reader ignores. */
+  note(sent: WatchedLeaf, bundle: Served['bundle'], reread: Reread): void {
     if (sent.body.length === 0 || this.#isServing(bundle)) return
     const unsent = new Set([...(sent.withheld ?? []), ...(sent.omitted ?? [])])
-    const commands = bundle.heads.flatMap((head, command) => (!unsent.has(command) && isWanted(head) ? command : []))
+    const commands = [...bundle.heads.keys()].filter((command) => !unsent.has(command))
     const doubts = this.#doubtsOf({ leaf: sent.leaf, bundle, commands })
     if (doubts.length > 0) this.#noted.set(sent, { doubts, reread })
   }
@@ -112,12 +109,14 @@ export class LaterErasures {
     return leaves
   }
 
-  #doubtsOf({ leaf, bundle: { generation, heads }, commands }: Served): Doubt[] {
+  #doubtsOf({ leaf, bundle: { group, generation, heads }, commands }: Served): Doubt[] {
     const { range, erasures } = this.#own
     return commands.flatMap((command) => {
       const head = heads[command]!
       const key = routingKeyOf(head.namespace, head.key)
       if ((range !== undefined && rangeContains(range, key)) || !erasures.canErase(head)) return []
+      if (!this.#judge.isListed(group))
+        throw unavailable('This node does not know yet which groups have older values; try again.')
       this.#owners ??= this.#judge
         .successorsOf(generation)
         .filter(({ local }) => local === undefined || !this.#current.has(local.ledger))
@@ -133,7 +132,7 @@ export class LaterErasures {
       Array.from(byOwner, async ([owner, asked]) => {
         const bodies = asked.map(({ body }) => body)
         const verdicts = await this.#ask(owner, asked[0]!.generation, bodies)
-        return asked.filter((_, at) => verdicts[at]?.verdict === 'erased')
+        return asked.filter((_, at) => verdicts[at]!.verdict === 'erased')
       }),
     )
     // Groups may split or move during a long read.
@@ -141,18 +140,18 @@ export class LaterErasures {
     return new Set(erased.flat())
   }
 
-  /** @returns no verdicts for a group without a majority, which must not keep readers from the past. */
   async #ask(owner: Successor, generation: number, bodies: readonly AskedBody[]): Promise<readonly LogVerdict[]> {
-    const { local, mayAnswer = () => true } = owner
-    if (!mayAnswer()) return []
+    const { local } = owner
     const here = local && (await this.#judge.answer(local, generation, bodies))
     if (local !== undefined && here!.every(isKnown)) {
       this.#current.add(local.ledger)
       return here!
     }
     const elsewhere = await this.#judge.askForReader(owner, bodies)
-    if (elsewhere.every(isKnown) || !mayAnswer()) return elsewhere
-    throw unavailable('The group that can have erased older values does not answer yet; try again.')
+    if (elsewhere.every(isKnown)) return elsewhere
+    throw unavailable(
+      'The group that can have erased older values does not answer. Try again, and check with `cipherlog cluster groups` that it has a majority.',
+    )
   }
 }
 
