@@ -227,3 +227,22 @@ test('a bridge that runs from a secret leaves no consumer behind', async () => {
     await expectEnd(start(broker, 'bridge in ONE inbox --once', env), 0, `Messages sealed: ${count}`)
   }
 })
+
+test('new offsets publish all entries again after a purge, and none that the stream still has', async () => {
+  const broker = await startNats()
+  await manage(broker, ({ streams }) => streams.add({ name: 'AGAIN', subjects: ['again'] }))
+  await createKv(cluster, 'repeated')
+  for (const name of ['ada', 'bob']) await cluster.log.kv('repeated').put(name, 1)
+  async function countAfter(offsets: string): Promise<number> {
+    await createKv(cluster, offsets)
+    const command = start(broker, `bridge out repeated again --offsets ${offsets}`)
+    await expect.poll(command.out).toContain('Messages published: 2')
+    expect(await command.stop()).toMatchObject({ code: 0 })
+    return manage(broker, async ({ streams }) => (await streams.info('AGAIN')).state.messages)
+  }
+  expect([await countAfter('offsets-1'), await countAfter('offsets-2')]).toEqual([2, 2])
+  for (const offsets of ['offsets-3', 'offsets-4']) {
+    await manage(broker, ({ streams }) => streams.purge('AGAIN'))
+    expect(await countAfter(offsets)).toBe(2)
+  }
+})

@@ -30,7 +30,8 @@ test('a feed retries the entry that failed, skips rejected entries, and announce
     onPublished: () => {},
     onWarning: () => expect.unreachable(),
   }
-  const feed = () => feedStream(log, { subject: 'out', identity: 'OUT', dataBytesMax: 500, publish }, options)
+  const feed = () =>
+    feedStream(log, { subject: 'out', identity: 'OUT', lastSequence: 0, dataBytesMax: 500, publish }, options)
   await expect(feed()).rejects.toThrow('no answer')
   await feed()
   expect(sent).toMatchObject([
@@ -56,7 +57,7 @@ test('a feed warns once, with the position, that it publishes entries whose key 
   const [first, second] = [await writer.log('mails').append(1), await writer.log('mails').append(2)]
   const publish = async (id: string): Promise<void> => void (id === second.position && stop.abort())
   const options = { namespace: 'mails', offsets: 'offsets', signal: stop.signal, onPublished: () => {}, onWarning }
-  await feedStream(log, { subject: 'out', identity: 'OUT', dataBytesMax: 500, publish }, options)
+  await feedStream(log, { subject: 'out', identity: 'OUT', lastSequence: 0, dataBytesMax: 500, publish }, options)
   expect(onWarning.mock.calls).toEqual([[expect.stringContaining(`${first.position} (ERR_KEY_MISSING)`)]])
   expect(ofLibrary).not.toHaveBeenCalled()
 })

@@ -13,8 +13,13 @@ export interface Publisher {
   /** The name of the stream, and when it was created. */
   readonly identity: string
   readonly dataBytesMax: number
-  /** Resolves once the stream has stored the message under this subject, now or earlier. */
-  publish(id: string, data: Uint8Array): Promise<void>
+  /** The stream's newest sequence number when this publisher connected. */
+  readonly lastSequence: number
+  /**
+   * Resolves once the stream has stored the message under this subject, now or earlier.
+   * @param since - messages up to this number are from before this feed. They count only if the stream still has the same data.
+   */
+  publish(id: string, data: Uint8Array, since: number): Promise<void>
 }
 
 export interface FeedOptions {
@@ -31,7 +36,7 @@ export interface FeedOptions {
 export async function feedStream(log: Cipherlog, publisher: Publisher, options: FeedOptions): Promise<void> {
   const { namespace, offsets, signal, onPublished, onWarning } = options
   const consumer = `bridge ${namespace} ${publisher.subject}`
-  await noteStream(log, consumer, publisher, options)
+  const since = await noteStream(log, consumer, publisher, options)
   const warnedOf = new Set([undefined, 'ERR_ERASED'])
   // A publication that is given up throws, so a stop need not repeat a finished one. The library's warning advises programs.
   const consuming = { namespace, offsets, signal, finishOnAbort: true, skipUnreadable: true }
@@ -46,7 +51,7 @@ export async function feedStream(log: Cipherlog, publisher: Publisher, options: 
       problem = 'ERR_BRIDGE_MESSAGE'
       data = utf8(toJson({ ...head, problem }))
     }
-    await publisher.publish(position, data)
+    await publisher.publish(position, data, since)
     onPublished(position, problem)
     if (warnedOf.has(entry.problem)) continue
     warnedOf.add(entry.problem)
@@ -56,21 +61,27 @@ export async function feedStream(log: Cipherlog, publisher: Publisher, options: 
   }
 }
 
-/** The name of the offset does not contain the stream, so another stream would silently get only the newer entries. */
+/**
+ * The name of the offset does not contain the stream, so another stream would silently get only the newer entries.
+ * @returns the stream's newest sequence number when this feed began; 0 if an earlier release has begun it.
+ */
 async function noteStream(
   log: Cipherlog,
   consumer: string,
-  { identity }: Publisher,
+  { identity, lastSequence }: Publisher,
   options: FeedOptions,
-): Promise<void> {
+): Promise<number> {
   const { offsets, signal, onWarning } = options
   const [kv, name] = [log.kv<string>(offsets), `stream of ${consumer}`]
   const before = (await kv.get(name, { signal }))?.value
-  if (before === identity) return
+  const [starts, startName] = [log.kv<number>(offsets), `start of ${consumer}`]
+  if (before === identity) return (await starts.get(startName, { signal }))?.value ?? 0
   if (before !== undefined) {
     onWarning(
       `Earlier entries went to stream ${before}, and this is ${identity}. It gets only the newer ones. To publish all entries again, name a new namespace with --offsets.`,
     )
   }
+  await starts.put(startName, lastSequence, { signal })
   await kv.put(name, identity, { signal })
+  return lastSequence
 }

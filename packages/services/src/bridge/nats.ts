@@ -7,7 +7,7 @@
 import { hash } from 'node:crypto'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, readText } from '@cipherlog/common/files'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode } from '@cipherlog/core'
 import * as js from '@nats-io/jetstream'
 import * as nats from '@nats-io/transport-node'
 import type { Publisher } from './feed-stream.ts'
@@ -168,27 +168,31 @@ function headersOf(message: js.JsMsg): Message['headers'] {
 }
 
 async function publisherOf(manager: js.JetStreamManager, subject: string, payloadBytesMax: number) {
-  const { config, created } = await manager.streams.info(await manager.streams.find(subject))
+  const { config, created, state } = await manager.streams.info(await manager.streams.find(subject))
   const client = manager.jetstream()
   const ask = <T>(request: () => Promise<T>): Promise<T> => asked(request, `subject ${subject}`)
-  const hasSubject = async (seq: number): Promise<boolean> => {
+  /** JetStream drops a repeated id in the whole stream, also if another subject has used it, and also after a purge. */
+  const isDelivered = async (seq: number, data: Uint8Array, since: number): Promise<boolean> => {
     const stored = await ask(() => manager.streams.getMessage(config.name, { seq })).catch((error: unknown) => {
       // The credentials may not allow a look at the message.
       if (errorCode(error) !== 'ERR_BROKER') throw error
     })
-    return stored ? stored.subject === subject : config.subjects.every((each) => each === subject)
+    if (stored) return stored.subject === subject && (seq > since || equalBytes(stored.data, data))
+    // A consumer may have removed what this feed has published.
+    return seq > since && config.subjects.every((each) => each === subject)
   }
   return {
     subject,
     stream: config.name,
     identity: `${config.name} of ${created}`,
+    lastSequence: state.last_seq,
     duplicateWindowMs: nats.millis(config.duplicate_window),
     dataBytesMax: Math.min(payloadBytesMax, config.max_msg_size > 0 ? config.max_msg_size : Infinity) - headerBytes,
-    async publish(msgID: string, data: Uint8Array) {
+    async publish(msgID: string, data: Uint8Array, since: number) {
       const { duplicate, seq } = await ask(() => client.publish(subject, data, { msgID }))
-      if (!duplicate || (await hasSubject(seq))) return
-      // JetStream drops a repeated id in the whole stream, also if another subject has used it.
-      await ask(() => client.publish(subject, data, { msgID: `${msgID} ${hash('sha256', subject).slice(0, 16)}` }))
+      if (!duplicate || (await isDelivered(seq, data, since))) return
+      const feed = hash('sha256', since === 0 ? subject : `${subject} ${since}`).slice(0, 16)
+      await ask(() => client.publish(subject, data, { msgID: `${msgID} ${feed}` }))
     },
   }
 }
