@@ -54,7 +54,7 @@ test('an interrupted replacement continues, and afterwards any node may fail', a
   const refused = await attempt('cluster', 'replace', '2')
   expect(refused.code).not.toBe(0)
   expect(refused.text).toMatch(/would have no majority.*--force/s)
-  expect(existsSync(`${node(2).keysFile}.0`)).toBe(false)
+  expect(existsSync(node(2).keysFile.replace('.pem', '.0.pem'))).toBe(false)
   expect((await attempt('status')).text).toContain('which has left the cluster')
 
   expect(await cipherlog('cluster', 'replace', '3')).toMatchObject({ peerId: next })

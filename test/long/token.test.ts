@@ -78,7 +78,7 @@ test('a node whose keys are in a token joins, and its signatures count', async (
   await cipherlog('put orders order-44 1')
   const first = parse(await readFile(join(folder, '.cipherlog/nodes/1/node.toml'), 'utf8'))
   const { peerId, tlsKey } = JSON.parse(
-    await cipherlogNode('member --keys .cipherlog/nodes/1/node.keys --genesis .cipherlog/genesis.cbor'),
+    await cipherlogNode('member --keys .cipherlog/nodes/1/node.keys.pem --genesis .cipherlog/genesis.cbor'),
   ) as { peerId: string; tlsKey: string }
   const listen = first['listen'] as { api: string; peers: string }
   const [api, peers] = await freePorts(2)

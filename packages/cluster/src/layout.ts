@@ -6,17 +6,17 @@
  *     trust-policy.cbor     the trust that clients and auditors begin with
  *     me.keyring            operator, writer and reader keys, sealed with the passphrase
  *     me.memory             checkpoints that this client has seen, so that it refuses an older log
- *     generation            the newest generation that a restore has begun here; `unknown` after `kit recover`
+ *     generation            the newest generation that a restore has begun here
  *     zones.json            zones of new replicas by peer id, until the first `up` has put them on the log
  *     kubernetes.json       for a cluster from the Helm chart: context, namespace and name of the release
  *     on-demand             for a cluster that `open` has made: its users start the node
- *     nodes/<n>/            node.toml, node.keys, data/, node.log, node.pid
+ *     nodes/<n>/            node.toml, node.keys.pem, data/, node.log, node.pid
  *     nodes/<replica id>/   files of a removed replica: evidence, never started again
  *     hosts/<n>/            for a cluster on several hosts: node.toml, node.keys, genesis.cbor, to be moved to host n
  *
  * The directory of a node or host holds no key of a person. Folders below `hosts` are never started here.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, lstatSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { unlessMissing } from '@cipherlog/common/files'
@@ -37,6 +37,7 @@ export interface NodeFiles {
   readonly number: number
   readonly directory: string
   readonly configFile: string
+  /** `node.keys.pem`, because Vite's development server refuses to serve that ending; `node.keys` if an earlier release has made it. */
   readonly keysFile: string
   /** Output of all its processes, oldest first. */
   readonly logFile: string
@@ -48,11 +49,12 @@ export interface NodeFiles {
 
 export function nodeFiles(clusterDirectory: string, number: number): NodeFiles {
   const directory = join(clusterDirectory, 'nodes', String(number))
+  const plainKeys = join(directory, 'node.keys')
   return {
     number,
     directory,
     configFile: join(directory, 'node.toml'),
-    keysFile: join(directory, 'node.keys'),
+    keysFile: lstatSync(plainKeys, { throwIfNoEntry: false }) === undefined ? `${plainKeys}.pem` : plainKeys,
     logFile: join(directory, 'node.log'),
     pidFile: join(directory, 'node.pid'),
     dataDirectory: join(directory, 'data'),

@@ -1,9 +1,9 @@
 /** Creates the files of one node: for a new cluster, for a node that joins one, and for one that lost its disk. */
-import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
-import { exists, renameDurably, replaceContent, syncDirectory } from '@cipherlog/common/files'
+import { exists, renameDurably, replaceContent, syncDirectory, unlessMissing } from '@cipherlog/common/files'
 import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import { followLinks } from '@cipherlog/core/rename'
@@ -49,7 +49,7 @@ export async function writeNodeFiles(directory: string, number: number, plan: No
   const files = nodeFiles(directory, number)
   await mkdir(files.directory, { recursive: true })
   await writeNodeKeys(files.keysFile, plan.keys)
-  await writeFile(files.configFile, formatConfig(plan, await witnessesIn(directory)))
+  await writeFile(files.configFile, formatConfig(plan, await witnessesIn(directory), basename(files.keysFile)))
   await syncNodeFolder(files.directory)
   return files
 }
@@ -67,7 +67,7 @@ export async function writeHostFolder(directory: string, plan: HostPlan, genesis
   if (plan.keys !== undefined) await writeNodeKeys(join(directory, 'node.keys'), plan.keys)
   await writeFile(join(directory, clusterFiles.genesis), genesis)
   const witnesses = await witnessesIn(join(directory, '../..'))
-  await writeFile(join(directory, 'node.toml'), formatConfig(plan, witnesses, clusterFiles.genesis))
+  await writeFile(join(directory, 'node.toml'), formatConfig(plan, witnesses, 'node.keys', clusterFiles.genesis))
   await syncNodeFolder(directory)
   return directory
 }
@@ -81,6 +81,7 @@ async function syncNodeFolder(folder: string): Promise<void> {
 function formatConfig(
   plan: HostPlan,
   witnesses: Partial<WitnessSettings>,
+  keysFile: string,
   genesisFile = `../../${clusterFiles.genesis}`,
 ): string {
   const { host = loopback, isForwarded = false, api, peers } = plan
@@ -89,7 +90,7 @@ function formatConfig(
   const listen = isElsewhere ? '::' : host
   return stringify({
     data_dir: 'data',
-    keys_file: 'node.keys',
+    keys_file: keysFile,
     genesis_file: genesisFile,
     ...(plan.join ? { join: true } : {}),
     listen: { api: peersAddress(api, listen), peers: peersAddress(peers, listen) },
@@ -108,7 +109,9 @@ const peersOf = ({ others }: Pick<NodePlan, 'others'>) =>
     ...(tlsKey === undefined ? {} : { tls_key: tlsKey }),
   }))
 
-const nextOf = async (path: string): Promise<string> => `${await followLinks(path)}.next`
+/** A file of keys keeps its ending. */
+const withSuffix = (path: string, suffix: string | number): string => path.replace(/(\.pem)?$/, `.${suffix}$1`)
+const nextOf = async (path: string): Promise<string> => withSuffix(await followLinks(path), 'next')
 
 /**
  * Writes keys and configuration of the next incarnation beside the present ones, which stay unchanged. Settings of the
@@ -138,8 +141,26 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
     if (await exists(aside)) throw new CipherlogError('ERR_DIRECTORY', `${aside} exists; move it away first.`)
     await renameDurably(path, aside)
   }
-  await replaceContent(`${keysFile}.${incarnation}`, await readFile(keysFile), 0o600)
+  await replaceContent(withSuffix(keysFile, incarnation), await readFile(keysFile), 0o600)
   for (const file of [configFile, keysFile]) await renameDurably(await nextOf(file), await followLinks(file))
+}
+
+/**
+ * Gives the keys of a stopped node the ending that Vite does not serve, unless its operator has put them elsewhere. After an
+ * interruption the node still starts, and the next call finishes the work.
+ */
+export async function renamePlainKeys({ directory, configFile }: NodeFiles): Promise<void> {
+  const plain = join(directory, 'node.keys')
+  if ((await unlessMissing(lstat(plain)))?.isFile() !== true) return
+  const { text } = decodeFileText(await readFile(configFile))
+  // The line is replaced as text, so that the operator's comments stay.
+  const changed = text.replace(/^(keys_file\s*=\s*["']node\.keys)(?=["'])/m, '$1.pem')
+  if (parse(changed)['keys_file'] !== 'node.keys.pem') return
+  if (changed !== text) {
+    await replaceContent(`${plain}.pem`, await readFile(plain), 0o600)
+    await replaceContent(configFile, changed, (await stat(configFile)).mode & 0o777)
+  }
+  if (await exists(`${plain}.pem`)) await rm(plain)
 }
 
 /** Adds the settings that a node's configuration lacks. */

@@ -1,7 +1,7 @@
 /** Three real nodes behind a line of 2 Mbit/s with a round trip of 100 ms. All calls have the default options. */
 import { randomBytes } from 'node:crypto'
 import { readFile, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { Cipherlog, inMemory, type OpenOptions } from '@cipherlog/client'
 import { connectCluster, cosignerMemberOf, freePorts, readNodeKeys } from '@cipherlog/server'
@@ -163,9 +163,7 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
   test('a backup, and a continuous one', async (context) => {
     const { cluster, line, configs, compare } = await start(context, async () => undefined)
     await fill(cluster, 8, 500)
-    const keys = await Promise.all(
-      cluster.nodes.map((node) => readNodeKeys(join(dirname(node.configFile), 'node.keys'))),
-    )
+    const keys = await Promise.all(cluster.nodes.map((node) => readNodeKeys(node.keysFile)))
     const accept = keys.map((each) => cosignerMemberOf(each).tlsKey)
     const ports = await Promise.all(configs.map(({ listen }) => line.relay(portOf(listen.peers))))
     const connect = (port: number) => connectCluster({ address: { host: '127.0.0.1', port }, keys: keys[0]!, accept })

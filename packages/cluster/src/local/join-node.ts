@@ -55,6 +55,8 @@ export async function joinNode(directory: string, node: NodeFiles, warn: Warn): 
 
 /** @returns the process id; undefined if another attempt may succeed. */
 async function start(node: NodeFiles, isLast: boolean): Promise<number | undefined> {
+  // This folder is usually inside a project, whose development server may serve it.
+  if (!node.keysFile.endsWith('.pem')) await (await import('../node-files.ts')).renamePlainKeys(node)
   try {
     return (await startOnDemand(node)).pid
   } catch (error) {

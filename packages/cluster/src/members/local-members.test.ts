@@ -32,7 +32,7 @@ test("removeReplica() moves the node's files aside so that commands ignore them,
   const options = { force: false, progress: () => {} }
   const aside = await removeReplica(directory, log, admin, toHex(second.peerId), options)
   expect((await listNodes(directory)).map(({ number }) => number)).toEqual([1])
-  await access(join(aside!, 'node.keys'))
+  await access(join(aside!, 'node.keys.pem'))
 
   const last = removeReplica(directory, log, admin, toHex(first.peerId), options)
   await expect(last).rejects.toMatchObject({ code: 'ERR_MEMBERSHIP_INVALID' })

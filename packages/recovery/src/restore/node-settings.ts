@@ -75,7 +75,8 @@ export async function carrySettings(
 
 /** Whether a command has written the setting, and not the operator. */
 function isGenerated(key: string, value: unknown): boolean {
-  const defaults: TomlTable = { data_dir: 'data', keys_file: 'node.keys', machines_dir: 'machines' }
+  const defaults: TomlTable = { data_dir: 'data', machines_dir: 'machines' }
+  if (key === 'keys_file') return value === 'node.keys' || value === 'node.keys.pem'
   if (key === 'listen') return Object.values(value as object).every((each) => String(each).startsWith('127.0.0.1:'))
   return ['genesis_file', 'join', 'peers'].includes(key) || defaults[key] === value
 }
