@@ -41,7 +41,8 @@ export async function openOwnLog(
   await using scope = new AsyncDisposableStack()
   if (given === undefined) {
     scope.defer(() => rm(folder, { recursive: true, force: true }))
-    await cipherlog('up', '--detach', '--nodes', String(nodes), '--base-port', '0')
+    // Only this mode accepts the keys that `circuits build` makes. Leave it out for real data.
+    await cipherlog('up', '--detach', '--nodes', String(nodes), '--base-port', '0', '--mode', 'development')
     scope.defer(async () => void (await cipherlog('down')))
   }
   for (const [name, machine] of Object.entries(namespaces)) {

@@ -15,7 +15,7 @@ const libraries = ['drizzle-orm', 'fastify', 'kysely', 'zod']
 /** `logN` makes the keyring quick to open. */
 const createCluster = `
   import { createCluster } from "cipherlog/cluster"
-  const options = { name: "test.example", nodes: 1, passphrase: process.env.CIPHERLOG_PASSPHRASE, logN: 14 }
+  const options = { name: "test.example", nodes: 1, mode: "development", passphrase: process.env.CIPHERLOG_PASSPHRASE, logN: 14 }
   console.log((await createCluster(".cipherlog", options)).endpoints[0])`
 
 /** Installs a release, or else the checkout. */

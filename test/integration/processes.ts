@@ -111,7 +111,15 @@ async function startCluster(
   const rules = rulesVersion === undefined ? {} : { rulesVersion }
   const count = options.nodes ?? 3
   const ports = create === createCluster ? {} : { basePort: await freeBasePort(count) }
-  await create(directory, { name: 'test.example', nodes: count, passphrase, logN: 14, ...rules, ...ports })
+  await create(directory, {
+    name: 'test.example',
+    nodes: count,
+    mode: 'development',
+    passphrase,
+    logN: 14,
+    ...rules,
+    ...ports,
+  })
   const nodes = await listNodes(directory)
   const how = startWith === undefined ? {} : { startWith }
   let profile: Profile

@@ -54,7 +54,7 @@ describe('the manual', () => {
   test('makes a production cluster with each init command for operators', () => {
     const commands = mentionsOf(/^\w*\$ .*\b(?:cipherlog|cl|kubernetes) init\b.*/gm, find('docs/operating/*.md'))
     expect(commands.length).toBeGreaterThan(3)
-    expect(commands.filter((command) => !command.includes('--mode production'))).toEqual([])
+    expect(commands.filter((command) => command.includes('--mode'))).toEqual([])
   })
 
   test.for(['client', 'server', 'cluster', 'recovery', 'cli'])(

@@ -44,7 +44,7 @@ export interface NewCluster {
   readonly passphrase: string
   /** Cost of the keyring's passphrase, as `logN` of `createKeyringFile`. With 14, the lowest, tests open it sooner. */
   readonly logN?: number | undefined
-  /** Default `development`. `production` accepts no Groth16 circuits of a development ceremony. */
+  /** It is permanent. The default, `production`, accepts no Groth16 keys without a ceremony. `development` does, for trials. */
   readonly mode?: keyof typeof modes
   /** 5 or 7. Default: the newest that this software knows. */
   readonly rulesVersion?: number
@@ -76,7 +76,7 @@ export async function createCluster(directory: string, options: NewCluster): Pro
     token: true,
     random: true,
   } satisfies OptionsOf<typeof options>)
-  const { name, nodes, passphrase, mode = 'development', rulesVersion, token, random = systemRandom } = options
+  const { name, nodes, passphrase, mode = 'production', rulesVersion, token, random = systemRandom } = options
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > cosignersMax) {
     throw new RangeError(`a cluster has 1 to ${cosignersMax} replicas, not ${nodes}`)
   }

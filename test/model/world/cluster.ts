@@ -172,6 +172,7 @@ export async function copyTemplate(host: Host, scratch: string, shape: Shape, di
 async function makeTemplate(host: Host, directory: string, shape: Shape) {
   await createCluster(directory, {
     name: 'example.test/model',
+    mode: 'development',
     nodes: shape.nodes,
     passphrase,
     logN: 14,

@@ -294,7 +294,7 @@ test('the prover installs as well', async () => {
 describe.each(byForm([], ['with the installed prover']))('%s', () => {
   test('a counter can use Groth16', async () => {
     const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=groth16
-    npx cipherlog up --detach --base-port 0
+    npx cipherlog up --detach --base-port 0 --mode development
     npx cipherlog namespaces create small --machine counter --circuit sealed-amount-32
     npx cipherlog add small 7
     npx cipherlog read small
@@ -309,7 +309,7 @@ describe.each(byForm([], ['with the installed prover']))('%s', () => {
     for (const [name, language] of Object.entries(files)) await writeFile(join(app, name), codeOf(language))
     const out =
       await shell(`export CIPHERLOG_DIR=../rules CIPHERLOG_PASSPHRASE=correct-horse XDG_CACHE_HOME=$PWD/../cache
-    npx cipherlog up --detach --nodes 1 --base-port 0
+    npx cipherlog up --detach --nodes 1 --base-port 0 --mode development
     trap 'npx cipherlog down' EXIT
     ${codeOf('sh')}
     node stock.mts`)

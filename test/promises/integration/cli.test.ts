@@ -87,13 +87,16 @@ async function refusal(...args: string[]): Promise<[number | null, string]> {
 
 describe('cipherlog', () => {
   test('`up` creates a cluster if there is none, starts its nodes and registers the client', async () => {
-    const { code, out, err } = await outcomeOf(start('up', '-n', '3', '--base-port', '0', '--detach'))
+    const { code, out, err } = await outcomeOf(
+      start('up', '-n', '3', '--base-port', '0', '--mode', 'development', '--detach'),
+    )
     expect(out + err).not.toMatch(/proving|Groth16|production/i)
     expect(err).toContain('No outside witness')
     expect(err).toContain('Registered your client')
     expect(code).toBe(0)
     expect(out.match(/https:\/\/127\.0\.0\.1:\d+/g)).toHaveLength(3)
     expect(await refusal('up', '--detach')).toEqual([78, 'ERR_ALREADY_RUNNING'])
+    expect(await refusal('up', '--if-stopped', '--mode', 'production')).toEqual([78, 'ERR_DIRECTORY'])
     await quickenKeyring(cluster, env.CIPHERLOG_PASSPHRASE)
   })
 

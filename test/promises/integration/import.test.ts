@@ -23,7 +23,7 @@ let cluster: string
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-import-'))
   cluster = join(folder, '.cipherlog')
-  await done('up', '-n', '1', '--base-port', '0', '--detach')
+  await done('up', '-n', '1', '--base-port', '0', '--mode', 'development', '--detach')
   await quickenKeyring(cluster, env.CIPHERLOG_PASSPHRASE)
   for (const name of ['audit', 'usage', 'orders', 'notes', 'copies'])
     await done('namespaces', 'create', name, '--machine', 'log')

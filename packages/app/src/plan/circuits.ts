@@ -25,7 +25,7 @@ export function planCircuits({ view }: Cipherlog, { circuits, namespaces }: Chec
         checkOwnCircuits(registry.rulesVersion, [wanted])
         if (registry.genesis.mode === modes.production && declared.ceremony === undefined)
           throw new RangeError(
-            'A production cluster refuses development keys. Declare the ceremony of the circuit, or first run `cipherlog circuits register` with --ceremony. To try the rule, use the option temporary, or a cluster of `cipherlog up`',
+            'A production cluster refuses development keys. Declare the ceremony of the circuit, or first run `cipherlog circuits register` with --ceremony. To try the rule, use the option temporary, or a cluster of `cipherlog up --mode development`',
           )
         const message = `Register the circuit ${target}. That is permanent, and its source becomes public.`
         return [{ ...step, message, circuit: wanted }]

@@ -1,9 +1,13 @@
 /** Creates a cluster for `init`, `up` and `kubernetes init`. It loads the SDK only when it is called. */
+import { join } from 'node:path'
 import type { Profile } from '@cipherlog/client/profile'
 import type { Founder } from '@cipherlog/cluster/create-cluster'
 import type { Host } from '@cipherlog/cluster/hosts'
+import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { readBytes } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
+import { CipherlogError } from '@cipherlog/core'
 import { modes } from '@cipherlog/format'
 import { oneOf } from '../arguments/arguments.ts'
 import type { Context } from './context.ts'
@@ -23,9 +27,11 @@ export interface InitOptions {
   readonly founders?: readonly Founder[]
 }
 
-export const modeNames = Object.keys(modes) as (keyof typeof modes)[]
+const modeNames = Object.keys(modes) as (keyof typeof modes)[]
 
-export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'development' }
+export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'production' }
+
+export const modeHelp = 'production, or development to try Groth16 circuits without a ceremony; it is permanent'
 
 /**
  * Creates the cluster and prints the facts that its owner should know.
@@ -74,4 +80,13 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
     "Keep receipts and checkpoints out of that party's reach; `cipherlog audit verify --earlier` checks a trail against a checkpoint.",
   )
   return profile
+}
+
+/** @throws CipherlogError `ERR_DIRECTORY` if the cluster of this directory has another mode. */
+export async function requireMode(directory: string, wanted: string): Promise<void> {
+  const { openGenesis } = await import('@cipherlog/registry')
+  const { genesis } = openGenesis(await readBytes(join(directory, clusterFiles.genesis)))
+  if (genesis.mode === modes[oneOf(wanted, modeNames, 'mode')]) return
+  const message = `The cluster in ${shown(directory)} does not have the mode ${wanted}, and a mode is permanent. Leave out --mode, or name a new folder with --dir.`
+  throw new CipherlogError('ERR_DIRECTORY', message)
 }

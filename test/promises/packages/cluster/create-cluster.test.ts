@@ -18,7 +18,12 @@ let root: string
 let profile: Profile
 beforeAll(async () => {
   root = await mkdtemp(join(tmpdir(), 'cipherlog-cluster-'))
-  profile = await createCluster(join(root, 'three'), { name: 'example.test/three', nodes: 3, passphrase: 'p' })
+  profile = await createCluster(join(root, 'three'), {
+    name: 'example.test/three',
+    nodes: 3,
+    passphrase: 'p',
+    mode: 'development',
+  })
 })
 afterAll(() => rm(root, { recursive: true }))
 
@@ -113,8 +118,8 @@ describe('createCluster()', () => {
     expect((await readdir(root)).sort()).toEqual(['taken', 'three'])
   })
 
-  test('refuses development circuits in production mode', async () => {
-    const production = { name: 'example.test/p', nodes: 1, passphrase: 'p', logN: 14, mode: 'production' } as const
+  test('leaves the development circuits out by default', async () => {
+    const production = { name: 'example.test/p', nodes: 1, passphrase: 'p', logN: 14 }
     const { directory } = await createCluster(join(root, 'production'), production)
     expect(openGenesis(await readFile(join(directory, 'genesis.cbor'))).genesis.circuits).toEqual([])
     await rm(directory, { recursive: true })

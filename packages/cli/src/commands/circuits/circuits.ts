@@ -143,7 +143,7 @@ async function register(context: Context, name: string, options: RegisterOptions
     if (ceremony === undefined && view.current.registry.genesis.mode === modes.production) {
       throw new RefusedError(
         'ERR_REGISTRY_RULES',
-        `A production cluster refuses development keys. Make keys with \`cipherlog ceremony begin keys.ceremony --circuit ${name}\`, and give that file with --ceremony.`,
+        `A production cluster refuses development keys. Make keys with \`cipherlog ceremony begin keys.ceremony --circuit ${name}\`, and give that file with --ceremony. For a trial, create a cluster with --mode development.`,
       )
     }
     const upload = requestFile === undefined

@@ -5,7 +5,7 @@ import { hostDirectory } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { integer } from '../../arguments/arguments.ts'
-import { initCluster, initDefaults, modeNames, type InitOptions } from '../../session/init-cluster.ts'
+import { initCluster, initDefaults, modeHelp, type InitOptions } from '../../session/init-cluster.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { table } from '../../terminal/table.ts'
 
@@ -28,7 +28,7 @@ export function addInit(program: CliCommand): void {
       integer(0, 65_000),
       initDefaults.basePort,
     )
-    .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
+    .option('--mode <mode>', modeHelp, initDefaults.mode)
     .option(
       '--rules <n>',
       '5 or 7; under 5, a grant of erase does not cover whole partitions; default: 7',

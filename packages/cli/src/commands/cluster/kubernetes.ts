@@ -3,7 +3,7 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { initDefaults, modeNames } from '../../session/init-cluster.ts'
+import { initDefaults, modeHelp } from '../../session/init-cluster.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import type { ApproveOptions } from '../../kubernetes/approve.ts'
 import type { Consent } from '../../kubernetes/consent.ts'
@@ -31,7 +31,7 @@ export function addKubernetes(program: CliCommand): void {
     .option('--namespace <name>', "its Kubernetes namespace; default: that of kubectl's context")
     .option('--context <name>', 'the context of kubectl; default: the current one')
     .option('--name <name>', 'the public name of the log, which cannot be changed', initDefaults.name)
-    .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
+    .option('--mode <mode>', modeHelp, initDefaults.mode)
     .option(...yes)
     .handle(init)
 

@@ -21,12 +21,13 @@ import { integer } from '../../arguments/arguments.ts'
 import { aborted, problemOf, registerIfNew } from '../../session/await-quorum.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { table } from '../../terminal/table.ts'
-import { initCluster, initDefaults } from '../../session/init-cluster.ts'
+import { initCluster, initDefaults, modeHelp, requireMode } from '../../session/init-cluster.ts'
 import { countOf } from './init.ts'
 
 interface UpOptions {
   readonly nodes?: number
   readonly basePort: number
+  readonly mode?: string
   readonly detach?: boolean
   readonly ifStopped?: boolean
 }
@@ -45,6 +46,7 @@ export function addUp(program: CliCommand): void {
       integer(0, 65_000),
       initDefaults.basePort,
     )
+    .option('--mode <mode>', `of a new cluster: ${modeHelp}`)
     .option('--detach', 'run the nodes in the background; `cipherlog down` stops them')
     .option('--if-stopped', 'succeed also if all nodes are already running, as a script needs it')
     .handle(async (context, options: UpOptions, command: CliCommand) => {
@@ -53,6 +55,7 @@ export function addUp(program: CliCommand): void {
       if (!isNew && command.getOptionValueSource('basePort') === 'cli') {
         context.output.warn('--base-port has no effect, because the cluster exists and keeps its ports.')
       }
+      if (!isNew && options.mode !== undefined) await requireMode(context.directory, options.mode)
       await ignoreInGit(context.directory)
       const here = await nodesOf(context, options)
       const stopSignal = context.stopSignal()
@@ -93,9 +96,9 @@ export function addUp(program: CliCommand): void {
     })
 }
 
-function init(context: Context, { nodes, basePort }: UpOptions): Promise<Profile> {
+function init(context: Context, { nodes, basePort, mode = initDefaults.mode }: UpOptions): Promise<Profile> {
   context.output.note(`There is no cluster in ${shown(context.directory)}; making one.`)
-  return initCluster(context, { ...initDefaults, basePort, ...(nodes === undefined ? {} : { nodes }) })
+  return initCluster(context, { ...initDefaults, basePort, mode, ...(nodes === undefined ? {} : { nodes }) })
 }
 
 async function nodesOf({ directory }: Context, { nodes: wanted }: UpOptions): Promise<NodeFiles[]> {

@@ -407,7 +407,7 @@ async function circuitOfCounter({ view }: Cipherlog, given: string | undefined):
   if (accepted.includes(circuit)) return circuit
   throw new CipherlogError(
     'ERR_REGISTRY_UNKNOWN',
-    `The cluster accepts no circuit ${circuit}; it has ${accepted.join(', ')}.`,
+    `The cluster accepts no circuit ${circuit}; it has ${accepted.join(', ')}.${circuit.startsWith('sealed-amount-') ? ' Groth16 needs the keys of `cipherlog ceremony`, or for a trial a cluster that was created with --mode development.' : ''}`,
   )
 }
 

@@ -233,7 +233,7 @@ async function register(context: Context, file: string, options: TrustOptions): 
     if (other !== undefined) {
       throw new UsageError(
         registry.circuit(other.id)!.ceremony === undefined
-          ? 'This cluster has development keys, which cannot be replaced. A ceremony is for a cluster of `cipherlog init --mode production`.'
+          ? 'This cluster has development keys, which cannot be replaced. A ceremony is for a cluster without --mode development.'
           : `This cluster accepts the keys of another ceremony for ${other.id}, and they cannot be replaced.`,
       )
     }

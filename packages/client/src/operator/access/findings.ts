@@ -56,6 +56,6 @@ export function judgeCircuits(
       subject: `namespace ${name}`,
       says: `the namespace ${name} uses development proving keys, whose creator can forge its proofs`,
       action:
-        'in production, use the circuit range-32 for counters, or keys from `cipherlog ceremony` in a cluster of `cipherlog init --mode production`',
+        'in production, use the circuit range-32 for counters, or keys from `cipherlog ceremony` in a cluster without --mode development',
     }))
 }
