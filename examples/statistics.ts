@@ -73,7 +73,7 @@ console.log('oslo reads:', await outcome(oslo.statistics('requests').read()))
 await cipherlog('keys', 'rotate', 'requests')
 console.log('oslo repeats monday, as a duplicate:', (await report('oslo', 'monday')).duplicate)
 
-await cipherlog('clients', 'revoke', 'vienna', '--reason', 'site closed', '--yes')
+await cipherlog('clients', 'revoke', 'vienna', '--reason', 'site closed')
 for (const site of sites) console.log(`${site} reports tuesday:`, await outcome(report(site, 'tuesday')))
 
 const all = await analyst.statistics('requests').read()

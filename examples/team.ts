@@ -34,7 +34,7 @@ for await (const { value } of alice.kv<Contact>('contacts').list()) if (value.ci
 console.log('contacts in Oslo, as Alice reads them:', count)
 
 // The laptop is lost. Its client is revoked, and the key is rotated.
-await cipherlog('clients', 'revoke', 'alice', '--reason', 'laptop lost', '--yes')
+await cipherlog('clients', 'revoke', 'alice', '--reason', 'laptop lost')
 await log.kv<Contact>('contacts').put('contact-new', { name: 'Ben', city: 'Bern' })
 const error: unknown = await alice
   .kv('contacts')

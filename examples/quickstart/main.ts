@@ -278,7 +278,7 @@ async function misbehave({ log, operator, profile }: Scene, { doing, fact }: Ste
   })
   try {
     const sealed = await theirs.lowLevel.sealBundle(await theirs.lowLevel.sealPut(events, 'too late', 1))
-    await operator.revokeClient(leaving.client, 'left the company')
+    await operator.removeClient(leaving.client, 'left the company')
     const { verdictNames, leaf } = await theirs.lowLevel.proposeBundle(sealed)
     require(verdictNames.every((name) => name === 'revoked'), `a revoked client got ${verdictNames.join(', ')}`)
     fact(`a bundle sealed before the revocation: rejected (revoked) in leaf ${leaf}, for every auditor to see`)

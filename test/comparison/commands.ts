@@ -88,7 +88,7 @@ export function runTargets(terminal: Terminal): Promise<Answer[]> {
     `${withSecret} CIPHERLOG_DIR=none cipherlog keys rewrap towns >/dev/null`,
     `${withSecret} CIPHERLOG_DIR=none cipherlog keys rekey fees >/dev/null`,
     `printf ',id\\n0,c\\n' | cipherlog import towns - --name-field id >/dev/null`,
-    'cipherlog keys rotate fees --grace 0s >/dev/null && cipherlog keys retire fees 1 >/dev/null',
+    'cipherlog keys rotate fees --grace 0s >/dev/null && { cipherlog keys retire fees 1 --yes || cipherlog keys retire fees 1; } >/dev/null 2>&1',
     'cipherlog list fees --prefix e',
     program(
       'const log = await (await import("cipherlog")).Cipherlog.open(); await log.counter("fees").page({ prefix: "e" }); await log.close()',

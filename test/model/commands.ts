@@ -25,8 +25,6 @@ const reasons: Readonly<Record<string, string>> = {
   'It changes who may sign events, which no read of an application shows (operators.test.ts).':
     'operators key, operators change, operators recover, operators refuse',
   'It changes only how the file of a keyring is encrypted (shared-keyring.test.ts).': 'keys change-passphrase',
-  'It gives a reader the keys of one keyset, as the invitation of the guest does for all (granted-reads.test.ts).':
-    'keys share',
   'A witness only cosigns, outside of the cluster (witness.test.ts).': 'witness init, witness run, witness ask',
 }
 

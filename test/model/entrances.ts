@@ -48,11 +48,17 @@ export function commandEntrance(scene: Scene): Entrance {
       return (JSON.parse(readFileSync(out, 'utf8').split('\n')[0]!) as { secret: string }).secret
     },
     async setGrants(name, grants, keys, step) {
-      const words = ['clients', 'grant', name, ...options(grants), ...(keys === 'follow' ? ['--read', '--yes'] : [])]
+      const words = [
+        'clients',
+        'grant',
+        name,
+        ...options(grants),
+        ...(keys === 'follow' ? ['--read', '--yes'] : ['--keep-keys']),
+      ]
       const { result, text } = await scene.cluster.run<Regranted>(step, ...words)
       return { given: result.given, text }
     },
-    remove: (name, step) => scene.cluster.run(step, 'clients', 'revoke', name, '--reason', 'has left', '--yes'),
+    remove: (name, step) => scene.cluster.run(step, 'clients', 'revoke', name, '--reason', 'has left'),
     revokeKey: (namespace, keyEpoch, step) =>
       scene.cluster.run(step, 'keys', 'revoke', namespace, String(keyEpoch), '--reason', 'has leaked'),
     makeKit: (file, step) => scene.cluster.run(step, 'kit', 'create', file),
@@ -119,8 +125,7 @@ export function libraryEntrance(scene: Scene): Entrance {
       run(step, async (operator, log) => {
         const client = idOf(log, name)
         if (step.killedAfter !== undefined || removals++ % 2 === 1) return operator.removeClient(client, 'has left')
-        // Older programs make two calls.
-        await operator.revokeClient(client, 'has left')
+        await operator.removeClient(client, 'has left', { takeKeys: false })
         return operator.removeReader(client)
       }),
     revokeKey: (namespace, keyEpoch, step) =>

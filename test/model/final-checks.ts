@@ -125,7 +125,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
     const log = await scene.handle('veteran')
     const { keyset } = log.view.current.registry.namespace(namespace!)!
     await cluster.command('export', namespace!, '--out', file)
-    await cluster.command('namespaces', 'create', 'copy', '--machine', 'kv', '--keyset', toHex(keyset))
+    await cluster.command('namespaces', 'create', 'copy', '--machine', 'kv', '--keyset', toHex(keyset), '--yes')
     await cluster.command('import', 'copy', file, '--name-field', 'cipherlog.name')
     const copyOf = async ({ partition, name }: Target) => log.kv('copy', { partition }).get(name)
     for (const command of values) {

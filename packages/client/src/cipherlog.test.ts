@@ -95,7 +95,7 @@ describe('kv', () => {
     const done = await log.kv('orders').put('invoice 7', 'paid')
     const { bytes, bundle } = await done.receipt()
     await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
-    await operator.revokeClient(log.identity!.client, 'left')
+    await operator.submit({ type: 'revokeClient', client: log.identity!.client, reason: 'left' })
     await log.close()
     const { trustPolicy } = testLog
     const verified = verifyReceipt({ receipt: bytes, trustPolicy, bundle, command: done.command })
@@ -197,7 +197,7 @@ describe('rejected commands', () => {
     const { connect, operator, identity } = await testWorld()
     const log = await connect()
     await log.log('audit').append(1)
-    await operator.revokeClient(identity.client, 'left')
+    await operator.submit({ type: 'revokeClient', client: identity.client, reason: 'left' })
     await expect(log.log('audit').append(2)).rejects.toMatchObject({
       name: 'RejectedError',
       code: 'ERR_REJECTED_REVOKED',

@@ -49,7 +49,7 @@ describe.each([2, 3, 4] as const)('under rules %i', (rules) => {
     await using log = await connect()
     await using revoked = await connect({ keyring: colleague })
     await expect(log.kv('orders').put('3', 'new')).rejects.toMatchObject(refusal)
-    await operator.revokeClient(revoked.identity!.client, 'has left')
+    await operator.submit({ type: 'revokeClient', client: revoked.identity!.client, reason: 'has left' })
     const rotation = { keyset: keysetOf('orders'), readers: [keyring], graceMs: 60_000 }
     expect(await operator.rotateKey(rotation)).toMatchObject({ keyEpoch: 2 })
     await operator.submit(raise)
@@ -146,7 +146,7 @@ test('a reader from rules 2 who is invited again after the raise reads across a 
   const { operator, keyring, colleague, keysetOf, connect } = await olderWorld('values-2')
   await using log = await connect()
   await operator.submit(raise)
-  const { invitation } = await operator.invite(await requestToJoin(colleague, log.cluster), { grants: [] })
+  const { invitation } = await operator.invite(await requestToJoin(colleague, log.cluster), { grants: [], force: true })
   await acceptInvitation(colleague, invitation)
   await operator.rotateKey({ keyset: keysetOf('orders'), readers: [keyring], graceMs: 0 })
   await log.kv('orders').put('3', 'new')

@@ -178,6 +178,7 @@ export type { ClientEntry } from './registry-state.ts'
 export {
   accumulatesSlices,
   endOfUse,
+  expiredReaders,
   isDueByUse,
   isNearlyFull,
   isRotationWithheld,
@@ -217,6 +218,7 @@ export {
 export { covers, findGrant } from './model/grants.ts'
 export {
   declaredNameOf,
+  allowsKey,
   resolveGrants,
   resolveName,
   shownGrant,

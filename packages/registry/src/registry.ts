@@ -14,6 +14,8 @@ import {
   group0,
   keyEvent as keyEventCodec,
   policyChain as policyChainCodec,
+  roles,
+  signedKeyEvent,
   type Circuit,
   type CosignerSet,
   type Genesis,
@@ -313,7 +315,9 @@ export class Registry {
     checkOperation(this.#state, event.operation)
     const digest = sha256(eventBytes)
     const leafIndex = event.seen.treeSize
-    this.#apply({ event }, { signed: eventBytes, digest, generation: this.generation, leafIndex })
+    // Callers decode the earlier events of a registry. This signature only gives the bytes that form, and verifies nowhere.
+    const signed = encode(signedKeyEvent, [eventBytes, [[roles.operator, 0, new Uint8Array(64)]]])
+    this.#apply({ event }, { signed, digest, generation: this.generation, leafIndex })
   }
 
   /** An applied event with its stamp. Undefined if there is no such event, or if it was folded without its stamp. */

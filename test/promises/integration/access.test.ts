@@ -91,7 +91,7 @@ test('a reader whose grant has expired keeps its key, and gets no key for a furt
 test('a revoked reader is named until a rotation, and then until its grace period has ended', async () => {
   const { invite, openers, differences, operator, keyring, keyset, log } = await scene()
   const { client } = await invite('ann', reading('*'))
-  await operator.revokeClient(client, 'has left')
+  await operator.submit({ type: 'revokeClient', client, reason: 'has left' })
   expect(await openers('audit')).toEqual({ ann: 'reader, revoked' })
   expect(await differences()).toEqual(['revoked-client-reads: orders,audit'])
 

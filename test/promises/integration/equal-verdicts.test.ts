@@ -20,7 +20,7 @@ import { decode, encode, errorCode, toHex } from '@cipherlog/core'
 import { disclosure as disclosureV2, disclosureV1 } from '@cipherlog/format/disclosure'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { createInlineVerifier } from '@cipherlog/proof'
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import {
   auditExport,
   auditTrail,
@@ -488,11 +488,10 @@ test('a read-only connection sends no key that it cannot save', async () => {
   expect(await keysOnLog()).toEqual(before)
 })
 
-test('the library warns of a passphrase with lost bytes, which the command refuses', async () => {
-  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
-  onTestFinished(() => emit.mockRestore())
+test('the library and the command refuse a new passphrase with lost bytes', async () => {
   const weak = Buffer.from('größe', 'latin1').toString()
-  await createKeyringFile(at('weak.keyring'), { passphrase: weak, logN: 14 })
-  expect(emit.mock.calls).toMatchObject([[expect.any(String), { code: 'weak-passphrase' }]])
+  expect(await createKeyringFile(at('weak.keyring'), { passphrase: weak, logN: 14 }).catch(errorCode)).toBe(
+    'ERR_PASSPHRASE',
+  )
   expect(await run(['--dir', at('weak'), 'init', '--base-port', '0'], testIo({ CIPHERLOG_PASSPHRASE: weak }))).toBe(78)
 })

@@ -145,7 +145,7 @@ describe('namespaces that are read with a grant', () => {
   })
 
   test('serve nothing to a client once it is revoked', async () => {
-    await world.operator.revokeClient(identity.client, 'left')
+    await world.operator.submit({ type: 'revokeClient', client: identity.client, reason: 'left' })
     await expect(reader.kv('staff/pay').get('ada')).rejects.toMatchObject({ code: 'ERR_POLICY_READ' })
   })
 })

@@ -21,7 +21,7 @@ test('a reader without a client is listed, and leaves a keyset together with rev
   const [staying, leaving] = [new Keyring(), new Keyring()]
   await operator.invite(await requestToJoin(staying, log.cluster), { grants })
   const { client } = await operator.invite(await requestToJoin(leaving, log.cluster), { grants })
-  await operator.revokeClient(client, 'has left')
+  await operator.submit({ type: 'revokeClient', client, reason: 'has left' })
   const others = () =>
     accessOf(testLog.ledger.registry, Date.now()).flatMap(({ namespace, openers }) =>
       openers

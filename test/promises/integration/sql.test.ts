@@ -157,7 +157,7 @@ test('a view needs the grant to read, and empties its file when it learns that i
   const log = await world.connect({ identity })
   const view = await log.sql(['private'], { file: join(folder, 'private.db') })
   expect(await valuesOf(view, 'private')).toEqual(['diagnosis'])
-  await world.operator.revokeClient(identity.client, 'left')
+  await world.operator.submit({ type: 'revokeClient', client: identity.client, reason: 'left' })
   await log.view.refresh()
   await expect(valuesOf(view, 'private')).rejects.toMatchObject({ code: 'ERR_POLICY_READ' })
   await eventually(() => expect(isOnDisk('diagnosis')).toBe(false))

@@ -81,7 +81,7 @@ test('a revoked client is rejected from that position on', async () => {
   await log.kv('orders').put('before', 1)
   const { lowLevel } = log
   const bundle = await lowLevel.sealBundle(await lowLevel.sealPut('orders', 'after', 2))
-  await world.operator.revokeClient(leaving.client, 'left the company')
+  await world.operator.submit({ type: 'revokeClient', client: leaving.client, reason: 'left the company' })
   const answer = await lowLevel.proposeBundle(bundle)
   expect(answer.verdictNames).toEqual(answer.verdictNames.map(() => 'revoked'))
   expect(await verdictsEverywhere(answer.leaf)).toEqual(Array.from({ length: 3 }, () => answer.verdictNames))

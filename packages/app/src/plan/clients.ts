@@ -6,7 +6,7 @@ import { CipherlogError, equalBytes } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { covers, resolveGrants, shownGrant, shownName, type ClientEntry } from '@cipherlog/registry'
+import { allowsKey, covers, resolveGrants, shownGrant, shownName, type ClientEntry } from '@cipherlog/registry'
 import { isMarkedAsKit } from '@cipherlog/registry/access'
 import { allows } from '../schema/rights.ts'
 import { impossible, type Task } from './step.ts'
@@ -46,7 +46,13 @@ export async function planClient(log: Cipherlog, given: Wanted): Promise<Task[]>
   } else if (await lacksKeys(log, keyring, grants)) {
     const message = `Add the keys of older data to the keyring of ${target}.`
     // An invitation adds to the present grants.
-    steps.push({ ...older, risk: 'safe', message, eventsMax: 0, run: inviting(log, keyring, target, []) })
+    steps.push({
+      ...older,
+      risk: 'safe',
+      message,
+      eventsMax: 0,
+      run: inviting(log, keyring, target, [], change.openedBeyond.length > 0),
+    })
   }
   return steps
 }
@@ -68,7 +74,7 @@ function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: 
   throw new RangeError(
     client === undefined
       ? 'its keyring belongs to a revoked or another client; give an empty one'
-      : `this client exists, and its keys are not here. Use its secret, or run \`cipherlog clients revoke ${label} --reason new-secret --yes\` to make room for a new one, which stops the programs that use the old one`,
+      : `this client exists, and its keys are not here. Use its secret, or run \`cipherlog clients revoke ${label} --reason new-secret\` to make room for a new one, which stops the programs that use the old one`,
   )
 }
 
@@ -94,7 +100,7 @@ function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change
     risk,
     message: `Add the client ${label}.${rights}`,
     eventsMax: 1 + change.opened.length,
-    run: inviting(log, keyring, label, grants),
+    run: inviting(log, keyring, label, grants, risk === 'destructive'),
   }
 }
 
@@ -167,7 +173,7 @@ async function lacksKeys(log: Cipherlog, keyring: Keyring, grants: readonly Gran
   const { registry } = log.view.current
   if (keyring.nameKey(cluster) === undefined) return true
   for (const { name, keyset, poll } of registry.namespaces()) {
-    if (poll !== undefined || !allows(grants, name, 'read', logTimeOf(log))) continue
+    if (poll !== undefined || !allowsKey(registry, grants, name, logTimeOf(log))) continue
     const entry = registry.keyset(keyset)!
     for (const version of entry.versions.values()) {
       if ((version.end ?? keyEnds.decryptOnly) !== keyEnds.decryptOnly) continue
@@ -184,12 +190,13 @@ function inviting(
   keyring: Keyring,
   label: string,
   grants: readonly Grant[],
+  force = false,
 ): Task['run'] {
   return async (operator, { signal }) => {
     const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
     const request = await requestToJoin(keyring, cluster, random)
     await keyring.save()
-    const { invitation, lacking } = await operator.invite(request, { label, grants, signal })
+    const { invitation, lacking } = await operator.invite(request, { label, grants, force, signal })
     await acceptInvitation(keyring, invitation)
     await keyring.save()
     if (lacking.length > 0) throw unfinished(`${label} has its grants, but lacks a key that this keyring cannot give.`)

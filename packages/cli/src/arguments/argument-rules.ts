@@ -162,8 +162,12 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       advice: 'Leave it out, because a secret is not encrypted.',
     },
     { warn: ['--new-passphrase-file'], without: ['--out'] },
+    { warn: ['--yes'], without: ['--read'] },
   ],
+  'namespaces create': [{ warn: ['--yes'], without: ['--keyset'] }],
+  'keys retire': [{ warn: ['--yes'], with: ['--undo'] }],
   'operators change': [
+    { warn: ['--keep-kit'], without: ['--remove'] },
     {
       refuse: ['--recovery-threshold', '--recovery-delay'],
       without: ['--recovery-key'],

@@ -67,7 +67,7 @@ export function membersWithout(
   const kit = kitsOf(registry).find(({ reader }) => toHex(reader.signingKey) === leaving)
   if (kit !== undefined) {
     throw new UsageError(
-      `${name} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)} --reason removed --yes\`.`,
+      `${name} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)} --reason removed\`.`,
     )
   }
   return (staying) => staying.filter(({ signingKey }) => toHex(signingKey) !== leaving)

@@ -146,7 +146,6 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog keys': ['cipherlog keys list'],
   'cipherlog keys list': ['cipherlog keys list'],
   'cipherlog keys create': ['cipherlog keys create --suite hpke-xwing --label finance'],
-  'cipherlog keys share': ['cipherlog keys share orders ./shop'],
   'cipherlog keys rotate': ['cipherlog keys rotate orders'],
   'cipherlog keys rotation-policy': ['cipherlog keys rotation-policy orders --rotate-after 90d --end-after 30d'],
   'cipherlog keys rotate-due': ['cipherlog keys rotate-due --watch'],

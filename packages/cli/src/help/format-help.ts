@@ -33,7 +33,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
     'Only for Groth16 circuits': ['circuits', 'ceremony'],
   },
   'cipherlog keys': {
-    'Create and share': ['list', 'create', 'share'],
+    'Create and list': ['list', 'create'],
     Rotate: ['rotate', 'rotation-policy', 'rotate-due'],
     'Phase out an old version': ['rewrap', 'rekey', 'retire', 'destroy'],
     'Respond to a leak': ['revoke', 'rotate-names', 'change-passphrase'],

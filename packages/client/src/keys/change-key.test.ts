@@ -177,7 +177,7 @@ test('a client can change its key once an hour, and operators can revoke it unde
   await expect(log.changeKey()).rejects.toMatchObject({ code: 'ERR_REGISTRY_KEY_STATE' })
   testLog.clock.time += 3_600_000
   await log.changeKey()
-  await operator.revokeClient(identity.client, 'stolen')
+  await operator.submit({ type: 'revokeClient', client: identity.client, reason: 'stolen' })
   await expect(log.kv('orders').put('a', 1)).rejects.toMatchObject({ code: 'ERR_REJECTED_REVOKED' })
   testLog.clock.time += 3_600_000
   await expect(log.changeKey()).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })

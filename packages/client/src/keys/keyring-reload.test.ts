@@ -56,7 +56,7 @@ test('a name key that only the file has is found', async () => {
 test('a revoked client that lacks the newest name key is told that it is revoked', async () => {
   const world = await testWorld()
   const keyring = new Keyring(world.keyring.entries.filter(({ type }) => type !== 'reader'))
-  await world.operator.revokeClient(world.identity.client, 'left')
+  await world.operator.submit({ type: 'revokeClient', client: world.identity.client, reason: 'left' })
   await world.operator.replaceNameKey()
   const log = await world.connect({ keyring })
   const revoked = { code: 'ERR_POLICY_REVOKED' }

@@ -5,7 +5,6 @@ import { resolve } from 'node:path'
 import { threadId } from 'node:worker_threads'
 import {
   CipherlogError,
-  emitWarning,
   hasLostBytes,
   refuseUnknownOptions,
   systemRandom,
@@ -61,9 +60,9 @@ export async function createKeyringFile(
   if (exists) throw new CipherlogError('ERR_KEYRING_FILE', `${path} exists; open it, or choose another path.`)
   const token = await tokenOf(options)
   const { save, readChanged: load, lock } = new KeyringFile(path, options, token)
+  requireText(options.passphrase)
   const keyring = new Keyring([], { label: options.label ?? '', save, load, lock, token })
   await keyring.save()
-  warnIfWeak(path, options.passphrase)
   return keyring
 }
 
@@ -91,6 +90,7 @@ export async function changeKeyringPassphrase(
   if (typeof options.newPassphrase !== 'string' || options.newPassphrase === '') {
     throw new TypeError('newPassphrase must be a string that is not empty')
   }
+  requireText(options.newPassphrase)
   const generated = generatedPassphraseFiles(path)
   // The low cost of a generated passphrase would not protect one that a person has chosen.
   const { logN = generated.some(existsSync) ? passphraseCostDefault : undefined } = options
@@ -101,13 +101,13 @@ export async function changeKeyringPassphrase(
   )
   await file.lock('save', async () => file.saveUnder(options.newPassphrase, await file.read()))
   for (const each of generated) await rm(each, { force: true })
-  warnIfWeak(path, options.newPassphrase)
 }
 
-function warnIfWeak(path: string, passphrase: string): void {
+function requireText(passphrase: string): void {
   if (!hasLostBytes(passphrase)) return
-  const message = `The passphrase of ${path} comes from bytes that are not UTF-8, so other words of its length fit too. Change it.`
-  emitWarning({ code: 'weak-passphrase', severity: 'warning', message })
+  const message =
+    'The new passphrase comes from bytes that are not UTF-8, so other words of its length would fit too. Convert it, or choose another.'
+  throw new CipherlogError('ERR_PASSPHRASE', message)
 }
 
 async function tokenOf({ token = process.env['CIPHERLOG_TOKEN'] }: KeyringFileOptions): Promise<Token | undefined> {

@@ -20,7 +20,7 @@ beforeAll(async () => {
   world = await testWorld()
   await world.operator.addClient({ grants, keyring: ofPlain })
   const lines = [await lineOf(ofReader), await lineOf(), await lineOf(ofPlain), await lineOf()]
-  await world.operator.invite(lines[0]!, { grants })
+  await world.operator.invite(lines[0]!, { grants, force: true })
   await world.operator.invite(lines[1]!, { grants, reads: false })
   ;[reader, writer, plain, stranger] = lines.map(fieldsOf)
 })
@@ -59,7 +59,7 @@ test('a request without signatures is refused', async () => {
 })
 
 test('a client without reader keys registers them with a signed request', async () => {
-  await world.operator.invite(await lineOf(ofPlain), { grants })
+  await world.operator.invite(await lineOf(ofPlain), { grants, force: true })
   expect(world.testLog.ledger.registry.client(plain!.client)!.reader).toEqual(plain!.reader)
 })
 

@@ -1,10 +1,11 @@
 /**
  * Registers an application's circuit: a key event names it, and the nodes get its file.
  *
- * Invariant: the file is its builder's claim. Its constraints and its ceremony are verified, or a warning says that they were not.
+ * Invariant: the file is its builder's claim. Its constraints and its ceremony are verified before it is registered.
  */
 import { CipherlogError, equalBytes, RefusedError, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
+import { modes } from '@cipherlog/format'
 import {
   decodeCircuitFile,
   encodeCircuitFile,
@@ -87,17 +88,14 @@ export async function registerCircuit(
 }
 
 async function checkClaims(events: EventSender, circuit: CircuitFile, verified: Ceremony | undefined): Promise<void> {
-  const verifier = await findVerifier()
-  if (verifier === undefined) {
-    const message = 'Without @cipherlog/prover, it could not be checked that the constraints are those of the source.'
-    events.warn({ code: 'source-unverified', severity: 'warning', message })
-  } else await verifier.verifySource(circuit)
-  if (circuit.ceremony === undefined || verified !== undefined) return
-  events.warn({
-    code: 'ceremony-unverified',
-    severity: 'warning',
-    message: `The file of ${circuit.id} claims keys from a ceremony that was not given, so its builder may be able to forge proofs. Run \`cipherlog ceremony verify FILE --circuit ${circuit.id}\` before you use it.`,
-  })
+  const build = `Make keys with \`cipherlog ceremony begin keys.ceremony --circuit ${circuit.id}\`, and give that file with --ceremony or the option ceremony. For a trial, create a cluster with --mode development.`
+  if (circuit.ceremony === undefined && events.registry.genesis.mode === modes.production)
+    throw new RefusedError('ERR_REGISTRY_RULES', `A production cluster refuses development keys. ${build}`)
+  if (circuit.ceremony !== undefined && verified === undefined) {
+    const message = `The file of ${circuit.id} claims keys from a ceremony, and its builder could forge proofs if that is false. Give the ceremony's file with --ceremony or the option ceremony.`
+    throw new CipherlogError('ERR_CEREMONY_FILE', message)
+  }
+  await (await requireVerifier()).verifySource(circuit)
 }
 
 /** The circuit's file with the keys of a ceremony in place of the development keys. The same inputs give the same bytes. */
@@ -105,16 +103,20 @@ async function withKeysOf(
   { file, hashes = [], trustedPowers, onProgress }: Ceremony,
   circuit: CircuitFile,
 ): Promise<Uint8Array> {
-  const verifier = await findVerifier()
-  if (verifier === undefined) {
-    const message = 'A ceremony needs @cipherlog/prover (GPL-3.0-or-later): install it beside this package.'
-    throw new CipherlogError('ERR_PROVER_MISSING', message)
-  }
+  const verifier = await requireVerifier()
   const result = await verifier.verifyCeremony(file, { circuits: [circuit], trustedPowers, onProgress })
   requireContributions(result, hashes)
   const [provingKey] = verifier.provingKeysOf(file, [circuit])
   const { verificationKey } = result.circuits[0]!
   return encodeCircuitFile({ ...circuit, provingKey: provingKey!, verificationKey, ceremony: sha256(file) })
+}
+
+async function requireVerifier(): Promise<CircuitVerifier> {
+  const verifier = await findVerifier()
+  if (verifier !== undefined) return verifier
+  const message =
+    'The check of a circuit and its ceremony needs @cipherlog/prover (GPL-3.0-or-later): install it beside this package.'
+  throw new CipherlogError('ERR_PROVER_MISSING', message)
 }
 
 /** Undefined if the package is not installed, is too old, or cannot run here. */

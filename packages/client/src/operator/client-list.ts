@@ -12,7 +12,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { checkArgument } from '../model/arguments.ts'
 import { requireRulesForWrites } from '../verify/namespaces.ts'
-import { grantWarnings, unknownNamespaces } from './access/grant-warnings.ts'
+import { grantWarnings, requireOperations, unknownNamespaces } from './access/grant-warnings.ts'
 import type { JoinRequest } from '@cipherlog/format/invitation'
 import { checkRequest } from './check-request.ts'
 import type { EventSender } from './event-sender.ts'
@@ -78,6 +78,7 @@ export async function addClients(
   checkDistinct(candidates)
   await view.refresh()
   if (candidates.some(({ request }) => request !== undefined)) await requireRulesForWrites(view, 'invitations')
+  requireOperations(events.registry, named)
   const grants = resolveGrants(events.registry, named)
   let missing = findMissing(events.registry, candidates, grants)
   events.warn(...grantWarnings(events.registry, grants), ...unknownNamespaces(events.registry, grants))

@@ -93,7 +93,7 @@ test('readers open nothing with a retired version until the retirement is undone
   await log.kv('orders').put('old', 1)
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   await log.kv('orders').put('new', 2)
-  await operator.retireKeyVersion(keyset, 1)
+  await operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
   const entries = keyring.entries.filter(({ type }) => type !== 'contentKey')
   const read = async (name: string) =>
     (await (await connect({ keyring: new Keyring(entries) })).kv('orders').get(name))?.value
@@ -120,7 +120,7 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
   await expect(destroy(), 'in use').rejects.toMatchObject({ code: 'ERR_KEY_NEEDED' })
 
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
-  await operator.retireKeyVersion(keyset, 1)
+  await operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
   await expect(destroy()).rejects.toMatchObject({
     code: 'ERR_KEY_NEEDED',
     message: expect.stringContaining('in revenue') as string,

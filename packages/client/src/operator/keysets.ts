@@ -10,6 +10,7 @@ import {
   checkNotOfTrustees,
   decodeKeyEvent,
   endorseSignature,
+  expiredReaders,
   readersOf,
   readySignature,
   type KeysetEntry,
@@ -21,6 +22,7 @@ import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
 import { warningOfRotation } from '../sums/slice-warnings.ts'
+import { logTimeOf } from './access/findings.ts'
 import type { EventSender } from './event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
 import { isDestroyable, isOnLog, needsChoice, requireDestroyable, unchosen } from './kit/only-copies.ts'
@@ -42,7 +44,11 @@ const evictedMax = 64
 /** If rotations overlap, one of them succeeds in each round. */
 const rotationAttemptsMax = 10
 
-type Rotation = Parameters<Operator['rotateKey']>[0]
+/** Long enough for every running writer to learn of the new version. */
+const usualGraceMs = 60_000
+
+/** Grants that have expired by `logTime` count for nothing. */
+type Rotation = Parameters<Operator['rotateKey']>[0] & { readonly logTime: number }
 
 /** As {@link Operator.createKeyset}. */
 export async function createKeyset(
@@ -80,9 +86,11 @@ export async function createKeyset(
 export async function rotateKey(
   operator: Operator,
   events: EventSender,
-  options: Rotation,
-): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
-  const { keyset, readers, graceMs } = options
+  given: Parameters<Operator['rotateKey']>[0],
+): Promise<{ readonly keyEpoch: number; readonly graceMs: number; readonly event: AppliedEvent }> {
+  const options = { ...given, logTime: logTimeOf(events.log) }
+  const { keyset, readers } = options
+  let { graceMs = usualGraceMs } = options
   const { view } = events.log
   if (
     view.current.registry.rulesVersion < writesSince &&
@@ -102,9 +110,13 @@ export async function rotateKey(
   const activate = async () => {
     const operation = await activation(events, { keyset, keyEpoch, readers, graceMs })
     const entry = await events.keyset(keyset)
+    // During a grace period, running writers would still seal for a reader that the new version leaves out.
+    const holders = holdersOf(entry, keyEpoch)
+    graceMs =
+      options.graceMs ?? ([...entry.readers.values()].every((each) => isAmong(holders, each)) ? usualGraceMs : 0)
     if (entry.current.activatedBy !== undefined && entry.current.keyEpoch !== follows) throw overtaken
     if (hasUnwantedReader(events.registry, entry, keyEpoch, options)) throw overtaken
-    return operation
+    return { ...operation, graceMs }
   }
   const overtaken = new CipherlogError('ERR_BUSY', 'Other operators keep changing this key or its readers; try again.')
   return asOnlyRotation(events.log, readers, async () => {
@@ -112,7 +124,8 @@ export async function rotateKey(
     for (let attempt = 1; ; attempt++) {
       await operator.submit(addNext, { inGroups: false })
       try {
-        return { keyEpoch, event: await operator.submit(activate) }
+        const event = await operator.submit(activate)
+        return { keyEpoch, graceMs, event }
       } catch (error) {
         if (error !== overtaken || attempt === rotationAttemptsMax) throw error
       }
@@ -120,10 +133,11 @@ export async function rotateKey(
   })
 }
 
-/** False for a rotation that must never be refused: one that chooses its readers, and one after the revocation of a client or of the key. */
-function isRoutine(registry: Registry, { keyset, members }: Rotation): boolean {
+/** False for a rotation that must never be refused: one that chooses its readers, and one after a revocation or the expiry of a grant. */
+function isRoutine(registry: Registry, { keyset, members, logTime }: Rotation): boolean {
   const active = registry.keyset(keyset)?.versions.get(registry.activeEpoch(keyset) ?? 0)
   if (members !== undefined || active === undefined) return false
+  if (expiredReaders(registry, registry.keyset(keyset)!, logTime).length > 0) return false
   return !registry.clients().some(({ revoked }) => revoked !== undefined && revoked.number > active.addedBy)
 }
 
@@ -131,13 +145,18 @@ function isRoutine(registry: Registry, { keyset, members }: Rotation): boolean {
 function nextMembers(
   registry: Registry,
   entry: KeysetEntry,
-  { readers: keyrings, members: chosen }: Rotation,
+  { readers: keyrings, members: chosen, logTime }: Rotation,
 ): readonly KeysetMember[] {
   const readers = [...entry.readers.values()]
   const here = localReaders(keyrings, registry.cluster, entry.members).map(({ member }) => entry.members[member]!)
   const staying = withoutRemoved(registry, keyrings, readers)
   const usual = hasOnlyNamedReaders(registry, entry) ? here : staying
-  const wanted = withoutRemoved(registry, keyrings, typeof chosen === 'function' ? chosen(staying) : (chosen ?? usual))
+  const expired = expiredReaders(registry, entry, logTime).filter((reader) => !isAmong(here, reader))
+  const wanted = withoutRemoved(
+    registry,
+    keyrings,
+    typeof chosen === 'function' ? chosen(staying) : (chosen ?? usual),
+  ).filter((reader) => !isAmong(expired, reader))
   // Any operator can list a kit, so a rotation never adds one that no reader has admitted.
   return [...wanted, ...kitsBeside(registry, entry.suite, wanted, readers)]
 }
@@ -286,7 +305,7 @@ export async function activateKeyVersion(
 async function activation(
   events: EventSender,
   options: Parameters<Operator['activateKeyVersion']>[0],
-): Promise<KeyOperation> {
+): Promise<Extract<KeyOperation, { type: 'activateKeyVersion' }>> {
   const { cluster } = events.log
   const { keyset, keyEpoch, graceMs } = options
   const entry = await events.keyset(keyset)

@@ -59,7 +59,9 @@ describe('Operator', () => {
     const { testLog, connect } = world
     testLog.calls.length = 0
     const operator = new Operator(await connect())
-    await expect(operator.revokeClient(new Uint8Array(16), 'x')).rejects.toMatchObject({
+    await expect(
+      operator.submit({ type: 'revokeClient', client: new Uint8Array(16), reason: 'x' }),
+    ).rejects.toMatchObject({
       code: 'ERR_KEY_MISSING',
       message: expect.stringMatching(/must sign, and this keyring has 0 of them\. .*`--request FILE`/) as string,
     })
@@ -87,7 +89,9 @@ describe('Operator', () => {
   test('an event that the registry would refuse is refused before it is sent', async () => {
     const { testLog, operator } = world
     testLog.calls.length = 0
-    await expect(operator.revokeClient(new Uint8Array(16), 'x')).rejects.toMatchObject({ code: 'ERR_REGISTRY_UNKNOWN' })
+    await expect(
+      operator.submit({ type: 'revokeClient', client: new Uint8Array(16), reason: 'x' }),
+    ).rejects.toMatchObject({ code: 'ERR_REGISTRY_UNKNOWN' })
     await expect(
       operator.createNamespace({ name: 'orders', machine: 'kv', suite: 1, keyset: world.keyset }),
     ).rejects.toMatchObject({ code: 'ERR_REGISTRY_ID_USED' })

@@ -16,7 +16,7 @@ import {
   type PlacementLimits,
   type Suite,
 } from '@cipherlog/format'
-import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
+import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
@@ -25,13 +25,7 @@ import type { CallOptions } from '../model/deadline.ts'
 import { Kv } from '../values/kv.ts'
 import type { KeyAge } from '../verify/key-ages.ts'
 import { checkAccess, logTimeOf } from './access/findings.ts'
-import {
-  removeClient,
-  removeReader,
-  revokeClient,
-  type RemoveClientOptions,
-  type RemovedClient,
-} from './access/remove-client.ts'
+import { removeClient, removeReader, type RemoveClientOptions, type RemovedClient } from './access/remove-client.ts'
 import type { Warned } from './access/report.ts'
 import { setGrants, type ChangedGrants, type SetGrantsOptions } from './access/set-grants.ts'
 import type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions } from './calls/call-types.ts'
@@ -51,7 +45,7 @@ import { submitOnce, type FinalOperation } from './final-events.ts'
 import type { GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
 import type { IndexAdmin, IndexReport, IndexWorkOptions, NewIndex } from './indexes.ts'
-import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
+import { destroyKeyVersion, retireKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { addRecoveryKit, type AddedKit } from './kit/add-kit.ts'
 import { scheduleWarnings } from './kit/only-copies.ts'
@@ -60,7 +54,7 @@ import { createNamespace, setRetention } from './schema/definitions.ts'
 import { ensureNamespace, type EnsuredNamespace, type WantedNamespace } from './schema/namespaces.ts'
 import { storedDefinitionOf } from './schema/statistics.ts'
 import { addNode, setCosigners, setZone, type NewNode } from './nodes.ts'
-import { newOperators, recoverOperators, type NewOperatorsOptions } from './operators.ts'
+import { recoverOperators, setOperators, type NewOperatorsOptions } from './operators.ts'
 import { createPoll, type NewPoll } from './polls.ts'
 import type { PausedEntry } from './quarantine.ts'
 import { addClient, invite, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
@@ -198,6 +192,7 @@ export class Operator {
    * the client whatever it lacks.
    * @param request - the line from the client.
    * @throws CipherlogError `ERR_INVITATION` if the request is incomplete, for another cluster, or names keys of others.
+   * @throws RangeError if a key would open a namespace that the client may not read, unless `force` accepts that.
    */
   async invite(request: string, options: InviteOptions & CallOptions): Promise<Invited & Warned> {
     checkOptions('invite', options, optionsOf.invite)
@@ -208,9 +203,9 @@ export class Operator {
 
   /**
    * Stops a client from reading what is written from now on, by rotating the key of each keyset that it can open. The
-   * client can still read what was written before, and keeps its grants. {@link Operator.removeClient} ends those too.
+   * client loses the grant `read`, keeps its other grants, and can still decrypt what was written before.
    * @param options.graceMs - as for `rotateKey`; default 0, so that it reads nothing new.
-   * @throws RefusedError `ERR_REGISTRY_UNKNOWN` if there is no such client.
+   * @throws RefusedError `ERR_REGISTRY_UNKNOWN` if there is no such client; as {@link Operator.removeClient}.
    */
   async removeReader(
     client: Uint8Array,
@@ -228,7 +223,7 @@ export class Operator {
    * keyset and key version includes the kit until its client is revoked. The secrets of such versions are on the log, so
    * they cannot be destroyed. Repeating the call with the same kit gives it whatever it lacks. Requires rules 3.
    * @param kit - an empty keyring, or an earlier kit. It is saved before anything is sent.
-   * @param options.force - accepts without a warning that the kit holds the votes of several operators.
+   * @param options.force - accepts that the kit holds the votes of several operators.
    * @returns the kit's client, and in `gaps` what the kit does not bring back.
    */
   async addRecoveryKit(
@@ -243,10 +238,10 @@ export class Operator {
   }
 
   /**
-   * Replaces all grants of a client. If it may then read no namespace of a keyset any more, that key is rotated without it, or
-   * is named in `lacking`. The new secret goes into the log's keyring. The client gets keys only with `read`. If the call ends
-   * early, repeat it.
+   * Replaces all grants of a client. If it may then read no namespace of a keyset any more, that key is rotated without it.
+   * The client gets keys only with `read`. If the call ends early, repeat it.
    * @throws RangeError, CipherlogError `ERR_KEY_MISSING` if `read` cannot give a key. Nothing is changed then.
+   * @throws CipherlogError `ERR_KEYS_NOT_TAKEN` after the change, as {@link Operator.removeClient} does.
    */
   async setGrants(
     client: Uint8Array,
@@ -264,24 +259,13 @@ export class Operator {
   }
 
   /**
-   * Revokes a client permanently: nothing that it signs is applied after this event's leaf. In a cluster with many
-   * logs, each group syncs the revocation a moment later. The client keeps its keys, so prefer {@link Operator.removeClient}.
-   * @param options.onGroup - called for each group as soon as the revocation has taken effect there.
-   * @returns the event, with `openGroups` if some groups did not sync it in time. These accept the client's commands
-   *   for at most another minute, or the cluster's `registryAgeMsMax`.
-   */
-  async revokeClient(client: Uint8Array, reason: string, options: WaitOptions = {}): Promise<AppliedEvent & Warned> {
-    checkArgument('the id of the client', client, 'Uint8Array')
-    return this.#calls.warned(['revokeClient', [options, fieldsOf.submit]], options, (_, events) =>
-      revokeClient(events, client, reason, options),
-    )
-  }
-
-  /**
-   * Revokes a client, and rotates every key that it has, so that it neither writes nor decrypts anything new. If the call ends
-   * early, repeat it. If `lacking` names keysets, have one of their readers repeat it.
+   * Revokes a client permanently, and rotates every key that it has, so that it neither writes nor decrypts anything new. If the
+   * call ends early, repeat it.
    * @param reason - public and permanent.
+   * @param options.onGroup - called for each group as soon as the revocation has taken effect there. A group that is not in time
+   *   is in `event.openGroups`, and accepts the client's commands for at most another minute, or the cluster's `registryAgeMsMax`.
    * @throws RefusedError `ERR_REGISTRY_UNKNOWN` if there is no such client.
+   * @throws CipherlogError `ERR_KEYS_NOT_TAKEN` after the revocation, if another reader must rotate the keysets in `details.lacking`.
    */
   async removeClient(
     client: Uint8Array,
@@ -338,12 +322,13 @@ export class Operator {
    *
    * In an hpke-xwing keyset whose readers were all named when it was created, only `readers` can read the new version. A
    * reader that is left out cannot read anything that is written from now on. All other readers of a keyset stay, except
-   * for revoked clients. Recovery kits that read the keyset always stay. The log holds the new secret, sealed to each reader, so a
+   * for revoked clients and those whose grants have expired. Recovery kits that read the keyset always stay. The log holds the new secret, sealed to each reader, so a
    * rotation shuts out no copy of a reader's keyring.
    * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
    *   A function makes that list from the readers who would stay. It is called again if another operator was faster, so it
    *   cannot undo that operator's change. Revoked clients are left out of the list. Requires rules 3.
-   * @param options.graceMs - log time during which commands sealed under the old version are still applied.
+   * @param options.graceMs - log time during which commands sealed under the old version are still applied. Default: a minute,
+   *   or 0 if the new version leaves a reader out.
    * @throws CipherlogError `ERR_KEY_MISSING` if none of `readers` reads the current version and so can endorse the
    *   next.
    */
@@ -352,14 +337,14 @@ export class Operator {
       readonly keyset: Uint8Array
       readonly readers: readonly Keyring[]
       readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])
-      readonly graceMs: number
+      readonly graceMs?: number | undefined
       /**
        * With false, the secret stays off the log, so that the version can be destroyed, and the keyring has its only copy. For a sole
        * reader this choice lasts until a rotation passes true. Several `readers` of hpke-xwing must repeat it in each rotation.
        */
       readonly recoverable?: boolean | undefined
     },
-  ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent } & Warned> {
+  ): Promise<{ readonly keyEpoch: number; readonly graceMs: number; readonly event: AppliedEvent } & Warned> {
     checkOptions('rotateKey', options, optionsOf.rotateKey)
     return this.#calls.warned(['rotateKey'], options, (operator, events) => rotateKey(operator, events, options))
   }
@@ -419,13 +404,13 @@ export class Operator {
   }
 
   /**
-   * Rotates every key that is due by the rules of its keyset, or by a nearly full slice. It is safe to call at any frequency.
+   * Rotates every key that is due by the rules of its keyset, by a nearly full slice, or by a reader's expired grant. It is safe to call at any frequency.
    * @param options.readers - keyrings of readers, as for {@link rotateKey}.
    * @returns the rotated keys, and in `left` those that are due but have none of these readers, or have a cell with at
    *   most one slice left. The call warns of the latter.
    */
   rotateDueKeys(
-    options: CallOptions & { readonly readers: readonly Keyring[]; readonly graceMs: number },
+    options: CallOptions & { readonly readers: readonly Keyring[]; readonly graceMs?: number | undefined },
   ): Promise<{ readonly rotated: readonly ReplacedKey[]; readonly left: readonly KeyAge[] } & Warned> {
     return this.#calls.warned(['rotateDueKeys', [options, fieldsOf.rotateDueKeys]], options, (operator, events) =>
       rotateDueKeys(operator, events, options),
@@ -435,14 +420,19 @@ export class Operator {
   /**
    * Retires an old key version, so that readers no longer use it, or reverses that. Requires rules 3.
    * @param to - `retired`: readers open nothing with the version, but keep its secret. `decryptOnly` reverses that.
+   * @param options.force - retires the version even if that makes values or sums unreadable.
+   * @throws CipherlogError `ERR_KEY_NEEDED`; `ERR_KEYS_NOT_GIVEN` after a reversal, if readers were invited without the version.
    */
-  retireKeyVersion(
+  async retireKeyVersion(
     keyset: Uint8Array,
     keyEpoch: number,
     to: 'retired' | 'decryptOnly' = 'retired',
-    options: CallOptions = {},
+    options: CallOptions & { readonly force?: boolean | undefined } = {},
   ): Promise<AppliedEvent & Warned> {
-    return this.#calls.event('retireKeyVersion', { type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds[to] }, options)
+    checkArgument('the option force', options.force ?? false, 'boolean')
+    return this.#calls.warned(['retireKeyVersion', [options, fieldsOf.forcible]], options, (_, events) =>
+      retireKeyVersion(events, keyset, keyEpoch, to, options),
+    )
   }
 
   /**
@@ -476,10 +466,10 @@ export class Operator {
 
   /**
    * Registers an application's circuit permanently, and gives its file to the nodes, from which writers fetch it. Repeating
-   * the call with the same file only gives it to the nodes that lack it. With `@cipherlog/prover`, the source is compiled again
-   * and compared with the constraints; otherwise the call warns. Requires rules 4.
+   * the call with the same file only gives it to the nodes that lack it. It needs `@cipherlog/prover`, which compiles the
+   * source again and compares it with the constraints. Requires rules 4.
    * @param file - the file that `cipherlog circuits build` has written.
-   * @throws CipherlogError `ERR_CIRCUIT_FILE`, `ERR_CIRCUIT_SOURCE`, `ERR_CEREMONY_FILE`; RefusedError `ERR_REGISTRY_*`.
+   * @throws CipherlogError `ERR_CIRCUIT_FILE`, `ERR_CIRCUIT_SOURCE`, `ERR_CEREMONY_FILE`, `ERR_PROVER_MISSING`; RefusedError `ERR_REGISTRY_*`.
    */
   async registerCircuit(
     file: Uint8Array,
@@ -499,15 +489,16 @@ export class Operator {
    * namespace can name a registered `circuit`, whose rule each put must then follow, and a `parameter` for that rule.
    * A deletion lets a name begin anew under its rule, which `noDelete: true` prevents (rules 5).
    * A counter without a `circuit` gets `range-32`, which needs no prover package and no ceremony.
+   * @param options.force - accepts that readers of other namespaces with the same keyset can open this one without a grant.
    */
   async createNamespace(
     definition: Omit<NamespaceDefinition, 'readPolicy'> & { readonly readPolicy?: number },
-    options: CallOptions = {},
+    options: CallOptions & { readonly force?: boolean | undefined } = {},
   ): Promise<AppliedEvent & Warned> {
     checkOptions('createNamespace', definition, namespaceFields)
     const { vector, application, retention, poll } = definition
     return this.#calls.warned(
-      ['createNamespace', [{ vector, application, retention, poll }, fieldsOf.namespace], [options, fieldsOf.submit]],
+      ['createNamespace', [{ vector, application, retention, poll }, fieldsOf.namespace], [options, fieldsOf.forcible]],
       options,
       (_, events) => createNamespace(events, definition, options),
     )
@@ -520,13 +511,16 @@ export class Operator {
    * {@link Operator.createNamespace}. If two programs race, both succeed, and the slower one leaves an unused keyset.
    * @throws RefusedError `ERR_REGISTRY_ID_USED` with `details.fields` if the namespace has another definition.
    */
-  async ensureNamespace(definition: WantedNamespace, options: CallOptions = {}): Promise<EnsuredNamespace & Warned> {
+  async ensureNamespace(
+    definition: WantedNamespace,
+    options: CallOptions & { readonly force?: boolean | undefined } = {},
+  ): Promise<EnsuredNamespace & Warned> {
     checkOptions('ensureNamespace', definition, { ...wantedNamespaceFields, statistics: ['object'] })
     checkArgument('the name of the namespace', definition.name, 'string')
     checkOptions('ensureNamespace', options, optionsOf.ensureNamespace)
     const stored = storedDefinitionOf(definition)
     return this.#calls.warned(['ensureNamespace', [stored, fieldsOf.namespace]], options, (operator, events) =>
-      ensureNamespace(operator, events, stored),
+      ensureNamespace(operator, events, stored, options.force),
     )
   }
 
@@ -651,18 +645,21 @@ export class Operator {
 
   /**
    * Replaces operators, sets how many of them must sign, or makes a recovery set. Requires rules 3.
+   * It then revokes each recovery kit that holds a removed key, and rotates the keys that the kit reads.
+   * @param options.keepKit - leaves those kits, for an operator who only replaces their own key.
    * @throws CipherlogError `ERR_INVITATION` if a line is no request of this cluster; RefusedError `ERR_REGISTRY_*`.
+   * @throws CipherlogError `ERR_KEYS_NOT_TAKEN` or `ERR_NO_KIT_LEFT` after the change, with the result in `details`.
    */
-  async setOperators(change: NewOperatorsOptions, options: CallOptions = {}): Promise<AppliedEvent & Warned> {
+  async setOperators(
+    change: NewOperatorsOptions,
+    options: CallOptions & { readonly keepKit?: boolean | undefined } = {},
+  ): Promise<AppliedEvent & { readonly revokedKits: readonly Uint8Array[] } & Warned> {
     checkOptions('setOperators', change, optionsOf.setOperators)
-    const operation = async (): Promise<KeyOperation> => {
-      const { registry } = await this.#log.view.refresh()
-      return { type: 'setOperators', ...newOperators(registry, change) }
-    }
+    checkArgument('the option keepKit', options.keepKit ?? false, 'boolean')
     return this.#calls.warned(
-      ['setOperators', [change, fieldsOf.operators], [options, fieldsOf.submit]],
+      ['setOperators', [change, fieldsOf.operators], [options, fieldsOf.setOperators]],
       options,
-      (_, events) => events.submit(operation, options as SubmitOptions),
+      (operator, events) => setOperators(operator, events, change, options),
     )
   }
 

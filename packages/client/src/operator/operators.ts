@@ -2,16 +2,28 @@
  * Replaces the operators of a cluster, and the recovery set that can replace them if they lose their keys
  * (docs/reference/protocol.md "Operators"). A person who shall be an operator makes a key, and sends its public half as one line.
  */
-import { CipherlogError, encode, equalBytes, systemRandom, toBase64, toHex, type Random } from '@cipherlog/core'
+import {
+  CipherlogError,
+  encode,
+  equalBytes,
+  errorCode,
+  systemRandom,
+  toBase64,
+  toHex,
+  type Random,
+} from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyQuorum } from '@cipherlog/format'
 import type { Recovery } from '@cipherlog/format/genesis'
 import { operatorRequest, type NewOperators, type OperatorRequest } from '@cipherlog/format/new-operators'
 import { isSameOperators, possessionOf } from '@cipherlog/registry'
+import { nameOfClient, operatorKeysInKit } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../cipherlog.ts'
 import { freeOperatorIndex, type Keyring } from '../keys/keyring.ts'
+import type { EventSender } from './event-sender.ts'
 import { decodeLine } from './invitation.ts'
-import type { AppliedEvent, Operator } from './operator.ts'
+import { kitsOf } from './kit/coverage.ts'
+import type { AppliedEvent, Operator, SubmitOptions } from './operator.ts'
 
 const prefix = 'cipherlog-operator:'
 
@@ -83,6 +95,51 @@ export function newOperators(
     ],
     ...(set === undefined ? {} : { recovery: set }),
   }
+}
+
+/** As {@link Operator.setOperators}. */
+export async function setOperators(
+  operator: Operator,
+  events: EventSender,
+  change: NewOperatorsOptions,
+  { keepKit = false, ...options }: SubmitOptions & { readonly keepKit?: boolean | undefined },
+): Promise<AppliedEvent & { readonly revokedKits: readonly Uint8Array[] }> {
+  const { view } = events.log
+  const removed = keepKit ? [] : (change.remove ?? []).map((key) => toHex(key))
+  const formerKits = () =>
+    kitsOf(events.registry).filter((kit) => operatorKeysInKit(kit).some((key) => removed.includes(key)))
+  const reason = 'its operator was removed'
+  const revokedKits: Uint8Array[] = []
+  if (events.isDraft) {
+    // The present operators sign all events of a request, so their change is the last one.
+    for (const { id } of formerKits()) {
+      await operator.removeClient(id, reason)
+      revokedKits.push(id)
+    }
+  }
+  const event = await events.submit(
+    async () => ({ type: 'setOperators', ...newOperators((await view.refresh()).registry, change) }),
+    options,
+  )
+  const left: string[] = []
+  for (const kit of formerKits()) {
+    try {
+      await operator.removeClient(kit.id, reason)
+    } catch (error) {
+      if (!['ERR_KEY_MISSING', 'ERR_KEYS_NOT_TAKEN'].includes(errorCode(error) ?? '')) throw error
+      left.push(
+        `The kit ${nameOfClient(kit)} still reads. Finish with \`cipherlog clients revoke ${toHex(kit.id)} --reason former-operator\`. ${(error as Error).message}`,
+      )
+    }
+    if (events.registry.client(kit.id)!.revoked !== undefined) revokedKits.push(kit.id)
+  }
+  const details = { ...event, revokedKits }
+  if (left.length > 0)
+    throw new CipherlogError('ERR_KEYS_NOT_TAKEN', `The operators are changed. ${left.join(' ')}`, { details })
+  if (events.isDraft || revokedKits.length === 0 || kitsOf(events.registry).length > 0) return details
+  const message =
+    "The operators are changed, and the removed one's recovery kit is revoked. No kit is left, so run `cipherlog kit create FILE`."
+  throw new CipherlogError('ERR_NO_KIT_LEFT', message, { details })
 }
 
 /** Throws as {@link Operator.recoverOperators}. */

@@ -14,10 +14,12 @@ import {
   type Warning,
 } from '@cipherlog/core'
 import { grant, roles, type Grant, type KeysetMember } from '@cipherlog/format'
+import { builtInOperations } from '@cipherlog/format/grant-operations'
+import { keyEnds } from '@cipherlog/format/key-rules'
 import type { InvitationContent } from '@cipherlog/format/invitation'
 import {
+  allowsKey,
   endorseSignature,
-  findGrant,
   possessionOf,
   resolveGrants,
   type ClientEntry,
@@ -31,12 +33,12 @@ import type { Identity } from '../keys/identity.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { logTimeOf } from './access/findings.ts'
-import { grantWarnings } from './access/grant-warnings.ts'
+import { grantWarnings, requireConsent, requireOperations } from './access/grant-warnings.ts'
 import type { EventSender } from './event-sender.ts'
 import { checkRequest } from './check-request.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
-import { isKit } from './kit/coverage.ts'
+import { isKit, namespacesOf } from './kit/coverage.ts'
 import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
 import { requireRulesForWrites } from '../verify/namespaces.ts'
 
@@ -46,6 +48,8 @@ export interface InviteOptions {
   readonly label?: string
   /** Whether the client gets the keys of what its grants allow it to read; default true. */
   readonly reads?: boolean
+  /** Gives a key even if it also opens a namespace that the client may not read. */
+  readonly force?: boolean | undefined
 }
 
 /** The result of {@link Operator.invite}. */
@@ -56,8 +60,12 @@ export interface Invited {
   readonly event: AppliedEvent | undefined
   /** One line of text, which only the maker of the request can open. */
   readonly invitation: string
-  /** Keysets that the client can open, with the versions whose secrets the invitation carries. */
-  readonly keysets: readonly { readonly keyset: Uint8Array; readonly keyEpochs: readonly number[] }[]
+  /** Keysets that the client can open, with the versions whose secrets the invitation carries, and the retired ones that it omits. */
+  readonly keysets: readonly {
+    readonly keyset: Uint8Array
+    readonly keyEpochs: readonly number[]
+    readonly retired?: readonly number[]
+  }[]
   /** Keysets that its grants allow it to read and that it cannot open. */
   readonly lacking: readonly LackingKeyset[]
 }
@@ -81,7 +89,7 @@ export interface RotatedKeyset {
 /** The result of {@link Operator.removeReader}. */
 export interface RemovedReader {
   readonly rotated: readonly RotatedKeyset[]
-  /** Keysets whose key another of their readers must replace, because this keyring cannot. A warning says why. */
+  /** Keysets whose key another of their readers must replace. Only a draft returns any; other calls throw `ERR_KEYS_NOT_TAKEN`. */
   readonly lacking: readonly Uint8Array[]
 }
 
@@ -96,7 +104,7 @@ export function keysetsOf(registry: Registry, { signingKey }: KeysetMember): Key
 function readableKeysets(registry: Registry, grants: readonly Grant[], logTime: number): KeysetEntry[] {
   const readable = registry
     .namespaces()
-    .filter(({ name, poll }) => poll === undefined && findGrant(grants, name, 'read', logTime) !== undefined)
+    .filter(({ name, poll }) => poll === undefined && allowsKey(registry, grants, name, logTime))
   return registry.keysets().filter(({ id }) => readable.some(({ keyset }) => equalBytes(keyset, id)))
 }
 
@@ -127,7 +135,7 @@ export function activeClient(registry: Registry, id: Uint8Array): ClientEntry {
 export function readersFor(registry: Registry, namespace: string, logTime: number = systemClock.now()): KeysetMember[] {
   const others = registry.clients().filter((client) => !isKit(client))
   return others.flatMap(({ reader, grants, revoked }) => {
-    const reads = findGrant(grants, namespace, 'read', logTime) !== undefined
+    const reads = allowsKey(registry, grants, namespace, logTime)
     return reader !== undefined && revoked === undefined && reads ? [reader] : []
   })
 }
@@ -141,6 +149,10 @@ export async function addClient(
   const { random, cluster } = events.log
   const client = random.bytes(16)
   const grants = [...options.grants]
+  // Another operator may have created the namespace of an application a moment ago.
+  if (!grants.every(({ operations }) => operations.every((name) => builtInOperations.includes(name))))
+    await events.log.view.refresh()
+  requireOperations(events.registry, grants)
   const { secretKey, publicKey } = generateSigningKey(random)
   options.keyring?.add({ type: 'client', cluster, client, secretKey })
   await options.keyring?.save()
@@ -233,7 +245,7 @@ async function inviteOnce(
   operator: Pick<Operator, 'submit'>,
   events: EventSender,
   line: string,
-  { grants: named, label, reads = true }: InviteOptions,
+  { grants: named, label, reads = true, force }: InviteOptions,
 ): Promise<Invited> {
   const { log } = events
   const { cluster, view, keyring } = log
@@ -254,6 +266,14 @@ async function inviteOnce(
   const { kemKey } = reader
   const names = reads ? { reader } : { kemKey }
   let granted = isHere ? joinGrants(known.grants, grants) : [...grants]
+  requireOperations(events.registry, named, known?.grants)
+  const wanted = reads ? readableKeysets(registry, granted, logTimeOf(log)) : []
+  const held = keysetsOf(registry, reader)
+  const opened = wanted.filter((entry) => !held.includes(entry)).flatMap(({ id }) => namespacesOf(registry, id))
+  requireConsent(
+    opened.filter((name) => !allowsKey(registry, granted, name, logTimeOf(log))),
+    force,
+  )
   let event: AppliedEvent | undefined
   if (!isHere) {
     const labelled = label === undefined ? {} : { label }
@@ -278,7 +298,7 @@ async function inviteOnce(
   }
   const keysets: InvitationContent['keysets'] = []
   const lacking: LackingKeyset[] = []
-  for (const { id, suite } of reads ? readableKeysets(registry, granted, logTimeOf(log)) : []) {
+  for (const { id, suite } of wanted) {
     const mayJoin = () => mayStillRead(events.registry, client, id, logTimeOf(log))
     const hasSecrets = (await secretsOf(keyring, view.current.registry, id)).length > 0
     const why = hasSecrets ? await addReader(operator, log, id, reader, mayJoin) : 'notReader'
@@ -295,9 +315,18 @@ async function inviteOnce(
     client,
     event,
     invitation: await sealInvitation(request, invitationContentOf(log, client, keysets), log.random),
-    keysets: keysets.map(({ keyset, secrets }) => ({ keyset, keyEpochs: secrets.map(([keyEpoch]) => keyEpoch) })),
+    keysets: keysets.map(({ keyset, secrets }) => ({
+      keyset,
+      keyEpochs: secrets.map(([keyEpoch]) => keyEpoch),
+      ...retiredOf(events.registry.keyset(keyset)!),
+    })),
     lacking,
   }
+}
+
+function retiredOf({ versions }: KeysetEntry): { readonly retired?: number[] } {
+  const retired = [...versions.values()].flatMap(({ keyEpoch, end }) => (end === keyEnds.retired ? keyEpoch : []))
+  return retired.length === 0 ? {} : { retired }
 }
 
 /** The grants that a client has, and those of the others that it lacks. */

@@ -207,11 +207,11 @@ test('revoked trustees are marked, and a key with too many of them gets no new p
   const own = await testTrustees()
   const key = await own.operator.createTrusteesKeyset(await contributed(own, [0, 1, 2, 0, 1]))
   const poll = { keyset: key.keyset, options: ['a'], closesAt: own.testLog.clock.time + 60_000, ballotsMin: 1 }
-  await own.operator.revokeClient(own.people[2].identity!.client, 'has left')
+  await own.operator.submit({ type: 'revokeClient', client: own.people[2].identity!.client, reason: 'has left' })
   await own.operator.createPoll({ ...poll, name: 'first' })
   const { trustees } = await own.guest.poll('first').info()
   expect(trustees.map(({ revoked }) => revoked)).toEqual([undefined, undefined, true])
-  await own.operator.revokeClient(own.people[0].identity!.client, 'has left')
+  await own.operator.submit({ type: 'revokeClient', client: own.people[0].identity!.client, reason: 'has left' })
   await expect(own.operator.createPoll({ ...poll, name: 'second' })).rejects.toThrow('have revoked 2')
 })
 

@@ -88,7 +88,7 @@ describe('ready()', () => {
     }
     await expect(log.ready()).rejects.toThrow(/No replica leads/)
     testLog.intercept = (_call, next) => next()
-    await operator.revokeClient(identity.client, 'lost')
+    await operator.submit({ type: 'revokeClient', client: identity.client, reason: 'lost' })
     await log.view.refresh()
     await expect(log.ready()).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })
   })

@@ -41,7 +41,7 @@ test('a key version can be destroyed once its values are rewrapped, and the valu
   const operator = new Operator(log, { signers: [testLog.genesis.operator] })
   await log.kv('orders').put('old', 1)
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
-  await operator.retireKeyVersion(keyset, 1)
+  await operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
   const destroy = () => operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
   await expect(destroy()).rejects.toMatchObject({ code: 'ERR_KEY_NEEDED' })
   await operator.retireKeyVersion(keyset, 1, 'decryptOnly')

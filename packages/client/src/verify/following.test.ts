@@ -19,7 +19,10 @@ const idOf = ({ ledger }: TestLog): string => toHex(ledger.group)
 /** Revokes a client. @returns `groups`, to which it adds what is said of each group. */
 async function revoke(groups: FollowingGroup[] = []): Promise<FollowingGroup[]> {
   const onGroup = (group: FollowingGroup): void => void groups.push(group)
-  const event = await world.operator.revokeClient(world.identity.client, 'left', { onGroup })
+  const event = await world.operator.submit(
+    { type: 'revokeClient', client: world.identity.client, reason: 'left' },
+    { onGroup },
+  )
   expect(event.openGroups).toBeUndefined()
   return groups
 }
@@ -49,7 +52,10 @@ test('a group that does not sync in time is reported last', async () => {
   await testLog.groups[0]!.split(routingKeyOf('orders'))
   await testLog.groups[0]!.record()
   const [, lower, upper] = testLog.groups
-  const event = await operator.revokeClient(identity.client, 'left', { published: false })
+  const event = await operator.submit(
+    { type: 'revokeClient', client: identity.client, reason: 'left' },
+    { published: false },
+  )
   await upper!.follow()
   const log = await world.connect({ clock: waitingClock(testLog.clock) })
   const told: FollowingGroup[] = []

@@ -1,6 +1,6 @@
 /**
  * The age and usage of active key versions, and which of them are due for rotation under the rules of their keysets,
- * or because a vector's slice is nearly full.
+ * because a vector's slice is nearly full, or because a reader's grant has expired.
  */
 import { equalBytes, toHex, type TimedClock } from '@cipherlog/core'
 import type { Suite } from '@cipherlog/format'
@@ -11,6 +11,7 @@ import {
   decodeKeyEvent,
   dueAt,
   endsAt,
+  expiredReaders,
   findEventTime,
   isDueByUse,
   slicesPerCellMax,
@@ -44,14 +45,14 @@ export interface KeyUse {
   readonly slicesLeft?: number | undefined
 }
 
-/** The active key version of a keyset that has rotation rules, or a nearly full slice. */
+/** The active key version of a keyset that has rotation rules, or is due for another reason. */
 export interface KeyAge extends KeyUse {
   /** 16 bytes. */
   readonly keyset: Uint8Array
   readonly suite: Suite
   readonly label: string | undefined
   readonly keyEpoch: number
-  /** Whether the version is due for rotation, because of its age, its usage or a nearly full slice. */
+  /** Whether the version is due for rotation, because of its age, its usage, a nearly full slice or a reader's expired grant. */
   readonly isDue: boolean
   /** When it becomes due by age, in milliseconds since 1970. */
   readonly dueAt: number | undefined
@@ -93,7 +94,7 @@ export async function keyUses({
   }
 }
 
-/** Lists the active key versions of all keysets that have rotation rules or a nearly full slice. Those that are due come first. */
+/** Lists the active key versions of all keysets that have rotation rules or are due. Those that are due come first. */
 export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
   const { registry } = await log.view.refresh()
   return agesIn(log, registry)
@@ -103,7 +104,10 @@ export async function keyAges(log: KeyLog): Promise<KeyAge[]> {
 async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
   const vectors = registry.namespaces().filter((each) => each.vector !== undefined && accumulatesSlices(each))
   const ofVectors = new Set(vectors.map(({ keyset }) => toHex(keyset)))
-  const keysets = registry.keysets().filter((each) => hasLimits(each) || ofVectors.has(toHex(each.id)))
+  const hasExpired = (keyset: KeysetEntry): boolean => expiredReaders(registry, keyset, log.clock.now()).length > 0
+  const keysets = registry
+    .keysets()
+    .filter((each) => hasLimits(each) || ofVectors.has(toHex(each.id)) || hasExpired(each))
   if (keysets.length === 0) return []
   const useOf = await keyUses(log)
   const ages: KeyAge[] = []
@@ -114,13 +118,17 @@ async function agesIn(log: KeyLog, registry: Registry): Promise<KeyAge[]> {
     const use = useOf(id, active.keyEpoch)
     const { dueAt, endsAt } = await timesOf(log, keyset, active)
     const now = log.clock.now()
-    const isDue = isDueByUse(keyset, use) || (dueAt !== undefined && dueAt <= now) || use.hasFullSlice === true
+    const isDue = isWorn(keyset, { ...use, dueAt }, now) || hasExpired(keyset)
     if (!isDue && !hasLimits(keyset)) continue
     const hasEnded = use.hasEnded || (endsAt !== undefined && endsAt <= now)
     ages.push({ keyset: id, suite, label, keyEpoch: active.keyEpoch, ...use, isDue, dueAt, endsAt, hasEnded })
   }
   return ages.sort((a, b) => Number(b.isDue) - Number(a.isDue) || (a.dueAt ?? Infinity) - (b.dueAt ?? Infinity))
 }
+
+/** Whether a version is due because of its age or its usage, whoever its readers are. */
+export const isWorn = (keyset: KeysetEntry, age: KeyUse & Pick<KeyAge, 'dueAt'>, now: number): boolean =>
+  isDueByUse(keyset, age) || (age.dueAt ?? Infinity) <= now || age.hasFullSlice === true
 
 const hasLimits = ({ rules }: KeysetEntry) =>
   (rules?.rotateAfterMs ?? rules?.rotateAfterEntries ?? rules?.rotateAfterBytes) !== undefined

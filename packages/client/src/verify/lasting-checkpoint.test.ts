@@ -7,7 +7,9 @@ test('a signing request names the first checkpoint of its hour, which the log re
   const { testLog, identity, connect } = await testWorld()
   await using log = await connect()
   const seenInRequest = async () => {
-    const request = await new Operator(log).draft((draft) => draft.revokeClient(identity.client, 'left'))
+    const request = await new Operator(log).draft((draft) =>
+      draft.submit({ type: 'revokeClient', client: identity.client, reason: 'left' }),
+    )
     return openSigningRequest(request).events[0]!.seen
   }
   const write = async () => (await log.kv('orders').put('a', 1)).receipt()

@@ -4,8 +4,7 @@
  * Invariant: a command contains only ids and names of namespaces. A label could carry words for the shell.
  */
 import { toHex } from '@cipherlog/core'
-import { findGrant } from '../model/grants.ts'
-import { declaredNameOf, shownName } from '../model/statistics-names.ts'
+import { allowsKey, shownName } from '../model/statistics-names.ts'
 import type { ClientEntry } from '../registry-state.ts'
 import type { Registry } from '../registry.ts'
 import { isMarkedAsKit, operatorKeysInKit } from './kits.ts'
@@ -20,8 +19,7 @@ export interface Difference {
     | 'kit-of-former-operator'
     | 'reader-without-client'
     | 'grant-without-key'
-    | 'grant-before-statistics'
-  /** `warning`: somebody reads without the right, or a grant has no effect. `info`: the difference may be intended. */
+  /** `warning`: somebody reads without the right. `info`: the difference may be intended. */
   readonly severity: 'warning' | 'info'
   /** Names the reader, and the keyset if the difference is about one. */
   readonly subject: string
@@ -54,7 +52,6 @@ export function differencesOf(registry: Registry, logTime: number): Difference[]
       ...sharing[0]!.openers.flatMap((_, index) => surplusKey(registry, sharing, index)),
       ...readers.flatMap((client) => missingKey(registry, sharing, client, logTime)),
     ]),
-    ...earlyGrants(registry, logTime),
   ]
   const signing = registry.operators.threshold > 1 ? ' (several operators must sign, so add --request FILE)' : ''
   return ['warning', 'info'].flatMap((wanted) =>
@@ -71,7 +68,7 @@ function formerKit(registry: Registry, kit: ClientEntry, access: Sharing): Diffe
   const namespaces = access
     .filter(({ openers }) => openers.some(({ client }) => client === kit))
     .map(({ namespace }) => namespace)
-  const command = `cipherlog clients revoke ${toHex(kit.id)} --reason former-operator --yes`
+  const command = `cipherlog clients revoke ${toHex(kit.id)} --reason former-operator`
   // An operator who has replaced a key, and then brought the kit up to date, has both keys in it.
   const holds = hasOperator ? 'also holds the key of a former operator' : 'holds no key of a current operator'
   return [
@@ -153,7 +150,7 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
   if (hasKey || registry.keyset(keyset)!.current.version.trustees !== undefined) return []
   const namespaces = sharing
     .map(({ namespace }) => namespace)
-    .filter((namespace) => registry.grantFor(client.id, namespace, 'read', logTime) !== undefined)
+    .filter((namespace) => allowsKey(registry, client.grants, namespace, logTime))
   if (namespaces.length === 0) return []
   const beyond = sharing.map(({ namespace }) => namespace).filter((namespace) => !namespaces.includes(namespace))
   const command = `${grantCommand(client, shown(registry, namespaces.slice(0, 1)))} --read${beyond.length > 0 ? ' --yes' : ''}`
@@ -171,33 +168,6 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
       command,
     },
   ]
-}
-
-/** A grant that was given before its statistics existed has their declared name, which means nothing to replicas. */
-function earlyGrants(registry: Registry, logTime: number): Difference[] {
-  return registry.namespaces().flatMap((namespace) => {
-    const name = declaredNameOf(namespace)
-    if (name === undefined || shownName(namespace.name, registry) !== name) return []
-    return registry.clients().flatMap((client): Difference[] => {
-      const grantOf = (where: string, operation: string) => findGrant(client.grants, where, operation, logTime)
-      const lacking = ['add', 'rekey', 'read'].filter((each) => grantOf(name, each) && !grantOf(namespace.name, each))
-      if (client.revoked !== undefined || lacking.length === 0) return []
-      const keys = lacking.includes('read') && client.reader !== undefined ? ' --read' : ''
-      const command = `cipherlog clients grant ${toHex(client.id)} --add --grant ${name}:${lacking.join()}${keys}`
-      return [
-        {
-          code: 'grant-before-statistics',
-          severity: 'warning',
-          subject: `client ${toHex(client.id)} and namespace ${namespace.name}`,
-          client: client.id,
-          namespaces: [namespace.name],
-          says: `the client ${nameOfClient(client)} got its grant for ${name} before these statistics existed, so it has no effect`,
-          action: `give it again with \`setGrants()\`, or, without a quota or an end, with \`${command}\``,
-          command,
-        },
-      ]
-    })
-  })
 }
 
 const shown = (registry: Registry, names: readonly string[]): string[] => names.map((name) => shownName(name, registry))

@@ -6,6 +6,7 @@
  */
 import { toHex } from '@cipherlog/core'
 import { readersOf, type KeysetEntry } from '../model/key-versions.ts'
+import { allowsKey } from '../model/statistics-names.ts'
 import type { ClientEntry } from '../registry-state.ts'
 import type { Registry } from '../registry.ts'
 import { isMarkedAsKit, lastEpochInKit } from './kits.ts'
@@ -40,7 +41,7 @@ export function accessOf(registry: Registry, logTime: number): NamespaceAccess[]
     registry.keysets().map((each) => [toHex(each.id), holdersOf(registry, each, clients, logTime)]),
   )
   const mayRead = (client: ClientEntry | undefined, namespace: string): boolean =>
-    client !== undefined && registry.grantFor(client.id, namespace, 'read', logTime) !== undefined
+    client !== undefined && client.revoked === undefined && allowsKey(registry, client.grants, namespace, logTime)
   const needed = new Set(
     registry
       .namespaces()

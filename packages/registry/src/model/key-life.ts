@@ -4,7 +4,8 @@
  *
  * Invariant: no rule replaces a version by itself, because only a reader can make the next one.
  */
-import { suites, type NamespaceDefinition } from '@cipherlog/format'
+import { equalBytes } from '@cipherlog/core'
+import { suites, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
 import { storedSlicesMax } from '@cipherlog/format/cell'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
@@ -12,7 +13,7 @@ import { refuse } from './refusal.ts'
 import type { RegistryState, Operation } from '../registry-state.ts'
 import type { Registry } from '../registry.ts'
 import { keyLifeSince, requireRules } from './rules.ts'
-import { declaredNameOf } from './statistics-names.ts'
+import { allowsKey, declaredNameOf } from './statistics-names.ts'
 
 export function checkSetKeyRules(state: RegistryState, operation: Operation<'setKeyRules'>): void {
   requireKeyLife(state)
@@ -72,6 +73,19 @@ export function checkEndKeyVersion(
 
 function requireKeyLife(state: RegistryState): void {
   requireRules(state, keyLifeSince, 'keep old key versions for ever')
+}
+
+/** The readers of a keyset whose grants to read it have all expired. That makes its key due, unless no other reader is left. */
+export function expiredReaders(registry: Registry, { id, readers }: KeysetEntry, logTime: number): KeysetMember[] {
+  const active = registry.clients().filter(({ reader, revoked }) => reader !== undefined && revoked === undefined)
+  if (!active.some(({ grants }) => grants.some(({ notAfter = Infinity }) => notAfter < logTime))) return []
+  const names = registry.namespaces().flatMap(({ name, keyset }) => (equalBytes(keyset, id) ? name : []))
+  const expired = [...readers.values()].filter(({ signingKey }) => {
+    const grants = active.flatMap((client) => (equalBytes(client.reader!.signingKey, signingKey) ? client.grants : []))
+    const reads = (time: number): boolean => names.some((name) => allowsKey(registry, grants, name, time))
+    return reads(0) && !reads(logTime)
+  })
+  return expired.length < readers.size ? expired : []
 }
 
 /** The usage of a key version. */

@@ -4,6 +4,7 @@
  */
 import type { Grant, NamespaceDefinition } from '@cipherlog/format'
 import type { Registry } from '../registry.ts'
+import { findGrant } from './grants.ts'
 
 type Names = Pick<Registry, 'namespace' | 'namespaces'>
 
@@ -31,6 +32,22 @@ export function resolveName(registry: Names, name: string): string[] {
 /** The grants as the log needs them. */
 export const resolveGrants = (registry: Names, grants: readonly Grant[]): Grant[] =>
   grants.flatMap((grant) => resolveName(registry, grant.namespaces).map((namespaces) => ({ ...grant, namespaces })))
+
+/**
+ * Whether grants entitle a client to the key of a namespace, which need not exist yet. `flights/*` covers the namespace that stores
+ * the statistics `flights`, but it does not name them, and so gives no key.
+ * @param logTime - 0 counts expired grants too.
+ */
+export function allowsKey(
+  registry: Pick<Registry, 'indexesOf'>,
+  grants: readonly Grant[],
+  name: string,
+  logTime: number,
+): boolean {
+  const declared = storedName.exec(name)?.[1]
+  const naming = declared === undefined ? grants : grants.filter(({ namespaces }) => namespaces !== `${declared}/*`)
+  return findGrant(naming, registry.indexesOf(name)?.namespace ?? name, 'read', logTime) !== undefined
+}
 
 /**
  * The name of a namespace for people.

@@ -19,7 +19,7 @@ export function accessView(registry: Registry, logTime: number): TemplateResult 
     openers.length === 0 ? 'no reader' : openers.map(openerView),
   ])
   return html`${differencesOf(registry, logTime).map(differenceView)} ${tableView(['Namespace', 'Opened by'], rows)}
-    <p class="about">The log does not record keys that were copied, such as by <code>cipherlog keys share</code>.</p>`
+    <p class="about">The log does not record keys that were copied by hand.</p>`
 }
 
 function differenceView({ severity, says, action }: Difference): TemplateResult {

@@ -141,7 +141,7 @@ describe('a list of sums', () => {
     await own.operator.rotateKey({ keyset, readers: [own.keyring], graceMs: 0 })
     const writer = await own.connect()
     for (const cell of ['eu/3', 'eu/4', 'eu/5', 'us/2']) await writer.counter('costs').add(1n, { cell })
-    await own.operator.retireKeyVersion(keyset, 1)
+    await own.operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
     const reader = await own.connect()
     const [found, problems]: [ListedCell[], string[]] = [[], []]
     const onProblem = ({ cursor }: UnreadableSum) => void problems.push(cursor)

@@ -8,7 +8,7 @@ import { compile } from '../../../../packages/prover/src/rules/compile.ts'
 
 const ruleOf = (body: string) => `template Rule() {\nsignal input value[1], old[1], isNew, parameter;\n${body}\n}`
 
-test('registerCircuit() refuses the constraints of another source, and warns of a ceremony that it has not seen', async () => {
+test('registerCircuit() refuses the constraints of another source, and a ceremony that it has not seen', async () => {
   const { operator, testLog } = await testWorld()
   const rule = { source: ruleOf(''), fields: [{ name: 'n', bits: 8 }] }
   const { r1cs, witnessProgram } = await compile(rule)
@@ -19,6 +19,6 @@ test('registerCircuit() refuses the constraints of another source, and warns of 
       { upload: false },
     )
   expect(await register({ source: ruleOf('value[0] === parameter;') }).catch(errorCode)).toBe('ERR_CIRCUIT_FILE')
+  expect(await register({ ceremony: new Uint8Array(32) }).catch(errorCode)).toBe('ERR_CEREMONY_FILE')
   expect(testLog.ledger.registry.circuit('lax')).toBeUndefined()
-  expect((await register({ ceremony: new Uint8Array(32) })).warnings).toMatchObject([{ code: 'ceremony-unverified' }])
 })

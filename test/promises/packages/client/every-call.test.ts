@@ -122,7 +122,9 @@ beforeEach(async () => {
   operator = new Operator(log, { signers: [world.testLog.genesis.operator] })
   signedEvent = signKeyEvent(await operator.build(revocation()), [world.testLog.genesis.operator])
   request = await requestToJoin(new Keyring(), log.cluster)
-  const draft = await operator.draft((draft) => draft.revokeClient(world.identity.client, 'left'))
+  const draft = await operator.draft((draft) =>
+    draft.submit({ type: 'revokeClient', client: world.identity.client, reason: 'left' }),
+  )
   const { cluster } = log
   signedRequest = signRequest(draft, new Keyring([{ type: 'operator', cluster, ...world.testLog.genesis.operator }]))
   done = await log.log('audit').append('one')
@@ -246,7 +248,6 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Operator.checkAccess': (options) => operator.checkAccess(options),
   'Operator.addRecoveryKit': (options) => operator.addRecoveryKit(new Keyring(), options),
   'Operator.setGrants': (options) => operator.setGrants(world.identity.client, [], options),
-  'Operator.revokeClient': (options) => operator.revokeClient(world.identity.client, 'left', options),
   'Operator.createKeyset': (options) =>
     operator.createKeyset({ suite: suites.hpkeXwing, readers: [new Keyring()], ...options }),
   'Operator.rotateKey': (options) => operator.rotateKey({ ...version(), ...options }),
@@ -276,7 +277,11 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Operator.cosignerSet': (options) => operator.cosignerSet({ members: log.view.signers.members, ...options }),
   'Operator.setOperators': (options) => operator.setOperators({ threshold: 1 }, options),
   'Operator.recoverOperators': (options) => operator.recoverOperators({ threshold: 1 }, options),
-  'Operator.draft': (options) => operator.draft((draft) => draft.revokeClient(world.identity.client, 'left'), options),
+  'Operator.draft': (options) =>
+    operator.draft(
+      (draft) => draft.submit({ type: 'revokeClient', client: world.identity.client, reason: 'left' }),
+      options,
+    ),
   'Operator.submitSigned': (options) => operator.submitSigned([signedRequest], options),
   'Operator.enableGroups': (options) => operator.enableGroups(options),
   'Operator.addNode': (options) => operator.addNode(newNode(), options),

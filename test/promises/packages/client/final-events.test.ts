@@ -17,7 +17,7 @@ beforeEach(async () => {
   world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   warnings = []
   const { operator, keyring } = world
-  keyset = (await operator.createKeyset({ suite: suites.hpkeXwing, readers: [keyring] })).keyset
+  keyset = (await operator.createKeyset({ suite: suites.hpkeXwing, readers: [keyring], recoverable: false })).keyset
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   await operator.retireKeyVersion(keyset, 1)
 })

@@ -105,7 +105,10 @@ test('a part of the directory counts only if it has exactly the proven lineage o
 
 test('all groups that are awaited for a key event share one directory in each second', async () => {
   const { testLog, operator, identity, connect, serving, sent } = await started(3)
-  const event = await operator.revokeClient(identity.client, 'left', { published: false })
+  const event = await operator.submit(
+    { type: 'revokeClient', client: identity.client, reason: 'left' },
+    { published: false },
+  )
   const { view, clock: real } = await connect()
   await view.logs.renew()
   sent.length = 0

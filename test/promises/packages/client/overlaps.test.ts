@@ -76,7 +76,7 @@ describe.each([
     const at = await scene()
     at.before(number, () => take(at))
     const outcome = await at.operator
-      .invite(at.request, { grants: reading('orders', 'pay') })
+      .invite(at.request, { grants: reading('orders', 'audit', 'pay') })
       .then(({ invitation }) => acceptInvitation(at.own, invitation).then(() => undefined), errorCode)
     expect([outcome, await at.opened()]).toEqual([code, []])
   })

@@ -141,7 +141,7 @@ test('an operator who replaces a key keeps it, even after the client of the same
     own,
     (await operator.invite(await requestToJoin(own, testLog.trustPolicy.cluster), { grants: [reads] })).invitation,
   )
-  await operator.revokeClient(client, 'a new client for the same person')
+  await operator.submit({ type: 'revokeClient', client, reason: 'a new client for the same person' })
   const alice = new Operator(await connect({ keyring: own }), { signers: [testLog.genesis.operator] })
   expect(await alice.rotateKey({ keyset, readers: [own], graceMs: 0 })).toMatchObject({ keyEpoch: 2 })
 })
@@ -200,7 +200,7 @@ describe('a concurrent event that is applied first', () => {
     const { client, keyring } = await join(world, [reads])
     const operator = await overtaken(world, async () => {
       await world.operator.replaceNameKey()
-      await world.operator.revokeClient(client, 'left')
+      await world.operator.submit({ type: 'revokeClient', client, reason: 'left' })
     })
     const { version } = await operator.replaceNameKey()
     const { cluster, nameKeys } = (await (await world.connect()).view.refresh()).registry

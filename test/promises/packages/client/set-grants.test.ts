@@ -53,9 +53,9 @@ test('setGrants() takes the key of a lost grant, and names a key that another gr
   const changed = await operator.setGrants(client, reading('audit'), { takeKeys: true })
   expect(await opened()).toEqual(['orders', 'audit'])
   expect(changed).toMatchObject({ rotated: [{ keyset: pay, keyEpoch: 2 }], lacking: [] })
-  expect(codesOf(changed)).toEqual(expect.arrayContaining(['only-copy', 'keyset-shared']))
+  expect(codesOf(changed)).toEqual(expect.arrayContaining(['keyset-shared']))
   const again = await operator.setGrants(client, reading('audit'), { takeKeys: true })
-  expect([again.rotated, codesOf(again)]).toEqual([[], expect.arrayContaining(['only-copy'])])
+  expect(again.rotated).toEqual([])
 })
 
 test('a key that setGrants() makes unasked outlives a temporary copy of the keyring', async () => {
@@ -79,14 +79,20 @@ const refusal = () => Promise.reject(new CipherlogError('ERR_SECRET', 'No room.'
 test.each([
   ['is no reader', () => new Keyring()],
   ['cannot save a key', ({ entries }: Keyring) => new Keyring(entries, { save: refusal })],
-])('an operator who %s is warned unasked, and a reader finishes the job with the same call', async (_, keyringOf) => {
-  const { operator, operatorWith, keyring, client, opened, pay, emitted } = await scene(reading('pay'))
-  const { lacking } = await (await operatorWith(keyringOf(keyring))).setGrants(client, [])
-  expect([lacking, await opened(), emitted()]).toEqual([[pay], ['pay'], ['keys-not-taken', 'reader-without-grant']])
-  expect(codesOf(await operator.checkAccess())).toContain('reader-without-grant')
-  await operator.setGrants(client, [])
-  expect([await opened(), await operator.checkAccess()]).toEqual([[], { warnings: [] }])
-})
+])(
+  'an operator who %s gets an error after the change, and a reader finishes the job with the same call',
+  async (_, keyringOf) => {
+    const { operator, operatorWith, keyring, client, opened, pay, emitted } = await scene(reading('pay'))
+    await expect((await operatorWith(keyringOf(keyring))).setGrants(client, [])).rejects.toMatchObject({
+      code: 'ERR_KEYS_NOT_TAKEN',
+      details: { grants: [], lacking: [pay] },
+    })
+    expect([await opened(), emitted()]).toEqual([['pay'], ['reader-without-grant']])
+    expect(codesOf(await operator.checkAccess())).toContain('reader-without-grant')
+    await operator.setGrants(client, [])
+    expect([await opened(), await operator.checkAccess()]).toEqual([[], { warnings: [] }])
+  },
+)
 
 test('setGrants() gives a key only with read, and one that opens more only with force', async () => {
   const { operatorWith, keyring, connect, client, opened, testLog } = await scene([])
@@ -137,9 +143,9 @@ test('a grant that returns without its key prints a warning, and both remedies i
 })
 
 test('nothing is printed about a key that the client never had, or lost while it kept its grant', async () => {
-  const { operatorWith, keyring, client, opened, emitted } = await scene(reading('pay'))
+  const { pay, operatorWith, keyring, client, opened, emitted } = await scene(reading('pay'))
   const operator = await operatorWith(keyring)
-  await operator.removeReader(client, { graceMs: 0 })
+  await operator.rotateKey({ keyset: pay, readers: [keyring], members: (staying) => staying.slice(0, 1) })
   await operator.setGrants(client, reading('pay', 'orders'))
   expect(await opened()).toEqual([])
   expect(emitted()).not.toContain('grant-without-key')
@@ -161,20 +167,91 @@ test('a drafted destruction says that the secret stays', async () => {
   const { operatorWith, keyring, emitted } = await scene([])
   const operator = await operatorWith(keyring)
   // No namespace uses this key for sums, so nothing needs its old version.
-  const { keyset } = await operator.createKeyset({ suite: 2, readers: [keyring] })
+  const { keyset } = await operator.createKeyset({ suite: 2, readers: [keyring], recoverable: false })
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   await operator.submit({ type: 'endKeyVersion', keyset, keyEpoch: 1, to: keyEnds.retired })
   await operator.draft((draft) => draft.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] }))
   expect(emitted()).toContain('secret-not-destroyed')
 })
 
-test('revokeClient() says that the keys stay, and removeClient() takes them, however often it is called', async () => {
-  const { operator, client, opened } = await scene(reading('pay'))
-  expect(codesOf(await operator.revokeClient(client, 'left', { published: false }))).toContain('keys-not-taken')
+test('removeClient() revokes without a reader, names one who can finish, and takes the keys however often it is called', async () => {
+  const { operator, operatorWith, client, opened, pay, cluster, keyring } = await scene(reading('pay'))
+  await operator.invite(await requestToJoin(new Keyring(), cluster), { label: 'bea', grants: reading('pay') })
+  const outsider = await operatorWith(new Keyring())
+  await outsider.draft(async (draft) => expect((await draft.removeClient(client, 'left')).lacking).toEqual([pay]))
+  await expect(outsider.removeClient(client, 'left')).rejects.toMatchObject({
+    code: 'ERR_KEYS_NOT_TAKEN',
+    message: expect.stringMatching(/ann is revoked.*key of pay.*keyring of .*bea/) as string,
+    details: { lacking: [pay] },
+  })
   for (const count of [1, 0]) {
-    const { event, rotated } = await operator.removeClient(client, 'left')
+    const { event, rotated } = await (await operatorWith(keyring)).removeClient(client, 'left')
     expect([event, rotated.length, await opened()]).toEqual([undefined, count, []])
   }
+})
+
+test.each(['removeClient', 'setGrants', 'rotateKey'] as const)(
+  'after %s(), a writer that was connected seals nothing for the former reader',
+  async (call) => {
+    const { operator, client, own, connect, pay: keyset, keyring } = await scene(reading('pay'))
+    const [writer, reader] = [await connect(), await connect({ keyring: own })]
+    const write = (name: string) =>
+      Promise.all([writer.kv('pay').put(name, 1), writer.kv('pay').put(`${name} of ada`, 1, { subject: 'ada' })])
+    const read = (name: string) =>
+      Promise.all(
+        [name, `${name} of ada`].map((each) =>
+          reader
+            .kv('pay')
+            .get(each)
+            .then((found) => found?.value, errorCode),
+        ),
+      )
+    await write('old')
+    expect(await read('old')).toEqual([1, 1])
+    expect(await operator.rotateKey({ keyset, readers: [keyring] })).toMatchObject({ graceMs: 60_000 })
+    if (call === 'removeClient') await operator.removeClient(client, 'left')
+    else if (call === 'setGrants') await operator.setGrants(client, [])
+    else await operator.rotateKey({ keyset, readers: [keyring], members: (staying) => staying.slice(0, 1) })
+    await write('new')
+    expect(await read('new')).toEqual(['ERR_KEY_MISSING', 'ERR_KEY_MISSING'])
+  },
+)
+
+test('an expired grant makes its key due, and the rotation leaves its reader out without a grace period', async () => {
+  const { operator, client, opened, pay, keyring } = await scene(reading('pay'))
+  const rotateDue = async () => (await operator.rotateDueKeys({ readers: [keyring] })).rotated
+  expect(await rotateDue()).toEqual([])
+  await operator.submit({ type: 'setGrants', client, grants: [{ ...reading('pay')[0]!, notAfter: 1 }] })
+  expect(await rotateDue()).toMatchObject([{ keyset: pay, graceMs: 0 }])
+  expect([await opened(), await rotateDue()]).toEqual([[], []])
+})
+
+test('an invitation or a new namespace opens more than a grant allows only with force', async () => {
+  const { operator, cluster, testLog, pay: keyset, opened } = await scene(reading('pay'))
+  const [request, { head }] = [await requestToJoin(new Keyring(), cluster), testLog.ledger.registry]
+  const bonus = { name: 'bonus', machine: 'kv', keyset }
+  await expect(operator.invite(request, { grants: reading('orders') })).rejects.toThrow('also opens audit')
+  await expect(operator.ensureNamespace(bonus)).rejects.toThrow('would open bonus to ann')
+  expect(testLog.ledger.registry.head).toEqual(head)
+  expect((await operator.invite(request, { grants: reading('orders'), force: true })).keysets).toHaveLength(1)
+  await operator.ensureNamespace(bonus, { force: true })
+  expect(await opened()).toEqual(['pay', 'bonus'])
+})
+
+test('a version with live values is retired only with force, and its return names the reader who was invited without it', async () => {
+  const { operator, cluster, connect, keyring, pay: keyset } = await scene(reading('pay'))
+  await (await connect()).kv('pay').put('old', 1)
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  await expect(operator.retireKeyVersion(keyset, 1)).rejects.toMatchObject({ code: 'ERR_KEY_NEEDED' })
+  await operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
+  const request = await requestToJoin(new Keyring(), cluster)
+  const { client, keysets } = await operator.invite(request, { grants: reading('pay') })
+  expect(keysets).toEqual([{ keyset, keyEpochs: [2], retired: [1] }])
+  await expect(operator.retireKeyVersion(keyset, 1, 'decryptOnly')).rejects.toMatchObject({
+    code: 'ERR_KEYS_NOT_GIVEN',
+    details: { lacking: [client] },
+  })
+  expect((await operator.invite(request, { grants: [] })).keysets).toEqual([{ keyset, keyEpochs: [1, 2] }])
 })
 
 test('removeClient() fails if a replica only claims that the client is revoked already', async () => {
@@ -213,11 +290,15 @@ test('an event that was built by hand warns of the key that it leaves, and a las
   expect(emitted()).toHaveLength(1)
 })
 
-test('removeReader() refuses an id that names nobody, and warns of a grant that brings new keys', async () => {
-  const { operator, client } = await scene(reading('eu/*'))
+test('removeReader() refuses an id that names nobody, and ends the grant that would bring new keys', async () => {
+  const { operator, client, testLog } = await scene([
+    ...reading('eu/*'),
+    { namespaces: 'pay', operations: ['put', 'read'] },
+  ])
   await expect(operator.removeReader(toHex(client) as never)).rejects.toThrow(TypeError)
   expect(await operator.removeReader(new Uint8Array(16)).catch(errorCode)).toBe('ERR_REGISTRY_UNKNOWN')
-  expect(codesOf(await operator.removeReader(client))).toEqual(['reader-keeps-grant'])
+  await operator.removeReader(client)
+  expect(testLog.ledger.registry.client(client)!.grants).toEqual([{ namespaces: 'pay', operations: ['put'] }])
 })
 
 test('each call that ends a right says so if the log does not know which reader the client is', async () => {
@@ -234,40 +315,43 @@ test('each call that ends a right says so if the log does not know which reader 
   for (const { warnings } of results) expect(warnings[0]).toMatchObject({ code: 'keys-unknown', severity: 'warning' })
 })
 
-test('calls warn of an only copy until there is a kit, of an unknown operation, and of a shorter retention', async () => {
+test('calls warn of an only copy until there is a kit, and of a shorter retention', async () => {
   const { operator, keyring, pay: keyset } = await scene([])
   const rotate = () => operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   const schedule = () => operator.setKeyRules(keyset, { rotateAfterEntries: 9 })
   const results = [
-    await operator.addClient({ grants: [{ namespaces: 'pay', operations: ['write'] }] }),
     await operator.setRetention('audit', 60_000),
     await operator.setRetention('audit', 90_000),
-    await rotate(),
+    await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0, recoverable: false }),
     await schedule(),
   ]
-  expect(results.map(codesOf)).toEqual([
-    ['unknown-operation'],
-    ['machine-needs-snapshot'],
-    [],
-    ['only-copy'],
-    ['only-copy'],
-  ])
+  expect(results.map(codesOf)).toEqual([['machine-needs-snapshot'], [], ['only-copy'], ['only-copy']])
   await operator.addRecoveryKit(new Keyring())
   expect([await rotate(), await schedule()].flatMap(codesOf)).toEqual([])
 })
 
-test("addRecoveryKit() warns if another operator's vote is in the kit already, unless it is forced", async () => {
+test("addRecoveryKit() refuses if another operator's vote is in the kit already, unless it is forced", async () => {
   const { operator, cluster } = await scene([])
   const kit = new Keyring()
-  const warned: boolean[] = []
   // The log of this test cannot publish a change of operators.
-  for (const force of [false, true]) {
-    await operator.draft(async (draft) => {
-      await draft.setOperators({ threshold: 2, add: [requestToOperate(kit, cluster)] })
-      warned.push(codesOf(await draft.addRecoveryKit(kit, { force })).includes('kit-with-several-votes'))
-    })
-  }
-  expect(warned).toEqual([true, false])
+  await operator.draft(async (draft) => {
+    await draft.setOperators({ threshold: 2, add: [requestToOperate(kit, cluster)] })
+    await expect(draft.addRecoveryKit(kit)).rejects.toThrow('all their votes')
+    await draft.addRecoveryKit(kit, { force: true })
+  })
+})
+
+test('each call that gives grants refuses an unknown operation', async () => {
+  const { operator, client, cluster } = await scene([])
+  const grants = [{ namespaces: 'pay', operations: ['write'] }]
+  const request = await requestToJoin(new Keyring(), cluster)
+  const calls = [
+    () => operator.addClient({ grants }),
+    () => operator.addClients([], { grants }),
+    () => operator.invite(request, { grants }),
+    () => operator.setGrants(client, grants),
+  ]
+  for (const call of calls) await expect(call()).rejects.toThrow('unknown operation')
 })
 
 test('an unknown limit at any depth is refused before anything is sent, and a remark gets a warning', async () => {
@@ -283,7 +367,6 @@ test('an unknown limit at any depth is refused before anything is sent, and a re
     () => operator.submit({ type: 'setGrants', client, grants }),
     () => operator.build({ type: 'setRetention', namespace: 'pay', retention: extra({ days: 3 }) }),
     () => operator.createNamespace({ name: 'a', machine: 'kv', suite: 1, keyset, retention: extra({ ms: 1 }) }),
-    () => operator.revokeClient(client, 'left', extra({ dryRun: true })),
     () => operator.recoverOperators(extra({ treshold: 2 })),
     () => operator.setPlacement(extra({ maxMoves: 1 })),
     () => operator.setGrants(client, [], extra({ comment: 'x' })),

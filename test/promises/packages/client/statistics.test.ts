@@ -15,6 +15,7 @@ import {
 } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
+import { requestToJoin } from '../../../../packages/client/src/operator/invitation.ts'
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 import { statisticsNamespace } from '../../../../packages/client/src/statistics/layout.ts'
 import type { StatisticsAddOptions } from '../../../../packages/client/src/statistics/statistics.ts'
@@ -214,7 +215,7 @@ test.each(['missing', 'retired'])('a %s key fails the read of its cells, and of 
   await rotate()
   await add(2)
   await add(4, { cell: 'feb' })
-  if (how === 'retired') await operator.retireKeyVersion(keyset, 1)
+  if (how === 'retired') await operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
   const kept = ada.entries.filter((entry) => how === 'retired' || entry.type !== 'keyVersion' || entry.keyEpoch !== 1)
   const reader = await connect(new Keyring(kept))
   for (const read of [() => sumOf(reader), () => sumOf(reader, ['jan']), () => flightsOf(reader).cells()])
@@ -332,29 +333,29 @@ describe('the declared name', () => {
       expect(grantsOf(each)).toEqual([{ namespaces: stored.name, operations: ['add'] }])
   })
 
-  test('in an earlier grant or a pattern gets a warning when the statistics are created', async () => {
-    const early = [{ namespaces: 'trains', operations: ['add'] }]
-    const { client } = await operator.addClient({ grants: early })
-    await operator.addClient({ grants: [{ namespaces: 'trains/*', operations: ['put'] }] })
-    const { warnings } = await operator.ensureNamespace({
+  test('in an earlier grant takes effect with the statistics, whose key no pattern below that name brings', async () => {
+    const invite = async (namespaces: string) =>
+      operator.invite(await requestToJoin(new Keyring(), log.cluster), {
+        grants: [{ namespaces, operations: ['read'] }],
+      })
+    const [{ client }] = [await invite('trains'), await invite('trains/*')]
+    const { keyset } = await operator.ensureNamespace({
       name: 'trains',
       machine: 'statistics',
       statistics: declaration,
     })
-    expect(warnings.map(({ code }) => code)).toEqual(
-      expect.arrayContaining(['grant-before-statistics', 'pattern-covers-statistics']),
-    )
-    expect(warnings.map(({ message }) => message).join()).toContain(`grant ${toHex(client)} --add --grant trains:add`)
-    const again = await operator.setGrants(client, early, { add: true })
-    expect([again.grants.length, again.warnings.filter(({ severity }) => severity === 'warning')]).toEqual([1, []])
-    const pattern = await operator.setGrants(client, [{ namespaces: 'flights/*', operations: ['put'] }])
-    expect(pattern.warnings.map(({ code }) => code)).toContain('pattern-covers-statistics')
+    expect(grantsOf(client)).toEqual([
+      { namespaces: statisticsNamespace('trains', declaration).name, operations: ['read'] },
+    ])
+    const { registry } = testLog.ledger
+    expect([...registry.keyset(keyset)!.readers.values()].slice(1)).toEqual([registry.client(client)!.reader])
+    expect((await invite('trains/*')).keysets).toEqual([])
   })
 
-  test('in an earlier grant stays without effect when another grant is added', async () => {
-    const early = { namespaces: 'trains', operations: ['add', 'read'] }
-    const { client } = await operator.addClient({ grants: [early] })
-    await operator.ensureNamespace({ name: 'trains', machine: 'statistics', statistics: declaration })
+  test('in a grant that was stored without its hash stays without effect when another grant is added', async () => {
+    const early = { namespaces: 'flights', operations: ['add', 'read'] }
+    const { client } = await operator.addClient({ grants: [] })
+    await operator.submit({ type: 'setGrants', client, grants: [early] })
     await operator.setGrants(client, grants, { add: true })
     expect(grantsOf(client)).toEqual([early, { namespaces: stored.name, operations: ['add'] }])
   })

@@ -2,9 +2,8 @@
 import { basename } from 'node:path'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, replaceContent } from '@cipherlog/common/files'
-import { CipherlogError, encode, RefusedError, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { modes } from '@cipherlog/format'
 import { circuitId } from '@cipherlog/format/common'
 import {
   circuitSourceBytesMax,
@@ -139,13 +138,7 @@ async function register(context: Context, name: string, options: RegisterOptions
   }
   const { stored, circuit } = await readCircuit(name)
   const ceremony = await ceremonyOf(context, circuit, options)
-  const { id, event, problems } = await withOperator(context, async (operator, { view }) => {
-    if (ceremony === undefined && view.current.registry.genesis.mode === modes.production) {
-      throw new RefusedError(
-        'ERR_REGISTRY_RULES',
-        `A production cluster refuses development keys. Make keys with \`cipherlog ceremony begin keys.ceremony --circuit ${name}\`, and give that file with --ceremony. For a trial, create a cluster with --mode development.`,
-      )
-    }
+  const { id, event, problems } = await withOperator(context, async (operator) => {
     const upload = requestFile === undefined
     const onUpload = (address: string) => output.progress(`Giving the circuit to ${address} …`)
     const registered = await operator.registerCircuit(stored, { upload, onUpload, ceremony })

@@ -12,16 +12,17 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, replaceContent, requireAbsent, writeNew } from '@cipherlog/common/files'
 import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { shown } from '@cipherlog/common/shown-path'
-import { toHex, visibleName } from '@cipherlog/core'
+import { CipherlogError, toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { everything } from '@cipherlog/format/grant-operations'
 import { resolveGrants } from '@cipherlog/registry/statistics-names'
 import { hexBytes } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
+import { opensMoreHelp, withConsent } from '../../session/key-changes.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { liveProfile, changeAccess } from '../../session/session.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
-import { checkGrants, collectGrants, isForPolls } from './grants.ts'
+import { collectGrants, isForPolls } from './grants.ts'
 
 interface AddOptions {
   readonly read?: boolean
@@ -32,6 +33,7 @@ interface AddOptions {
   readonly newPassphraseFile?: string
   readonly publicKey?: string
   readonly possession?: string
+  readonly yes?: true
 }
 
 interface Registration {
@@ -39,6 +41,7 @@ interface Registration {
   readonly label?: string
   /** Whether the client gets keys, and not only ciphertext. */
   readonly reads: boolean
+  readonly force?: true | undefined
 }
 
 interface AddedClient {
@@ -87,6 +90,7 @@ export function addAddClient(clients: CliCommand): void {
     )
     .option('--public-key <hex>', 'the Ed25519 public key of a client that created its own key, 32 bytes')
     .option('--possession <hex>', 'with --public-key: its proof of possession for this cluster, 64 bytes')
+    .option('--yes', opensMoreHelp)
     .addHelpText('after', aboutAdding)
     .handle(async (context, name: string | undefined, rest: readonly string[], options: AddOptions) => {
       const words = [...(name === undefined ? [] : [name]), ...rest]
@@ -101,20 +105,12 @@ export function addAddClient(clients: CliCommand): void {
       if (named !== '' && named !== label) throw new UsageError('Give a name or --label, not both.')
       const { read: reads = false } = options
       const grants = grantsOf(options.grant, reads)
-      await checkGrants(context, grants)
-      const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
+      const registered = { grants, ...(label === undefined ? {} : { label }) }
+      const registration = { ...registered, reads, force: options.yes }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
-      const { reads: _, ...registered } = registration
-      if (
-        reads &&
-        options.grant.some(({ namespaces, operations }) => namespaces === '*' && !operations.includes('read'))
-      ) {
-        context.output.warn(
-          '--read applies to every grant, so the grant for * has given this client the keys of ALL namespaces. If you did not intend that, revoke the client. Add it again without that grant, and then give it the grant with `cipherlog clients grant`.',
-        )
-      }
       context.output.result({ ...added, ...registered }, describe(added, registration))
       explain(context, added, registration)
+      requireAllKeys(added)
     })
 }
 
@@ -122,6 +118,13 @@ export function addAddClient(clients: CliCommand): void {
 function grantsOf(given: readonly Grant[], reads: boolean): Grant[] {
   if (!reads) return given.length === 0 ? [everything] : [...given]
   if (given.length === 0) return [{ namespaces: '*', operations: ['read'] }]
+  const wide = given.find(({ namespaces, operations }) => namespaces.endsWith('*') && !operations.includes('read'))
+  if (wide !== undefined) {
+    const text = `${wide.namespaces}:${wide.operations.filter((name) => name !== 'envelope' || wide.operations.length === 1).join()}`
+    throw new UsageError(
+      `With --read, the grant ${text} would give the keys of all that it covers. If you want that, write ${text},read. Otherwise leave it out, and add it afterwards with \`cipherlog clients grant --add\`.`,
+    )
+  }
   return given.map(({ operations, ...rest }) => ({ ...rest, operations: [...new Set([...operations, 'read'])] }))
 }
 
@@ -144,7 +147,7 @@ async function addClient(
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
       throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
     }
-    return changeAccess(context, (operator) => invite(operator, request, registration))
+    return changeAccess(context, (operator) => invite(context, operator, request, registration))
   }
   if (publicKey === undefined && possession === undefined) {
     if (out !== undefined) return addLocalClient(context, resolve(out), newPassphraseFile, registration)
@@ -161,9 +164,10 @@ async function addClient(
     publicKey: hexBytes(publicKey, 32, '--public-key'),
     possession: hexBytes(possession, 64, '--possession'),
   }
-  const { reads: _, ...registered } = registration
+  const { reads: _, force: __, ...registered } = registration
   return changeAccess(context, async (operator, log, warn) => {
-    const { grantWarnings } = await import('@cipherlog/client/access')
+    const { grantWarnings, requireOperations } = await import('@cipherlog/client/access')
+    requireOperations(log.view.current.registry, registered.grants)
     grantWarnings(log.view.current.registry, registered.grants).forEach(warn)
     const client = log.random.bytes(16)
     const grants = resolveGrants(log.view.current.registry, registered.grants)
@@ -181,8 +185,15 @@ async function withFile(added: AddedClient, isForProgram: boolean): Promise<Adde
   return { ...added, file }
 }
 
-async function invite(operator: Operator, request: string, registration: Registration): Promise<AddedClient> {
-  const { event, ...invited } = await operator.invite(request, registration)
+async function invite(
+  context: Context,
+  operator: Operator,
+  request: string,
+  registration: Registration,
+): Promise<AddedClient> {
+  const { event, ...invited } = await withConsent(context, registration.force, (force) =>
+    operator.invite(request, { ...registration, force }),
+  )
   return event === undefined ? invited : { ...invited, number: event.number, leaf: event.leaf }
 }
 
@@ -207,7 +218,7 @@ async function addLocalClient(
     try {
       const { createKeyringFile } = await import('@cipherlog/client')
       const keyring = await createKeyringFile(file('keyring'), { passphrase, label: registration.label ?? '' })
-      const added = await inviteHere(operator, log, keyring, registration)
+      const added = await inviteHere(context, operator, log, keyring, registration)
       await replaceContent(file('trustPolicy'), await readBytes(profile.trustPolicyFile))
       const own = {
         ...profile,
@@ -239,7 +250,7 @@ async function addClientWithSecret(context: Context, registration: Registration)
     const { Keyring } = await import('@cipherlog/client')
     const { encodeSecret } = await import('@cipherlog/client/operator')
     const keyring = new Keyring()
-    const added = await inviteHere(operator, log, keyring, registration)
+    const added = await inviteHere(context, operator, log, keyring, registration)
     return {
       ...added,
       secret: encodeSecret({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring, tls }),
@@ -249,6 +260,7 @@ async function addClientWithSecret(context: Context, registration: Registration)
 
 /** Has a local keyring join like a remote client. */
 async function inviteHere(
+  context: Context,
   operator: Operator,
   log: Cipherlog,
   keyring: Keyring,
@@ -257,23 +269,19 @@ async function inviteHere(
   const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
   const request = await requestToJoin(keyring, log.cluster, log.random)
   await keyring.save()
-  const { invitation, ...added } = await invite(operator, request, registration)
+  const { invitation, ...added } = await invite(context, operator, request, registration)
   await acceptInvitation(keyring, invitation!)
   await keyring.save()
   return added
 }
 
-function describe(
-  { client, leaf, directory, secret, invitation, file }: AddedClient,
-  { label, reads }: Registration,
-): string {
+function describe({ client, leaf, directory, secret, invitation, file }: AddedClient, { label }: Registration): string {
   const who = label === undefined ? toHex(client) : `${label} (${toHex(client)})`
   if (secret !== undefined) return secret
   if (file !== undefined) return shown(file)
   if (invitation !== undefined) return `cipherlog join ${invitation}`
   if (directory === undefined) return `Added client ${who} at leaf ${leaf}.`
-  const connects = `Added client ${who} at leaf ${leaf}. It connects with: cipherlog --dir ${shown(directory)} …`
-  return reads ? connects : `${connects}\nTo let it open values too: cipherlog keys share KEYSET ${shown(directory)}`
+  return `Added client ${who} at leaf ${leaf}. It connects with: cipherlog --dir ${shown(directory)} …`
 }
 
 const reasons: Readonly<Record<LackingKeyset['why'], string>> = {
@@ -281,10 +289,18 @@ const reasons: Readonly<Record<LackingKeyset['why'], string>> = {
   full: 'its key is too large for another reader',
 }
 
+function requireAllKeys({ lacking = [] }: AddedClient): void {
+  if (lacking.length === 0) return
+  const gaps = lacking.map(({ keyset, why }) => `It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
+  throw new CipherlogError('ERR_KEYS_NOT_GIVEN', `The client is added, but lacks a key. ${gaps.join(' ')}`, {
+    details: { lacking },
+  })
+}
+
 /** Hints beside the line that is to be sent. */
 function explain(
   { output }: Context,
-  { client, leaf, secret, invitation, file, lacking = [] }: AddedClient,
+  { client, leaf, secret, invitation, file, keysets = [] }: AddedClient,
   { label, reads, grants }: Registration,
 ): void {
   if (invitation !== undefined) {
@@ -299,9 +315,11 @@ function explain(
     )
     warnOfLongSecret(output, secret)
   }
-  for (const { keyset, why } of lacking) output.note(`It cannot open keyset ${toHex(keyset)}: ${reasons[why]}.`)
+  for (const { keyset, retired } of keysets) {
+    if (retired !== undefined)
+      output.note(`It does not get the retired versions of keyset ${toHex(keyset)}: ${retired.join(', ')}.`)
+  }
   if (!reads) return
-  // `--read` applies to every grant, also to one such as `*:erase`, which is easy to overlook.
   const patterns = grants.map(({ namespaces }) => namespaces)
   const except = grants.some(isForPolls) ? ', except for the ballots of polls' : ''
   output.note(

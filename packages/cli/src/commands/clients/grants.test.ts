@@ -1,7 +1,6 @@
-import type { Cipherlog } from '@cipherlog/client'
-import { resettableBy } from '@cipherlog/client/access'
+import { requireOperations, resettableBy } from '@cipherlog/client/access'
 import { describe, expect, test } from 'vitest'
-import { parseGrant, requireOperations } from './grants.ts'
+import { parseGrant } from './grants.ts'
 
 describe('parseGrant()', () => {
   test('grants every operation if none is named', () => {
@@ -34,13 +33,10 @@ describe('parseGrant()', () => {
 
 test("requireOperations() accepts unknown operations only for an application's state machine", async () => {
   const namespaces = [{ name: 'orders' }, { name: 'games/chess', application: { version: 1 } }]
-  const log = { view: { current: { registry: { namespaces: () => namespaces } } } } as unknown as Cipherlog
-  await requireOperations([parseGrant('*'), parseGrant('orders:put'), parseGrant('games/*:move,resign')], log)
-  const misspelt = requireOperations([parseGrant('orders:putt')], log)
-  await expect(misspelt).rejects.toMatchObject({
-    code: 'ERR_USAGE',
-    message: expect.stringContaining('putt') as string,
-  })
+  const registry = { namespaces: () => namespaces as never }
+  requireOperations(registry, [parseGrant('*'), parseGrant('orders:put'), parseGrant('games/*:move,resign')])
+  expect(() => requireOperations(registry, [parseGrant('orders:putt')])).toThrow('putt')
+  requireOperations(registry, [parseGrant('orders:putt')], [parseGrant('*:putt,put')])
 })
 
 test.each([

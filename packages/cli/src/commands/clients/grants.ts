@@ -2,12 +2,9 @@
  * Grants on the command line: `orders:put,delete`. `orders/*` stands for everything below `orders`, but not for
  * `orders` itself.
  */
-import type { Cipherlog } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Grant } from '@cipherlog/format'
-import { builtInOperations, pollOperations, usualOperations } from '@cipherlog/format/grant-operations'
-import type { Context } from '../../session/context.ts'
-import { withAnonymousClient } from '../../session/session.ts'
+import { pollOperations, usualOperations } from '@cipherlog/format/grant-operations'
 
 const writesNoEnvelope: readonly string[] = ['add', 'adjust', 'rekey', 'read', 'transact', 'erase', ...pollOperations]
 
@@ -27,20 +24,6 @@ export function parseGrant(text: string): Grant {
 }
 
 export const isForPolls = ({ operations }: Grant): boolean => operations.some((name) => pollOperations.includes(name))
-
-const isBuiltIn = ({ operations }: Grant): boolean => operations.every((name) => builtInOperations.includes(name))
-
-/** Refuses a misspelt operation, because the useless grant would stay on the log. @throws UsageError `ERR_USAGE` */
-export async function requireOperations(grants: readonly Grant[], { view }: Pick<Cipherlog, 'view'>): Promise<void> {
-  const { unknownOperations } = await import('@cipherlog/client/access')
-  const [misspelt] = unknownOperations(view.current.registry, grants)
-  if (misspelt !== undefined) throw new UsageError(misspelt.message)
-}
-
-/** Checked before a command asks for a passphrase. */
-export async function checkGrants(context: Context, grants: readonly Grant[]): Promise<void> {
-  if (!grants.every(isBuiltIn)) await withAnonymousClient(context, (log) => requireOperations(grants, log))
-}
 
 /** For an option that may be repeated. */
 export function collectGrants(text: string, before: readonly Grant[] = []): Grant[] {

@@ -12,7 +12,7 @@ import { formatOption, separatorOption } from '../../import/source-options.ts'
 import { sourceValues, type SourceFormat } from '../../import/source-values.ts'
 import { changeAccess } from '../../session/session.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
-import { checkGrants, collectGrants } from './grants.ts'
+import { collectGrants } from './grants.ts'
 
 interface ImportOptions {
   readonly labelField: string
@@ -55,13 +55,13 @@ async function importClients(context: Context, source: string, options: ImportOp
   const { output } = context
   const { grant: grants, requestField } = options
   const list = await readList(context, source, options)
-  await checkGrants(context, grants)
   const out = resolve(options.out)
   const { addByRequests, addWithSecrets } = await import('./issued-clients.ts')
   const add = requestField === undefined ? addWithSecrets : addByRequests
   const results = await changeAccess(context, async (operator, log, warn) => {
     // A person can still interrupt the command while it makes the keys of a long list.
-    const { grantWarnings } = await import('@cipherlog/client/access')
+    const { grantWarnings, requireOperations } = await import('@cipherlog/client/access')
+    requireOperations(log.view.current.registry, grants)
     grantWarnings(log.view.current.registry, grants).forEach(warn)
     return add({ operator, log, directory: context.directory, out, output }, list, {
       grants,

@@ -1,18 +1,19 @@
 /** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
 import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
-import { counted, toHex } from '@cipherlog/core'
+import { counted } from '@cipherlog/core'
 import { shownNames } from '@cipherlog/registry/statistics-names'
 import { clientNamed } from '../../session/lookups.ts'
-import { confirm } from '../../session/confirm.ts'
 import type { CliCommand } from '../../session/context.ts'
+import { withWorkLeft } from '../../session/key-changes.ts'
 import { changeAccess } from '../../session/session.ts'
 
 const aboutRevoking = `
 A revoked client can no longer write, and replicas serve it only public data. It
 can still decrypt everything that it could read before, because it has the keys
-and may have copies. With --yes, or if you confirm, those keys are rotated at
-once, so that it cannot decrypt later writes. With --json there is no prompt.
-If the command is interrupted, run it again.
+and may have copies. Those keys are rotated at once, so that it cannot decrypt
+later writes. If this keyring cannot rotate one, the client is still revoked,
+and the command ends with 1 and names a reader who can finish. If the command is
+interrupted, run it again.
 `
 
 export function addRevokeClient(clients: CliCommand): void {
@@ -21,43 +22,37 @@ export function addRevokeClient(clients: CliCommand): void {
     .description('revoke a client permanently')
     .argument('<client>', "the client's id, or its label if that is unique")
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
-    .option('--yes', 'rotate the keys that it has, without asking')
+    .option('--keep-keys', 'rotate no key, so that it decrypts new values until you run this again or rotate the keys')
+    .addOption(clients.createOption('--yes').conflicts('keepKeys').hideHelp())
     .addHelpText('after', aboutRevoking)
-    .handle(async (context, name: string, { reason, yes = false }: { reason: string; yes?: boolean }) => {
+    .handle(async (context, name: string, { reason, keepKeys = false }: { reason: string; keepKeys?: boolean }) => {
       const { output } = context
       const client = await clientNamed(context, name, true)
-      const { event, groups, opens, rotated, shares } = await changeAccess(context, async (operator, log) => {
+      const groups: FollowingGroup[] = []
+      const { done, left, opens, shares } = await changeAccess(context, async (operator, log) => {
         const { openedBy, sharesOf } = await import('@cipherlog/client/access')
-        const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
           output.note(groupText(group, log.view.current.registry.groups?.registryAgeMsMax ?? 0))
         }
-        // The revocation does not wait for the answer to the question about keys.
-        const { event } = await operator.removeClient(client, reason, { onGroup, takeKeys: false })
         const opens = openedBy(log, client)
+        const removed = await withWorkLeft(operator.removeClient(client, reason, { onGroup, takeKeys: !keepKeys }))
+        const { registry } = log.view.current
         if (opens.length > 0) {
           const names = shownNames(opens.flatMap(({ namespaces }) => namespaces))
           output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
-        const { registry } = log.view.current
         if (registry.operators.keys.length > 1 && opens.length > 0) {
           output.note(
             'If its owner is an operator, that person keeps an operator key, and reads through any recovery kit of their own. Follow "When a person leaves" in docs/operating/access.md.',
           )
         }
-        const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
-        return {
-          event,
-          groups,
-          opens,
-          shares: sharesOf(registry, client),
-          rotated: replace ? (await operator.removeClient(client, reason)).rotated : [],
-        }
+        return { ...removed, opens, shares: sharesOf(registry, client) }
       })
-      const replaced = rotated.length === 0 ? '' : ` It opens nothing that is written from now on.`
-      const left = opens.filter(({ keyset }) => !rotated.some((other) => toHex(other.keyset) === toHex(keyset)))
-      const done =
+      const { event, rotated, lacking } = done
+      const replaced =
+        rotated.length === 0 || left !== undefined ? '' : ` It opens nothing that is written from now on.`
+      const revoked =
         event === undefined
           ? `${name} was revoked already.`
           : `Revoked ${name}: nothing it signs is applied ${whereEnded(event, groups)}.`
@@ -68,10 +63,12 @@ export function addRevokeClient(clients: CliCommand): void {
           ...(groups.length === 0 ? {} : { groups }),
           opens,
           rotated,
+          lacking,
           ...(shares.length > 0 && { shares }),
         },
-        `${done}${left.length === 0 ? replaced : ''}`,
+        revoked + replaced,
       )
+      if (left !== undefined) throw left
     })
 }
 

@@ -19,6 +19,7 @@ import { declaredNameOf, shownMachine, shownName } from '@cipherlog/registry/sta
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { opensMoreHelp, withConsent } from '../../session/key-changes.ts'
 import { changeAccess, withAnonymousClient, withOperator } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 
@@ -36,6 +37,7 @@ interface CreateOptions {
   readonly keep?: string
   readonly isolation?: boolean
   readonly ifNotExists?: true
+  readonly yes?: true
 }
 
 const grantOperationsMax = 16
@@ -111,6 +113,7 @@ export function addNamespaces(program: CliCommand): void {
     )
     .option('--if-not-exists', 'also succeed if the namespace exists with the same definition')
     .option('--keyset <id>', 'the keyset that encrypts it, or `new` to create one', 'new')
+    .option('--yes', opensMoreHelp)
     .option(
       '--circuit <id>',
       'counter: range-32 (default), range-16, or for Groth16 sealed-amount-32, sealed-amount-16; kv: a rule from `cipherlog circuits`',
@@ -230,7 +233,9 @@ async function create(context: Context, name: string, options: CreateOptions): P
       ...(parts.readPolicy === readPolicies.granted ? ['read'] : []),
       ...(own === undefined ? [] : ['envelope', ...own.operations]),
     ])
-    const { number, leaf } = await operator.createNamespace(definition).catch(async (error: unknown) => {
+    const { number, leaf } = await withConsent(context, options.yes, (force) =>
+      operator.createNamespace(definition, { force }),
+    ).catch(async (error: unknown) => {
       // Another instance of the same deployment may have been faster.
       if (options.ifNotExists && errorCode(error) === 'ERR_REGISTRY_ID_USED')
         await endIfExists(context, log, operator, wanted)

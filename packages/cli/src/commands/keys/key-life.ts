@@ -9,6 +9,7 @@ import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { withWorkLeft } from '../../session/key-changes.ts'
 import { changeAccess, withReadOnlyLog } from '../../session/session.ts'
 import { changeKeyset, keysetHelp } from './named-keyset.ts'
 import { asStillActive, asUnknownVersion } from './version-errors.ts'
@@ -23,9 +24,9 @@ Each --end-after limit counts from the --rotate-after limit with the same unit.
 `
 
 const aboutRetiring = `
-Readers stop decrypting with a retired version, but keep its secret. This shows
-who still needs it: their reads fail with ERR_KEY_MISSING, and --undo reverses
-the retirement.
+Readers stop decrypting with a retired version, but keep its secret. A version
+that a value or a sum still needs is retired only with --yes, so first move its
+data with \`keys rewrap\` or \`keys rekey\`. --undo reverses the retirement.
 `
 
 const aboutDestroying = `
@@ -51,6 +52,9 @@ interface RulesOptions {
   readonly endAfterBytes?: number
   readonly none?: boolean
 }
+
+export const graceHelp =
+  'how long writes under an old version are still accepted; default: 60s, or 0s if a reader is left out'
 
 const needsRequest =
   'Several operators must sign each rotation, so a timer cannot rotate alone. Run `cipherlog keys rotate-due --request FILE` when a key is due.'
@@ -95,11 +99,10 @@ export function addKeyLife(keys: CliCommand): void {
 
   keys
     .command('rotate-due')
-    .description('rotate every key that is due by its policy or by a nearly full vector')
-    .option('--grace <duration>', 'how long writes under the old versions are still accepted', '60s')
+    .description('rotate every key that is due by its policy, a nearly full vector or an expired grant')
+    .option('--grace <duration>', graceHelp, parseDuration)
     .option('--watch', 'keep running, and rotate each key when it is due, until Ctrl-C')
-    .handle(async (context, { grace, watch = false }: { grace: string; watch?: boolean }) => {
-      const graceMs = parseDuration(grace)
+    .handle(async (context, { grace: graceMs, watch = false }: { grace?: number; watch?: boolean }) => {
       if (watch) return rotateWhenDue(context, graceMs, context.stopSignal())
       const { left } = await rotateDue(context, graceMs)
       if (left > 0) throw new CommandEnded(exitCodes.config)
@@ -111,10 +114,13 @@ export function addKeyLife(keys: CliCommand): void {
     .argument('<keyset>', keysetHelp)
     .argument('<version>', 'the number of the key version', integer(1, 0xffff_ffff))
     .option('--undo', 'let readers decrypt with it again')
+    .option('--yes', 'retire it even if values or sums become unreadable')
     .addHelpText('after', aboutRetiring)
-    .handle(async (context, text: string, keyEpoch: number, { undo = false }: { undo?: boolean }) => {
-      const [keyset, event] = await changeKeyset(context, text, (operator, keyset, { view }) =>
-        operator.retireKeyVersion(keyset, keyEpoch, undo ? 'decryptOnly' : 'retired').catch((error: unknown) => {
+    .handle(async (context, text: string, keyEpoch: number, { undo = false, yes }: { undo?: boolean; yes?: true }) => {
+      const [keyset, { done: event, left }] = await changeKeyset(context, text, (operator, keyset, { view }) =>
+        withWorkLeft(
+          operator.retireKeyVersion(keyset, keyEpoch, undo ? 'decryptOnly' : 'retired', { force: yes }),
+        ).catch((error: unknown) => {
           throw asUnknownVersion(error, view.current.registry.keyset(keyset)!, text, keyEpoch)
         }),
       )
@@ -124,10 +130,11 @@ export function addKeyLife(keys: CliCommand): void {
           ? `Readers open with version ${keyEpoch} again.`
           : `Version ${keyEpoch} is retired. If somebody still needs it: cipherlog keys retire ${text} ${keyEpoch} --undo`,
       )
+      if (left !== undefined) throw left
     })
 }
 
-async function rotateDue(context: Context, graceMs: number): Promise<{ readonly left: number }> {
+async function rotateDue(context: Context, graceMs: number | undefined): Promise<{ readonly left: number }> {
   const { canReplace, describeKeyset } = await import('@cipherlog/client/recovery-kit')
   const { registry, keyring, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
     ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
@@ -149,7 +156,7 @@ async function rotateDue(context: Context, graceMs: number): Promise<{ readonly 
 }
 
 /** Checks without locking the directory, so that other commands can run meanwhile. */
-function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): Promise<void> {
+function rotateWhenDue(context: Context, graceMs: number | undefined, signal: AbortSignal): Promise<void> {
   return withReadOnlyLog(context, async (log) => {
     const { keyAges } = await import('@cipherlog/client/operator')
     /** Versions that were rotated, or that this keyring cannot rotate. A rekey that frees slices allows another attempt. */

@@ -13,8 +13,7 @@ import { changeAccess, withAnonymousClient, withOperator } from '../../session/s
 import { table } from '../../terminal/table.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { addChangePassphrase } from './change-passphrase.ts'
-import { addKeyLife } from './key-life.ts'
-import { addShareKeys } from './share-keys.ts'
+import { addKeyLife, graceHelp } from './key-life.ts'
 import { changeKeyset, keysetHelp, withKeyset, withLogOrSecret } from './named-keyset.ts'
 import { afterRevoking, asUnknownVersion } from './version-errors.ts'
 
@@ -23,7 +22,7 @@ const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => 
 const destroyableHelp = 'from now on, keep the secrets only in this keyring, so that `keys destroy` can remove them'
 
 interface RotateOptions {
-  readonly grace: string
+  readonly grace?: number
   readonly without?: string
   readonly destroyable?: true
   readonly recoverable?: true
@@ -54,18 +53,21 @@ export function addKeys(program: CliCommand): void {
     .command('rotate')
     .description('create and activate a new key version')
     .argument('<keyset>', keysetHelp)
-    .option('--grace <duration>', 'how long writes under the old version are still accepted', '60s')
+    .option('--grace <duration>', graceHelp, parseDuration)
     .option('--without <reader>', 'remove a reader: its client, or the key that `clients list` shows if it has none')
     .option('--destroyable', destroyableHelp)
     .option('--recoverable', 'from now on, keep the secrets on the log again, encrypted to their readers')
     .handle(async (context, name: string, { grace, without, destroyable, recoverable: isChosen }: RotateOptions) => {
-      const graceMs = parseDuration(grace)
       const recoverable = destroyable === true ? false : isChosen
-      const [keyset, { keyEpoch, event }] = await changeKeyset(context, name, async (operator, keyset, log) => {
-        const { membersWithout } = await import('../../arguments/keysets.ts')
-        const members = without === undefined ? {} : { members: membersWithout(log, keyset, without) }
-        return operator.rotateKey({ keyset, readers: [log.keyring], graceMs, recoverable, ...members })
-      })
+      const [keyset, { keyEpoch, graceMs, event }] = await changeKeyset(
+        context,
+        name,
+        async (operator, keyset, log) => {
+          const { membersWithout } = await import('../../arguments/keysets.ts')
+          const members = without === undefined ? {} : { members: membersWithout(log, keyset, without) }
+          return operator.rotateKey({ keyset, readers: [log.keyring], graceMs: grace, recoverable, ...members })
+        },
+      )
       const until =
         graceMs === 0
           ? 'The old one ends at once.'
@@ -107,7 +109,6 @@ export function addKeys(program: CliCommand): void {
   addRotateNames(keys)
   addKeyLife(keys)
   addRekey(keys)
-  addShareKeys(keys)
   addRewrapKeys(keys)
   addChangePassphrase(keys)
 
@@ -311,9 +312,7 @@ function addRotateNames(keys: CliCommand): void {
       )
       for (const id of withoutKey) {
         const who = clients.find((client) => equalBytes(client.id, id))?.label ?? toHex(id)
-        context.output.note(
-          `${who} may lack the new key. Run \`cipherlog keys share\`, or repeat \`cipherlog join\` and \`clients add\`.`,
-        )
+        context.output.note(`${who} may lack the new key. Repeat \`cipherlog join\` and \`clients add\`.`)
       }
     })
 }

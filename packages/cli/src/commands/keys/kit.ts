@@ -96,9 +96,6 @@ async function create(context: Context, file: string, options: KitOptions): Prom
     }
     const keys =
       earlier === undefined ? new Keyring([], { label: 'kit', save }) : Keyring.fromBytes(earlier.keyring, save)
-    const { severalVotes } = await import('@cipherlog/client/recovery-kit')
-    const [votes] = force ? [] : severalVotes(view.current.registry, keys, log.keyring.operators(cluster))
-    if (votes !== undefined) throw new UsageError(`${votes.message} To write this kit anyway, add --force.`)
     const added = await operator.addRecoveryKit(keys, { force })
     if (context.requestFile !== undefined)
       context.output.warn(`${file} is no valid kit until the request is submitted.`)

@@ -11,6 +11,7 @@ import { equalBytes, toHex } from '@cipherlog/core'
 import { collect, hexBytes, integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
+import { withWorkLeft } from '../../session/key-changes.ts'
 import { changeAccess, lockFile, withAnonymousClient } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
 
@@ -71,11 +72,16 @@ export function addOperators(program: CliCommand): void {
     .option('--recovery-key <line>', 'a recovery key, as `operators key` prints it; may be repeated', collect, [])
     .option('--recovery-threshold <number>', 'how many recovery keys must sign; default: all', integer(1, 16))
     .option('--recovery-delay <duration>', 'how long operators can refuse a recovery', '7d')
+    .option('--keep-kit', 'do not revoke the recovery kit of a removed key, because you only replace your own key')
     .addHelpText('after', aboutChanging)
-    .handle(async (context, options: ChangeOptions) => {
+    .handle(async (context, options: ChangeOptions & { readonly keepKit?: true }) => {
       const change = changeOf(options)
-      const event = await changeAccess(context, (operator) => operator.setOperators(change))
-      context.output.result(event, `The new operators sign from leaf ${event.leaf} on.`)
+      const { done, left } = await changeAccess(context, (operator) =>
+        withWorkLeft(operator.setOperators(change, { keepKit: options.keepKit })),
+      )
+      const kits = done.revokedKits.map((kit) => ` The recovery kit ${toHex(kit)} is revoked.`)
+      context.output.result(done, `The new operators sign from leaf ${done.leaf} on.${kits.join('')}`)
+      if (left !== undefined) throw left
     })
 
   withChange(operators.command('recover').description('replace operators who have lost their keys'))

@@ -23,7 +23,7 @@ beforeAll(async () => {
   await operator.createNamespace({ name: 'orders', machine: 'kv', suite: 1, keyset })
   const keyring = new Keyring()
   const grants = [{ namespaces: 'orders', operations: ['put', 'envelope', 'read'] }]
-  const { invitation } = await operator.invite(await requestToJoin(keyring, owner.cluster), { grants })
+  const { invitation } = await operator.invite(await requestToJoin(keyring, owner.cluster), { grants, force: true })
   await acceptInvitation(keyring, invitation)
   secret = encodeSecret({ endpoints, trustPolicy, keyring })
 })

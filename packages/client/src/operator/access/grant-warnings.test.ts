@@ -18,7 +18,7 @@ test('raising the rules to 7 names each client that can then erase whole partiti
     writer: erasing('*', { operations: ['append'] }),
   }
   for (const [label, grant] of Object.entries(grants)) await operator.addClient({ label, grants: [grant] })
-  await operator.revokeClient(identity.client, 'has left')
+  await operator.submit({ type: 'revokeClient', client: identity.client, reason: 'has left' })
   const warnings: Warning[] = []
   const onWarning = (warning: Warning) => void warnings.push(warning)
   const raising = new Operator(await connect(), { signers: [testLog.genesis.operator], onWarning })

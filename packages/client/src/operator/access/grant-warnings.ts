@@ -4,10 +4,10 @@ import type { Grant, NamespaceDefinition } from '@cipherlog/format'
 import { builtInOperations, formatGrant } from '@cipherlog/format/grant-operations'
 import {
   covers,
-  declaredNameOf,
   hasErasablePartitions,
   hasRule,
   partitionErasuresSince,
+  shownNames,
   type Registry,
 } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
@@ -20,20 +20,26 @@ export function grantWarnings(
   grants: readonly Grant[],
   reads: (namespace: NamespaceDefinition) => boolean = () => false,
 ): Warning[] {
-  return [
-    ...unknownOperations(registry, grants),
-    ...resets(registry, grants),
-    ...indexWriters(registry, grants, reads),
-    ...registry.namespaces().flatMap((namespace) => coveredByHash(namespace, grants)),
-  ]
+  return [...resets(registry, grants), ...indexWriters(registry, grants, reads)]
 }
 
-/** `flights/*` covers no namespace `flights`, but it covers the one that stores the statistics of that name. */
-export function coveredByHash(namespace: NamespaceDefinition, grants: readonly Grant[]): Warning[] {
-  const name = declaredNameOf(namespace)
-  if (name === undefined || !grants.some(({ namespaces }) => namespaces === `${name}/*`)) return []
-  const message = `A grant for ${name}/* also covers the statistics ${name}, and with read it can bring their key. If that is not intended, find it with \`cipherlog clients list\`, and name its namespaces one by one.`
-  return [{ code: 'pattern-covers-statistics', severity: 'warning', message }]
+/** A key would open namespaces for which its new reader has no grant. */
+export class KeyOpensMoreError extends RangeError {
+  /** The facts, without the advice. */
+  readonly what: string
+  constructor(what: string) {
+    super(`${what}. Nothing was changed. Grant read there too, or accept it with --yes or the option force`)
+    this.what = what
+  }
+}
+
+/**
+ * No revocation takes older values back, so this comes before any key is given.
+ * @param beyond - the namespaces that the keys would open without a grant.
+ */
+export function requireConsent(beyond: readonly string[], force: boolean | undefined): void {
+  if (beyond.length > 0 && force !== true)
+    throw new KeyOpensMoreError(`that key also opens ${shownNames(beyond)}, which the client may not read`)
 }
 
 /** Names the clients whose grants allow more once the rules are raised to this version. */
@@ -52,17 +58,25 @@ export function widenedByRules(registry: Registry, rulesVersion: number, logTime
   })
 }
 
-/** An application's own state machine may have any operation. Elsewhere an unknown one is misspelt, and allows nothing. */
-export function unknownOperations(registry: Namespaces, grants: readonly Grant[]): Warning[] {
+/**
+ * An application's own state machine may have any operation. Elsewhere an unknown one is misspelt, and would allow nothing.
+ * @param present - the client's grants. It may keep their operations, so that nothing stops a call that only takes rights away.
+ * @throws RangeError
+ */
+export function requireOperations(
+  registry: Namespaces,
+  grants: readonly Grant[],
+  present: readonly Grant[] = [],
+): void {
   const own = registry.namespaces().filter(({ application }) => application !== undefined)
-  return grants
-    .filter(({ operations }) => !operations.every((name) => builtInOperations.includes(name)))
-    .filter(({ namespaces }) => !own.some(({ name }) => covers(namespaces, name)))
-    .map((grant) => ({
-      code: 'unknown-operation',
-      severity: 'info',
-      message: `${formatGrant(grant)}: choose from ${builtInOperations.join(', ')}; other operations are valid only for an application's own state machine.`,
-    }))
+  const known = [...builtInOperations, ...present.flatMap(({ operations }) => operations)]
+  const misspelt = grants
+    .filter(({ operations }) => !operations.every((name) => known.includes(name)))
+    .find(({ namespaces }) => !own.some(({ name }) => covers(namespaces, name)))
+  if (misspelt === undefined) return
+  throw new RangeError(
+    `the grant ${formatGrant(misspelt)} has an unknown operation; choose from ${builtInOperations.join(', ')}. For the operations of an application's own state machine, create its namespace first`,
+  )
 }
 
 /** A grant may come before its namespace, but a list of clients with a misspelt one is hard to correct. */

@@ -1,9 +1,9 @@
 /**
  * Finds the keys that a client holds, and takes them away.
  *
- * Invariant: each key that should be taken is rotated, or is named in a warning.
+ * Invariant: each key that should be taken is rotated, or is named in the call's error.
  */
-import { equalBytes, RefusedError, toHex, type Warning } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode, RefusedError, toHex, type Warning } from '@cipherlog/core'
 import { readPolicies, type KeysetMember } from '@cipherlog/format'
 import type { ClientEntry, KeysetEntry, Registry } from '@cipherlog/registry'
 import { accessOf, nameOfClient } from '@cipherlog/registry/access'
@@ -12,7 +12,7 @@ import type { EventSender } from '../event-sender.ts'
 import { describeKeyset, isKit, namespacesOf } from '../kit/coverage.ts'
 import { earlierRotationWarnings } from '../kit/only-copies.ts'
 import type { Operator } from '../operator.ts'
-import { localReaders } from '../reader-keys.ts'
+import { isAmong, localReaders } from '../reader-keys.ts'
 import { keysetsOf, type RemovedReader, type RotatedKeyset } from '../readers.ts'
 import { logTimeOf } from './findings.ts'
 
@@ -65,56 +65,81 @@ interface Taking {
   readonly keysets: readonly NamedKeyset[]
   readonly graceMs?: number | undefined
   readonly recoverable?: boolean | undefined
-  /** Whether the failure of a rotation becomes a warning. Default: every failure is thrown. */
-  readonly tolerates?: (error: unknown) => boolean
 }
 
-/** Rotates keysets without a client. Their other readers stay, unless they are revoked. */
+/** `kept` has a sentence for each keyset in `lacking`. */
+type Taken = RemovedReader & { readonly kept: readonly string[] }
+
+/** A key that this keyring cannot rotate or store must not keep the other keys from being taken. */
+const isRefusal = (error: unknown): boolean =>
+  /^ERR_(KEY_MISSING|KEYRING_|SECRET|REGISTRY_)/.test(errorCode(error) ?? '')
+
+/** Rotates keysets without a client. Their other readers stay, unless they are revoked. The caller ends with {@link requireTaken}. */
 export async function takeKeys(
   operator: Operator,
   events: EventSender,
-  { client: id, keysets, graceMs = 0, recoverable, tolerates }: Taking,
-): Promise<RemovedReader> {
+  { client: id, keysets, graceMs = 0, recoverable }: Taking,
+): Promise<Taken> {
   const { keyring, cluster, view } = events.log
   const client = events.registry.client(id)!
   const { reader } = client
   const rotated: RotatedKeyset[] = []
   const lacking: Uint8Array[] = []
-  if (reader === undefined) return { rotated, lacking }
+  const kept: string[] = []
+  if (reader === undefined) return { rotated, lacking, kept }
   events.warn(...earlierRotationWarnings(view.current.registry, keyring, reader))
   const members = (staying: readonly KeysetMember[]) =>
     staying.filter(({ signingKey }) => !equalBytes(signingKey, reader.signingKey))
   for (const { keyset } of keysets) {
     const giveUp = (why: string): void => {
       lacking.push(keyset)
-      events.warn(keysKept(events.registry, client, [{ keyset }], why))
+      kept.push(`It can still decrypt new values with ${describeKeyset(events.registry, keyset)}. ${why}`)
     }
     const others = members([...events.registry.keyset(keyset)!.readers.values()])
     if (isKit(client)) giveUp('Every key version includes a recovery kit, so revoke the kit.')
     else if (localReaders([keyring], cluster, others).length === 0) {
-      giveUp('Only another reader of that key can take it away, so have one repeat this change.')
+      giveUp(whoCanFinish(events.registry, others))
     } else {
       try {
         const { keyEpoch } = await operator.rotateKey({ keyset, readers: [keyring], members, graceMs, recoverable })
         rotated.push({ keyset, keyEpoch })
       } catch (error) {
-        if (tolerates?.(error) !== true) throw error
+        if (!isRefusal(error)) throw error
         giveUp(`The rotation has failed: ${(error as Error).message}`)
       }
     }
   }
-  return { rotated, lacking }
+  return { rotated, lacking, kept }
 }
 
-export function keysKept(
-  registry: Registry,
-  client: ClientEntry,
-  keysets: readonly Pick<NamedKeyset, 'keyset'>[],
-  why: string,
-): Warning {
-  const keys = keysets.map(({ keyset }) => describeKeyset(registry, keyset)).join('; ')
-  const message = `The client ${nameOfClient(client)} can still decrypt new values with ${keys}. ${why}`
-  return { code: 'keys-not-taken', severity: 'warning', message }
+function whoCanFinish(registry: Registry, others: readonly KeysetMember[]): string {
+  if (others.length === 0)
+    return 'That key has no other reader, so nobody can take it away. Move its data to a new namespace, or have this client invite another reader.'
+  const names = registry
+    .clients()
+    .filter(({ reader, revoked }) => reader !== undefined && revoked === undefined && isAmong(others, reader))
+    .map(nameOfClient)
+  return `Only another reader of that key can take it away, so repeat this change with the keyring of ${names.slice(0, 10).join(' or ') || 'one'}.`
+}
+
+/**
+ * Ends a call that has taken a right away.
+ * @throws CipherlogError `ERR_KEYS_NOT_TAKEN` if the client keeps a key. Its `details` are the result.
+ */
+export function requireTaken<T extends Taken>(
+  events: EventSender,
+  id: Uint8Array,
+  { kept, ...result }: T,
+): Omit<T, 'kept'> {
+  if (kept.length === 0) return result
+  const client = events.registry.client(id)!
+  const isRevoked = client.revoked !== undefined
+  const message = `The client ${nameOfClient(client)} ${isRevoked ? 'is revoked' : 'has its new grants'}, but keeps a key. ${kept.join(' ')}`
+  if (!events.isDraft) throw new CipherlogError('ERR_KEYS_NOT_TAKEN', message, { details: result })
+  // An error would discard the request, and the revocation with it.
+  const code = isRevoked ? 'revoked-client-reads' : 'reader-without-grant'
+  events.warn({ code, severity: 'warning', message: `Once this request is submitted: ${message}` })
+  return result
 }
 
 /**

@@ -1,6 +1,6 @@
-/** The checks of an operator's calls, for the command line, which asks or refuses where a call only warns. */
+/** The checks of an operator's calls, for the command line, which shows them before a call, or asks when one refuses. */
 export { checkAccess, judgeCircuits, judgeIndexes, logTimeOf } from './findings.ts'
-export { grantWarnings, resettableBy, unknownOperations, widenedByRules } from './grant-warnings.ts'
+export { grantWarnings, KeyOpensMoreError, requireOperations, resettableBy, widenedByRules } from './grant-warnings.ts'
 export { lockedOutByIndex, openedBy } from './held-keys.ts'
 export { KeyChange } from './key-change.ts'
 export { sharesOf } from './remove-client.ts'

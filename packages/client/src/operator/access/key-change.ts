@@ -7,6 +7,7 @@
 import { CipherlogError, equalBytes, PolicyError, toHex, type Warning } from '@cipherlog/core'
 import { readPolicies, suites, type Grant, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
 import {
+  allowsKey,
   decodeKeyEvent,
   findGrant,
   readersOf,
@@ -72,7 +73,7 @@ export class KeyChange {
     this.#wish = wish
     this.#name = known === undefined ? toHex(wish.client) : nameOfClient(known)
     this.#reader = known?.reader
-    // A grant from before its statistics has no effect, and gets one only if this call repeats it.
+    // Up to 0.6.0, a grant from before its statistics stayed without effect. It gets one only if this call repeats it.
     const present = (known?.grants ?? []).flatMap((each) =>
       joinGrants(given.named, [each]).length === given.named.length ? resolveGrants(registry, [each]) : [each],
     )
@@ -88,7 +89,9 @@ export class KeyChange {
   /** The surplus keysets that the client was once allowed to read. A reader of public ciphertext may never have had a grant. */
   lost(before: readonly Grant[]): NamedKeyset[] {
     const under = (grants: readonly Grant[]) =>
-      this.surplus.filter(({ namespaces }) => namespaces.some((name) => this.#allows(grants, name, 0)))
+      this.surplus.filter(({ namespaces }) =>
+        namespaces.some((name) => findGrant(grants, name, 'read', 0) !== undefined),
+      )
     const lost = under(before)
     if (lost.length === this.surplus.length) return lost
     return under([...before, ...grantsEverGiven(this.#log.view.current.registry, this.#wish.client)])
@@ -110,7 +113,7 @@ export class KeyChange {
       .flatMap(({ id }) => this.#named(id).namespaces)
       .filter((name) => this.#allows(this.#wish.named, name) && !this.#allows(before, name))
     if (names.length === 0) return []
-    const message = `${this.#name} may read ${shownNames(names)} again, but has lost the key, so it cannot decrypt new values. Repeat this change with \`read: true\` (in the command, --read). Values that were written meanwhile then need a rewrap. To suspend a client and leave it its keys, pass \`takeKeys: false\` (in the command, omit --yes and decline the question).`
+    const message = `${this.#name} may read ${shownNames(names)} again, but has lost the key, so it cannot decrypt new values. Repeat this change with \`read: true\` (in the command, --read). Values that were written meanwhile then need a rewrap. To suspend a client and leave it its keys, pass \`takeKeys: false\` (in the command, --keep-keys).`
     return [{ code: 'grant-without-key', severity: 'warning', message }]
   }
 
@@ -247,8 +250,7 @@ export class KeyChange {
 
   /** @param logTime - 0 counts expired grants too. */
   #allows(grants: readonly Grant[], name: string, logTime = logTimeOf(this.#log)): boolean {
-    const namespace = this.#registry.indexesOf(name)?.namespace ?? name
-    return findGrant(grants, namespace, 'read', logTime) !== undefined
+    return allowsKey(this.#registry, grants, name, logTime)
   }
 
   #named(keyset: Uint8Array): NamedKeyset {

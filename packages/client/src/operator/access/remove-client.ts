@@ -7,8 +7,7 @@ import { submitOnce } from '../final-events.ts'
 import { isKit, namespacesOf } from '../kit/coverage.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import type { RemovedReader } from '../readers.ts'
-import { logTimeOf } from './findings.ts'
-import { findClient, keysKept, keysUnknown, openedBy, takeKeys } from './held-keys.ts'
+import { findClient, keysUnknown, openedBy, requireTaken, takeKeys } from './held-keys.ts'
 
 export interface RemoveClientOptions extends Omit<WaitOptions, 'published' | 'inGroups'> {
   /** If false, the client is only revoked, and keeps its keys until the call is repeated. Default: true. */
@@ -34,23 +33,16 @@ export async function removeClient(
   events.checkAccessAtEnd()
   warnOfOtherKeys(events, client)
   const keysets = takes ? openedBy(events.log, client, events.registry) : []
-  return { event, ...(await takeKeys(operator, events, { client, keysets })) }
-}
-
-/** As {@link Operator.revokeClient}. */
-export async function revokeClient(
-  events: EventSender,
-  client: Uint8Array,
-  reason: string,
-  options: WaitOptions,
-): Promise<AppliedEvent> {
-  const event = await events.submit({ type: 'revokeClient', client, reason }, options)
-  const { registry } = events
-  const kept = openedBy(events.log, client, registry)
-  const why = 'revokeClient() takes no keys, so call removeClient().'
-  if (kept.length > 0) events.warn(keysKept(registry, registry.client(client)!, kept, why))
-  warnOfOtherKeys(events, client)
-  return event
+  const { head } = events.registry
+  // An interrupted call may have rotated the keys, but not waited until the groups refuse the old ones.
+  if (
+    takes &&
+    keysets.length === 0 &&
+    event === undefined &&
+    head.number > events.registry.client(client)!.revoked!.number
+  )
+    await events.confirmInGroups(head.number)
+  return requireTaken(events, client, { event, ...(await takeKeys(operator, events, { client, keysets })) })
 }
 
 /** As {@link Operator.removeReader}. */
@@ -68,20 +60,21 @@ export async function removeReader(
   }
   events.checkAccessAtEnd()
   warnOfOtherKeys(events, client)
-  const { log, registry } = events
-  const open = entry.grants
-    .filter(({ operations, notAfter = Infinity }) => operations.includes('read') && notAfter >= logTimeOf(log))
-    .filter(({ namespaces }) => registry.namespace(namespaces) === undefined)
-  if (entry.reader !== undefined && entry.revoked === undefined && open.length > 0) {
-    events.warn({
-      code: 'reader-keeps-grant',
-      severity: 'warning',
-      message: `The client ${nameOfClient(entry)} may still read ${open.map(({ namespaces }) => namespaces).join(', ')}, so it gets the key of each new namespace there. End that with setGrants() or removeClient().`,
-    })
+  // The grant would bring the client the key of each new namespace.
+  const reads = entry.revoked === undefined && entry.grants.some(({ operations }) => operations.includes('read'))
+  if (reads) {
+    await events.submit(async () => {
+      await events.log.view.fresh()
+      const grants = events.registry
+        .client(client)!
+        .grants.map((grant) => ({ ...grant, operations: grant.operations.filter((name) => name !== 'read') }))
+        .filter(({ operations }) => operations.length > 0)
+      return { type: 'setGrants', client, grants }
+    }, {})
   }
-  const keysets = openedBy(log, client, registry)
-  if (keysets.length === 0) await events.confirmInGroups()
-  return takeKeys(operator, events, { client, keysets, graceMs })
+  const keysets = openedBy(events.log, client, events.registry)
+  if (keysets.length === 0 && !reads) await events.confirmInGroups()
+  return requireTaken(events, client, await takeKeys(operator, events, { client, keysets, graceMs }))
 }
 
 /** The keys of which a client is a trustee, with their polls. */

@@ -4,15 +4,13 @@
  * Invariant: the log alone says which keys are left to take or to give, so a repeated call finishes the job, also with the
  * keyring of another operator.
  */
-import { errorCode } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
-import { shownNames } from '@cipherlog/registry'
 import type { CallOptions } from '../../model/deadline.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import type { RemovedReader } from '../readers.ts'
-import { grantWarnings } from './grant-warnings.ts'
-import { findClient, keysUnknown, takeKeys } from './held-keys.ts'
+import { grantWarnings, requireConsent, requireOperations } from './grant-warnings.ts'
+import { findClient, keysUnknown, requireTaken, takeKeys } from './held-keys.ts'
 import { KeyChange, type GivenKeyset } from './key-change.ts'
 
 export interface SetGrantsOptions extends CallOptions {
@@ -39,10 +37,6 @@ export interface ChangedGrants extends AppliedEvent, RemovedReader {
   readonly given: readonly GivenKeyset[]
 }
 
-/** An operator who cannot rotate a key, or cannot store a new one, may still set grants. */
-const isRefusal = (error: unknown): boolean =>
-  /^ERR_(KEY_MISSING|KEYRING_|SECRET|REGISTRY_)/.test(errorCode(error) ?? '')
-
 /** As {@link Operator.setGrants}. */
 export async function setGrants(
   operator: Operator,
@@ -58,23 +52,19 @@ export async function setGrants(
   const event = await events.submit(async () => {
     await events.log.view.fresh()
     change = new KeyChange(events.log, { client, named, add, read }, events.registry)
-    const beyond = shownNames(change.openedBeyond)
-    if (beyond !== '' && !force) {
-      throw new RangeError(
-        `that key also opens ${beyond}, which the client may not read; grant read there too, or accept it with the option force`,
-      )
-    }
+    requireOperations(events.registry, named, before.grants)
+    requireConsent(change.openedBeyond, force)
     return { type: 'setGrants', client, grants: change.grants }
   }, options as WaitOptions)
   const { grants } = change
   // A key that was given just before the event is taken too.
   const after = new KeyChange(events.log, { client, named: grants, add: false, read: false }, events.registry)
   const keysets = takes === undefined ? after.lost(before.grants) : takes ? after.surplus : []
-  const taken = await takeKeys(operator, events, { client, keysets, recoverable, tolerates: isRefusal })
+  const taken = await takeKeys(operator, events, { client, keysets, recoverable })
   const closed = before.reader === undefined ? after.closedSince(before.grants) : []
   if (closed.length > 0) events.warn(keysUnknown(events, before, closed))
   const given = await change.giveKeys(operator, events)
   events.warn(...change.keysNotReturned(before.grants))
   events.warn(...grantWarnings(events.registry, named, (namespace) => change.willRead(namespace)))
-  return { ...event, grants, ...taken, given }
+  return requireTaken(events, client, { ...event, grants, ...taken, given })
 }

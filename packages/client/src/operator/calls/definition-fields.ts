@@ -51,7 +51,7 @@ const indexWork = { ...limits, onProgress: ['function'] } as const
 export const optionsOf = {
   addClient: { ...limits, grants: ['Array'], label: ['string'], keyring: ['object'] },
   addClients: { ...limits, grants: ['Array'], onProgress: ['function'] },
-  invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'] },
+  invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'], force: ['boolean'] },
   removeReader: { ...limits, graceMs: ['number'] },
   removeClient: { ...limits, onGroup: ['function'], takeKeys: ['boolean'] },
   checkAccess: limits,
@@ -90,7 +90,7 @@ export const optionsOf = {
     event: ['object'],
     warnings: ['Array'],
   },
-  ensureNamespace: limits,
+  ensureNamespace: { ...limits, force: ['boolean'] },
   createIndex: {
     ...indexWork,
     fields: ['Array'],
@@ -118,13 +118,23 @@ export const keyChangeKinds = {
 
 const wait = { ...limits, published: true, inGroups: true, onGroup: true } as const
 /** The results of `createKeyset` and `rotateKey` can be spread into these options. */
-const version = { ...limits, keyset: true, keyEpoch: true, readers: true, event: true, warnings: true } as const
+const version = {
+  ...limits,
+  keyset: true,
+  keyEpoch: true,
+  graceMs: true,
+  readers: true,
+  event: true,
+  warnings: true,
+} as const
 
 /** For `refuseUnknownOptions`: the other arguments, and the objects within arguments. */
 export const fieldsOf = {
   limits,
   wait,
   submit: { ...wait, byRecovery: true },
+  forcible: { ...wait, byRecovery: true, force: true },
+  setOperators: { ...wait, byRecovery: true, keepKit: true },
   grants: grant,
   namespace: namespaceDefinition,
   setGrants: { ...wait, ...keyChangeKinds },
@@ -139,7 +149,7 @@ export const fieldsOf = {
     warnings: true,
   },
   addRecoveryKit: { ...limits, force: true },
-  activateKeyVersion: { ...version, graceMs: true },
+  activateKeyVersion: version,
   destroyKeyVersion: version,
   rotateDueKeys: { ...limits, readers: true, graceMs: true },
   poll: { ...optionsOf.createPoll, choose: { least: true, most: true } },

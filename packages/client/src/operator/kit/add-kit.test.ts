@@ -116,7 +116,7 @@ test('a kit can be removed as a reader only after its revocation, which may be i
   const { client } = await operator.addRecoveryKit(kit)
   await expect(operator.removeReader(client)).rejects.toThrow('revoke the kit first')
   const request = await operator.draft(async (draft) => {
-    await draft.revokeClient(client, 'stolen')
+    await draft.submit({ type: 'revokeClient', client, reason: 'stolen' })
     await draft.removeReader(client)
   })
   await operator.submitSigned([signRequest(request, kit)])
@@ -146,7 +146,7 @@ test('the removal of one reader gives no new key to a kit that was revoked earli
   const world = await testWorld()
   const { operator, keyset } = world
   const [first, second] = [await operator.addRecoveryKit(new Keyring()), await operator.addRecoveryKit(new Keyring())]
-  for (const { client } of [first, second]) await operator.revokeClient(client, 'stolen')
+  for (const { client } of [first, second]) await operator.submit({ type: 'revokeClient', client, reason: 'stolen' })
   await operator.removeReader(second.client)
   expect((await registryOf(world)).keyset(keyset)!.readers.size).toBe(1)
 })

@@ -4,7 +4,7 @@
  * Invariants: the kit is saved before an event says that it holds something. It holds copies of operator keys and no new
  * one, so nobody gains a vote.
  */
-import { equalBytes, toHex, type Warning } from '@cipherlog/core'
+import { equalBytes, toHex } from '@cipherlog/core'
 import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import type { Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
@@ -54,6 +54,7 @@ export async function addRecoveryKit(
   const { cluster, view, random } = log
   if (!view.current.registry.readersChange) await requireRulesForWrites(view, 'recovery kits')
   const { registry } = await view.refresh()
+  if (!force) requireOneVote(events.registry, kit, events.signers)
   const { client, publicKey, possession, reader } = openRequest(await requestToJoin(kit, cluster, random))
   const known = registry.client(client)
   // A restore from a backup that is older than the kit may list its reader again, without grants.
@@ -63,7 +64,6 @@ export async function addRecoveryKit(
       'these keys belong to a client that is revoked or is no recovery kit; make a kit with new keys',
     )
   }
-  if (!force) events.warn(...severalVotes(events.registry, kit, events.signers))
   copyOperatorKeys(kit, cluster, events.signers)
   await copySecrets(kit, log, registry)
   const first = [rights, kitGrant(), ...operatorGrants(kit, cluster)]
@@ -86,7 +86,7 @@ export async function addRecoveryKit(
     if (uncoveredVersions(keyset, own()).length === 0) continue
     if ((await unopenedVersions(kit, cluster, keyset)).length > 0) continue
     const isReader = keysetsOf(view.current.registry, reader).some(({ id }) => equalBytes(id, keyset.id))
-    // A keyring that got its secrets from `keys share` cannot add a reader, so the kit holds only the present versions.
+    // A keyring that has only copies of the secrets cannot add a reader, so the kit holds only the present versions.
     const hasJoined = !isReader && (await addReader(operator, log, keyset.id, reader, isActive)) === undefined
     if (!hasJoined) records.push(kitGrant('keyset', toHex(keyset.id), String(keyset.current.keyEpoch)))
   }
@@ -100,17 +100,14 @@ export async function addRecoveryKit(
   return { client, gaps }
 }
 
-/** Warns if a kit would hold several votes once it has these keys too, as after a recovery from several kits. */
-export function severalVotes(
-  { operators, cluster }: Registry,
-  kit: Keyring,
-  signers: readonly OperatorSigner[],
-): Warning[] {
+/** @throws RangeError if a kit would hold several votes once it has these keys too, as after a recovery from several kits. */
+function requireOneVote({ operators, cluster }: Registry, kit: Keyring, signers: readonly OperatorSigner[]): void {
   const held = [...kit.operators(cluster), ...signers].map(({ secretKey }) => toHex(publicKeyOf(secretKey)))
   const votes = operators.keys.filter((key) => held.includes(toHex(key))).length
-  if (operators.threshold === 1 || votes < 2) return []
-  const message = `A kit that has the keys of ${votes} operators gives all their votes to one person. Have each operator make a kit of their own. If one keyring has several keys, replace them with \`cipherlog operators change\`.`
-  return [{ code: 'kit-with-several-votes', severity: 'warning', message }]
+  if (operators.threshold === 1 || votes < 2) return
+  throw new RangeError(
+    `a kit that has the keys of ${votes} operators gives all their votes to one person. Have each operator make a kit of their own. If one keyring has several keys, replace them with \`cipherlog operators change\`. To write this kit anyway, pass --force or the option force`,
+  )
 }
 
 const operatorGrants = (kit: Keyring, cluster: Uint8Array): Grant[] =>

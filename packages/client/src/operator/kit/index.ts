@@ -1,5 +1,5 @@
 /** The parts of recovery kits that the command line needs. */
-export { checkRecoveryKit, copyOperatorKeys, severalVotes } from './add-kit.ts'
+export { checkRecoveryKit, copyOperatorKeys } from './add-kit.ts'
 export {
   describeKeyset,
   describeVersions,

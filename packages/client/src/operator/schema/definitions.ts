@@ -1,27 +1,54 @@
 /** Creates a namespace from its whole definition, and changes its retention. */
 import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
+import { allowsKey, shownName } from '@cipherlog/registry'
+import { nameOfClient } from '@cipherlog/registry/access'
 import { defaultCircuit, requireRulesForWrites } from '../../verify/namespaces.ts'
-import { judgeCircuits, warningOf } from '../access/findings.ts'
-import { coveredByHash } from '../access/grant-warnings.ts'
+import { judgeCircuits, logTimeOf, warningOf } from '../access/findings.ts'
+import { KeyOpensMoreError } from '../access/grant-warnings.ts'
 import type { EventSender } from '../event-sender.ts'
+import { namespacesOf } from '../kit/coverage.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
+import { isAmong, localReaders } from '../reader-keys.ts'
 import { requireFreeName } from './statistics.ts'
 
 type Given = Parameters<Operator['createNamespace']>[0]
 
 /** As {@link Operator.createNamespace}. */
-export async function createNamespace(events: EventSender, given: Given, options: WaitOptions): Promise<AppliedEvent> {
+export async function createNamespace(
+  events: EventSender,
+  given: Given,
+  { force, ...options }: WaitOptions & { readonly force?: boolean | undefined },
+): Promise<AppliedEvent> {
   await requireRulesForWrites(events.log.view, 'new namespaces')
   let definition!: NamespaceDefinition
   const event = await events.submit(async () => {
     definition = await withDefaults(events, given)
     requireFreeName(events.registry, definition)
+    if (force !== true) await requireGrantedReaders(events, definition)
     return { type: 'createNamespace', ...definition }
   }, options)
   events.warn(...judgeCircuits(events.registry, [definition]).map(warningOf))
-  const grants = events.registry.clients().flatMap((client) => (client.revoked === undefined ? client.grants : []))
-  events.warn(...coveredByHash(definition, grants))
   return event
+}
+
+/** The readers of a keyset that serves no namespace yet were chosen for the first one. The creator has named the keyset itself. */
+async function requireGrantedReaders(events: EventSender, { name, keyset, poll }: NamespaceDefinition): Promise<void> {
+  const { log } = events
+  await log.view.fresh()
+  const { registry } = events
+  if (poll !== undefined || registry.namespace(name) !== undefined || namespacesOf(registry, keyset).length === 0)
+    return
+  const readers = [...registry.keyset(keyset)!.readers.values()].filter(
+    (reader) => localReaders([log.keyring], log.cluster, [reader]).length === 0,
+  )
+  const others = registry
+    .clients()
+    .filter(({ reader }) => reader !== undefined && isAmong(readers, reader))
+    .filter(({ grants, revoked }) => revoked !== undefined || !allowsKey(registry, grants, name, logTimeOf(log)))
+  if (others.length === 0) return
+  throw new KeyOpensMoreError(
+    `that keyset would open ${shownName(name)} to ${others.map(nameOfClient).join(', ')}, who may not read it`,
+  )
 }
 
 async function withDefaults(events: EventSender, given: Given): Promise<NamespaceDefinition> {

@@ -24,7 +24,7 @@ import type { Operator } from '../operator.ts'
 import { isAmong, localReaders, readersMax } from '../reader-keys.ts'
 import { readersFor } from '../readers.ts'
 import { requireSame } from './compare.ts'
-import { requireFreeName } from './statistics.ts'
+import { requireFreeName, resolveEarlyGrants } from './statistics.ts'
 
 /** A definition of which only the name and the machine are required. */
 export type WantedNamespace = Pick<NamespaceDefinition, 'name' | 'machine'> &
@@ -55,10 +55,11 @@ export function ensureNamespace(
   operator: Operator,
   events: EventSender,
   wanted: WantedNamespace,
+  force: boolean | undefined,
 ): Promise<EnsuredNamespace> {
   const { keyring } = events.log
   if (!turns.has(keyring)) turns.set(keyring, new Semaphore(1))
-  return turns.get(keyring)!.take(() => findOrCreate(operator, events, withoutSpeltOutDefaults(wanted)))
+  return turns.get(keyring)!.take(() => findOrCreate(operator, events, withoutSpeltOutDefaults(wanted), force))
 }
 
 /** The log can refuse a default that is spelt out. Such a schema would match an existing namespace, but fail on a new cluster. */
@@ -78,6 +79,7 @@ async function findOrCreate(
   operator: Operator,
   events: EventSender,
   wanted: WantedNamespace,
+  force: boolean | undefined,
 ): Promise<EnsuredNamespace> {
   const { view } = events.log
   const find = async () =>
@@ -86,11 +88,12 @@ async function findOrCreate(
   let existing = await find()
   if (existing === undefined) {
     await requireRulesForWrites(view, 'new namespaces')
+    await resolveEarlyGrants(events, wanted)
     const { keyset, members } =
       wanted.keyset === undefined ? await newKeyset(operator, events, wanted) : { keyset: wanted.keyset, members: [] }
     const { suite = (await events.keyset(keyset)).suite, readPolicy = readPolicies.public } = wanted
     try {
-      await operator.createNamespace({ ...wanted, suite, keyset, readPolicy })
+      await operator.createNamespace({ ...wanted, suite, keyset, readPolicy }, { force })
       await takeBackKey(operator, events.log, { name: wanted.name, keyset }, members)
       return { created: true, keyset }
     } catch (error) {

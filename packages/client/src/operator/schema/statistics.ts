@@ -4,6 +4,7 @@ import type { NamespaceDefinition } from '@cipherlog/format'
 import { declaredNameOf, statisticsNamed, type Registry } from '@cipherlog/registry'
 import { checkOptions } from '../../model/arguments.ts'
 import { statisticsNamespace } from '../../statistics/layout.ts'
+import type { EventSender } from '../event-sender.ts'
 import type { WantedNamespace } from './namespaces.ts'
 
 /** The definition as the log stores it. @throws TypeError, RangeError on a wrong declaration, or on one that does not fit. */
@@ -20,6 +21,29 @@ export function storedDefinitionOf({ statistics, ...wanted }: WantedNamespace): 
     readPolicy: ['number'],
   })
   return { ...wanted, ...statisticsNamespace(name, statistics) }
+}
+
+/**
+ * Gives the grants that name future statistics their stored name, which alone means something to replicas. It comes before the
+ * creation, so that a repeated call finishes it, and so that the first key includes these readers.
+ */
+export async function resolveEarlyGrants(events: EventSender, wanted: WantedNamespace): Promise<void> {
+  const name = declaredNameOf(wanted)
+  if (name === undefined) return
+  requireFreeName(events.registry, wanted)
+  for (const { id: client, grants: before, revoked } of events.registry.clients()) {
+    if (revoked !== undefined || !before.some(({ namespaces }) => namespaces === name)) continue
+    await events.submit(
+      async () => {
+        await events.log.view.fresh()
+        const grants = events.registry
+          .client(client)!
+          .grants.map((grant) => (grant.namespaces === name ? { ...grant, namespaces: wanted.name } : grant))
+        return { type: 'setGrants', client, grants }
+      },
+      { inGroups: false },
+    )
+  }
 }
 
 /**

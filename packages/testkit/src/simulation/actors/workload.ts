@@ -446,7 +446,7 @@ export class SimulatedClient {
           counts.add('key rotated')
         } else if (roll < 0.65 && victim !== undefined && !revokedVictim) {
           victim.mayBeRevoked = true
-          await operator.revokeClient(victimId, 'simulated')
+          await operator.submit({ type: 'revokeClient', client: victimId, reason: 'simulated' })
           revokedVictim = true
           counts.add('client revoked')
         } else {
