@@ -73,11 +73,12 @@ test('after the procedure of the manual, neither the keyring nor the kit of a fo
   expect(await triesOfOtto()).toEqual(new Set(['opens']))
 
   const blocks = (await codeBlocksOf('docs/operating/access.md')).filter(({ language }) => language === 'sh')
-  const [first, ...rest] = blocks.flatMap(({ code }) => code.trim().split('\n'))
-  const { stderr } = await shell(first!.replace('KEY', ottosKey))
-  const kits = [...stderr.matchAll(/clients revoke (\w+)/g)].map(([, id]) => id!)
-  expect(kits).toHaveLength(1)
-  await shell(rest.join('\n').replace('KIT', kits[0]!))
+  await shell(
+    blocks
+      .map(({ code }) => code)
+      .join('\n')
+      .replace('KEY', ottosKey),
+  )
 
   await olga.kv('people').put('ada', { email: 'new@example.org' })
   expect(await triesOfOtto()).toEqual(new Set(['ERR_KEY_MISSING']))

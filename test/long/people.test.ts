@@ -100,7 +100,9 @@ test('a service with a locally created folder reads and writes, and gets no new 
   expect((await carol.kv('orders').get('old'))?.value).toBe(1)
   expect(await carol.kv('later').get('a').catch(errorCode), 'beyond her grants').toBe('ERR_KEY_MISSING')
 
-  const revoked = JSON.parse(await me('clients', 'revoke', 'carol', '--reason', 'replaced', '--json')) as {
+  const revoked = JSON.parse(
+    await me('clients', 'revoke', 'carol', '--reason', 'replaced', '--keep-keys', '--json'),
+  ) as {
     opens: { keyset: string; namespaces: string[] }[]
   }
   expect(revoked).toMatchObject({ opens: [{ namespaces: ['orders'] }], rotated: [] })

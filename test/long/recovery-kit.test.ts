@@ -97,8 +97,8 @@ test('revocations can be run again, and then finish what an earlier call has lef
   await as('olga', 'clients', 'add', 'shop', '--secret', '--read', '--grant', 'notes')
   const revoke = async (...more: string[]) =>
     JSON.parse(await as('olga', 'clients', 'revoke', 'shop', '--reason', 'left', '--json', ...more)) as object
-  expect(await revoke()).toMatchObject({ rotated: [] })
-  expect(await revoke('--yes')).toMatchObject({ rotated: [{ keyEpoch: 5 }] })
+  expect(await revoke('--keep-keys')).toMatchObject({ rotated: [] })
+  expect(await revoke()).toMatchObject({ rotated: [{ keyEpoch: 5 }] })
   expect(await revoke('--yes')).toMatchObject({ opens: [], rotated: [] })
   for (const _ of [1, 2])
     expect(await as('olga', 'keys', 'revoke', 'notes', '4', '--reason', 'leaked')).toContain('Version 5 stays active')

@@ -39,7 +39,7 @@ export function commandEntrance(scene: Scene): Entrance {
     scene.cluster.command<{ invitation: string; secret: string }>('clients', 'add', name, ...options(grants), ...more)
   return {
     invite: async (name, grants, request) => (await add(name, grants, '--read', request)).invitation,
-    addService: async (name, grants) => (await add(name, grants, '--read', '--secret')).secret,
+    addService: async (name, grants) => (await add(name, grants, '--read', '--secret', '--yes')).secret,
     addWriter: (name, grants, folder) => add(name, grants, '--out', folder),
     async addList(names, grants, step) {
       const [list, out] = [join(scene.folder, 'roll.csv'), join(scene.folder, 'roll.jsonl')]
@@ -85,7 +85,8 @@ export function libraryEntrance(scene: Scene): Entrance {
   const invite = (label: string, grants: Grants, request: string, reads = true) =>
     run(
       {},
-      async (operator) => (await operator.invite(request, { label, grants: parseGrants(grants), reads })).invitation,
+      async (operator) =>
+        (await operator.invite(request, { label, grants: parseGrants(grants), reads, force: true })).invitation,
     )
   const listed = new Map<string, Identity>()
   let removals = 0

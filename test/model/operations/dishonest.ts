@@ -83,7 +83,7 @@ export const dishonest = {
     if (registry.rulesVersion < partitionedAppendsSince) return skipped
     if (registry.namespace('inbox') === undefined) {
       const keyset = toHex(registry.namespace(namespace)!.keyset)
-      await cluster.command('namespaces', 'create', 'inbox', '--machine', 'log', '--keyset', keyset)
+      await cluster.command('namespaces', 'create', 'inbox', '--machine', 'log', '--keyset', keyset, '--yes')
     }
     const partition = `tenant-${scene.next()}`
     const tenant = (await scene.handle('veteran')).log('inbox', { partition })

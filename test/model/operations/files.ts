@@ -210,6 +210,7 @@ async function createNamespace(scene: Scene): Promise<boolean> {
     'newest',
     '--keyset',
     keyset,
+    '--yes',
   )
   scene.model.stored.files = []
   return true

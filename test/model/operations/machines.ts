@@ -66,7 +66,10 @@ async function createNamespace(scene: Scene): Promise<void> {
   const { client } = admin.identity!
   const operator = new Operator(admin, { onWarning: scene.safe.heed })
   const application = { version: machine.version, code: machine.code }
-  await operator.createNamespace({ name: namespace, machine: machine.name, application, suite: 1, keyset })
+  await operator.createNamespace(
+    { name: namespace, machine: machine.name, application, suite: 1, keyset },
+    { force: true },
+  )
   const grant = { namespaces: namespace, operations: ['envelope', ...machine.operations] }
   await operator.setGrants(client, [grant, ...registry.client(client)!.grants])
   scene.model.stored.tickets = new Map()

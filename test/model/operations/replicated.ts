@@ -316,7 +316,7 @@ async function hasMachines(scene: Scene): Promise<boolean> {
   if (scene.model.stored.replicated !== undefined) return true
   const { registry } = await (await scene.handle('admin')).view.refresh()
   if (registry.rulesVersion < partitionedAppendsSince) return false
-  const keyset = ['--keyset', toHex(registry.namespace('people')!.keyset)]
+  const keyset = ['--keyset', toHex(registry.namespace('people')!.keyset), '--yes']
   const create = (...words: string[]) => scene.cluster.command('namespaces', 'create', ...words, ...keyset)
   await create(lasting, '--machine', 'log')
   await create(shortened, '--machine', 'log')

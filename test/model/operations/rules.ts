@@ -85,6 +85,7 @@ export const rules = {
           '--keyset',
           keyset,
           '--no-delete',
+          '--yes',
         )
       }
       const deeds = log.kv('deeds')

@@ -155,7 +155,7 @@ export async function createRuledNamespace(cluster: Cluster, admin: Cipherlog): 
   await new Operator(admin).submit({ type: 'setRules', rulesVersion: registry.rulesVersion, circuits: [risingCircuit] })
   const rule = ['--circuit', risingCircuit.id, '--parameter', String(riseMax)]
   const keyset = toHex(registry.namespace('people')!.keyset)
-  await cluster.command('namespaces', 'create', ruledNamespace, '--machine', 'kv', '--keyset', keyset, ...rule)
+  await cluster.command('namespaces', 'create', ruledNamespace, '--machine', 'kv', '--keyset', keyset, '--yes', ...rule)
 }
 
 const templates = new Map<string, Promise<{ readonly directory: string; readonly stoppedAt: number }>>()

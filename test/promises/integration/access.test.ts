@@ -34,7 +34,7 @@ async function scene() {
     registry,
     async invite(label: string, ...grants: Grant[]) {
       const keyring = new Keyring()
-      const invited = await operator.invite(await requestToJoin(keyring, log.cluster), { label, grants })
+      const invited = await operator.invite(await requestToJoin(keyring, log.cluster), { label, grants, force: true })
       await acceptInvitation(keyring, invited.invitation)
       keyrings.set(label, keyring)
       return invited

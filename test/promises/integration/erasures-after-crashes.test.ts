@@ -141,7 +141,7 @@ test('the restore of a group names an unpublished erasure, and values whose key 
   await cipherlog('keys rewrap safe')
   await cipherlog(`backup ${beside('saved')}`)
   await cipherlog('keys rewrap gone')
-  for (const name of names) await cipherlog(`keys retire ${name} 1`)
+  for (const name of names) await cipherlog(`keys retire ${name} 1 --yes`)
   await cipherlog('keys destroy gone 1 --yes')
   await cluster.stop(3)
   idleMarkMs = 60_000

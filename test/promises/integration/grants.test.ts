@@ -40,7 +40,7 @@ async function service(name: string, grants: string) {
   const log = await Cipherlog.fromSecret(secret)
   onTestFinished(async () => {
     await log.close()
-    await cipherlog(`clients revoke ${name} --reason over --yes`)
+    await cipherlog(`clients revoke ${name} --reason over`)
   })
   const get = (namespace: string, key: string) =>
     log
@@ -64,22 +64,19 @@ afterAll(async () => {
   await rm(folder, { recursive: true, force: true })
 })
 
-test('with --yes, a client that keeps its grant to write opens no new value', async () => {
+test('a client that keeps its grant to write opens no new value', async () => {
   const { get, log } = await service('kiosk', '--read --grant stock --grant health')
-  const { out, err } = await cipherlog('clients grant kiosk --grant stock --grant health:put --yes')
+  const { out, err } = await cipherlog('clients grant kiosk --grant stock --grant health:put')
   expect([out, commandsIn(err)]).toEqual([expect.stringContaining('opens no new value of health'), []])
   for (const name of ['stock', 'health']) await cipherlog(`put ${name} a 1`)
   expect([await get('stock', 'a'), await get('health', 'a')]).toEqual([1, 'ERR_KEY_MISSING'])
   await log.kv('health').put('b', 2)
   expect((await cipherlog('get health b')).out).toBe('2')
-  // The first run could have been killed before it asked for a backup of the keyring.
-  const again = await cipherlog('clients grant kiosk --grant stock --grant health:put --yes')
-  expect(again.err).toContain('the only copy of the newest key of health')
 })
 
-test('without --yes, every command names the key that a client has kept, until the printed command is run', async () => {
+test('with --keep-keys, every command names the key that a client has kept, until the printed command is run', async () => {
   const { get } = await service('scanner', '--read --grant stock --grant health')
-  const [mend] = commandsIn((await cipherlog('clients grant scanner --grant health')).err)
+  const [mend] = commandsIn((await cipherlog('clients grant scanner --grant health --keep-keys')).err)
   for (const line of [
     'keys rotate health',
     'keys create --suite hpke-xwing',
@@ -122,6 +119,7 @@ test('a key that also opens a namespace without a grant is given only with --yes
   const { get } = await service('canteen', '--read --grant stock')
   const widen = 'clients grant canteen --add --grant menu --read'
   expect(await attempt(widen)).toMatchObject({ code: 2, err: expect.stringContaining('also opens pay') as string })
+  expect((await attempt('clients add cook --secret --read --grant menu')).err).toContain('also opens pay')
   await cipherlog('put pay ada 1')
   expect(await get('pay', 'ada')).toBe('ERR_KEY_MISSING')
   expect((await cipherlog(`${widen} --yes`)).err).toContain('opens new values of pay without a grant')
@@ -129,8 +127,8 @@ test('a key that also opens a namespace without a grant is given only with --yes
 
 test('a rotation with a grace period names the reader whom it has left out', async () => {
   await service('printer', '--read --grant stock')
-  await cipherlog('clients grant printer --grant stock:put')
-  const { err } = await cipherlog('keys rotate stock --without printer')
+  await cipherlog('clients grant printer --grant stock:put --keep-keys')
+  const { err } = await cipherlog('keys rotate stock --without printer --grace 1m')
   expect(await findings()).toEqual(['reader-in-grace'])
   await cipherlog(commandsIn(err)[0]!)
   expect(await findings()).toEqual([])
@@ -175,7 +173,7 @@ test('a rewrap fails while a retired version keeps it from opening a key', async
   // Without a subject, the writer's keyring would keep the content key.
   await cipherlog('put drafts first 1 --subject ada')
   await cipherlog('keys rotate drafts --grace 0s')
-  await cipherlog('keys retire drafts 1')
+  await cipherlog('keys retire drafts 1 --yes')
   const { code, out } = await attempt('keys rewrap drafts --json')
   expect([code, JSON.parse(out)]).toMatchObject([78, { lacking: 1 }])
   await cipherlog('keys retire drafts 1 --undo')
@@ -229,18 +227,20 @@ test("--read changes nothing for a client without a reader's key, or for grants 
   expect((await cipherlog('clients grant probe --grant health')).err).toContain('probe gets no key')
 })
 
-test('--yes ends with 1 if this keyring cannot rotate the key without the client', async () => {
-  const { code, err } = await attempt('clients grant me --grant *:put --yes')
-  expect([code, err]).toEqual([1, expect.stringContaining('It is their only reader')])
+test('a change of grants ends with 1 if this keyring cannot rotate the key without the client', async () => {
+  const { code, err } = await attempt('clients grant me --grant *:put')
+  expect([code, err]).toEqual([1, expect.stringContaining('has no other reader')])
   await cipherlog('clients grant me --grant * --grant *:erase')
 })
 
-test('a namespace on an existing keyset names the readers that it gets without a grant', async () => {
+test('a namespace on an existing keyset needs --yes for the readers that it gets without a grant', async () => {
   await service('picker', '--read --grant stock')
   const { namespaces } = JSON.parse((await cipherlog('namespaces list --json')).out) as {
     namespaces: { keyset: string }[]
   }
-  const { err } = await cipherlog(`namespaces create margins --machine kv --keyset ${namespaces[0]!.keyset}`)
+  const create = `namespaces create margins --machine kv --keyset ${namespaces[0]!.keyset}`
+  expect(await attempt(create)).toMatchObject({ code: 2, err: expect.stringContaining('margins to picker') as string })
+  const { err } = await cipherlog(`${create} --yes`)
   expect(err).toContain('picker opens new values of margins')
   const { access } = JSON.parse((await cipherlog('clients list --json')).out) as { access: object[] }
   expect(access.at(-1)).toMatchObject({
@@ -252,6 +252,48 @@ test('a namespace on an existing keyset names the readers that it gets without a
   })
   await cipherlog(commandsIn(err)[0]!)
   expect(await findings()).toEqual([])
+})
+
+test('an invitation that lacks a key is printed, and the command ends with 1', async () => {
+  const result = {
+    client: new Uint8Array(16),
+    invitation: 'line',
+    keysets: [],
+    lacking: [{ keyset: new Uint8Array(16), why: 'notReader' }],
+  }
+  const invite = vi.spyOn(Operator.prototype, 'invite').mockResolvedValue(result as never)
+  onTestFinished(() => invite.mockRestore())
+  const { code, out, err } = await attempt('clients add ana --read cipherlog-request:')
+  expect([code, out, err]).toEqual([1, 'cipherlog join line', expect.stringContaining('ERR_KEYS_NOT_GIVEN')])
+})
+
+test('the removal of an operator revokes their kit, unless it is kept, and ends with 1 if no kit is left', async () => {
+  const replace = async (flags = '') => {
+    const { operators } = JSON.parse((await cipherlog('operators list --json')).out) as {
+      operators: { keys: string[] }
+    }
+    return attempt(
+      `operators change --remove ${operators.keys[0]} --add ${(await cipherlog('operators key')).out} --json${flags}`,
+    )
+  }
+  const createKit = () =>
+    cipherlog(`kit create ${join(folder, 'olga.kit')}`, 'olga', {
+      CIPHERLOG_PASSPHRASE: passphrase,
+      CIPHERLOG_KIT_PASSPHRASE: 'in the safe',
+    })
+  await createKit()
+  expect(await replace(' --keep-kit')).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('"revokedKits":[]') as string,
+  })
+  await createKit()
+  const { code, out, err } = await replace()
+  expect([code, JSON.parse(out), err]).toMatchObject([
+    1,
+    { revokedKits: { length: 1 } },
+    expect.stringContaining('kit create'),
+  ])
+  expect((await cipherlog('clients list')).out).not.toContain('(recovery kit')
 })
 
 test('a signing request carries the grants with both rotations, and changes nothing until it is submitted', async () => {

@@ -399,11 +399,13 @@ test('the receipt of a rejected write says so, with or without its bundle', asyn
   }
 })
 
-test('a program that adds a reader with a grant for all namespaces is warned that it gets all keys', async () => {
-  const add = (...grant: string[]) => done('clients', 'add', '--secret', '--read', '--grant', 'customers', ...grant)
-  expect(await add()).not.toHaveProperty('warnings')
-  expect(await add('--grant', '*:erase')).toMatchObject({
-    warnings: [expect.stringContaining('keys of ALL namespaces')],
+test('--read is refused with a pattern that does not list read', async () => {
+  const add = ['clients', 'add', '--secret', '--read', '--grant', 'customers']
+  expect(await done(...add)).not.toHaveProperty('warnings')
+  expect(await cipherlog([...add, '--grant', '*:erase'])).toMatchObject({
+    code: 2,
+    out: '',
+    err: expect.stringContaining('*:erase,read') as string,
   })
 })
 

@@ -83,7 +83,7 @@ beforeAll(async () => {
   )
   const readers = {
     'no older key': '--read --grant offsets',
-    'no newer key': '--grant * --grant *:erase',
+    'no newer key': '--read --grant *',
     'lost grant': '--read --grant *',
   }
   for (const [reader, flags] of Object.entries(readers)) {
@@ -91,9 +91,9 @@ beforeAll(async () => {
     await administer(`clients add ${name} --out ${folderOf(name)} ${flags}`)
     await quickenKeyring(folderOf(name), passphrase)
   }
-  for (const name of [...Object.keys(namespaces), 'offsets'])
-    await administer(`keys share ${name} ${folderOf('no-newer-key')}`)
+  await administer('clients grant no-newer-key --add --grant *:erase')
   await write(names[0]!)
+  for (const name of Object.keys(namespaces)) await administer(`keys rotate ${name} --without no-newer-key`)
   await administer('clients grant lost-grant --grant offsets --grant *:erase --yes')
   await administer('clients grant no-older-key --grant * --grant *:erase --read --yes')
   await write(names[1]!)
@@ -377,7 +377,7 @@ test('a rewrap counts the keys that it lacks, and fails without the grant', asyn
 })
 
 test('no read is silently short under a retired key, which can be neither indexed nor destroyed', async () => {
-  for (const name of Object.keys(namespaces)) await administer(`keys retire ${name} 1`)
+  for (const name of Object.keys(namespaces)) await administer(`keys retire ${name} 1 --yes`)
   await expectColumn('cluster', 2)
   expect((await attempt('cluster', 'indexes create notes late --field late')).err).toContain('ERR_KEY_MISSING')
   expect((await attempt('cluster', 'keys destroy sorted 1 --yes')).err).toContain('ERR_KEY_NEEDED')

@@ -201,9 +201,6 @@ test('plans, grants and commands for keys take and show the declared name', asyn
   )
   expect(await cipherlog(`apply ${file} --plan`)).toMatch(/It gets flights: add\.[^]*Create the statistics flights\./)
   const secret = await secretOf(`apply ${file} --secret site`)
-  const [, advice] = /`cipherlog (clients grant [^`]+)`/.exec(await cipherlog('doctor', 1))!
-  await cipherlog(advice!)
-  expect(await cluster.finding('grant-before-statistics')).toBeUndefined()
   await using site = await open(schema, { secret })
   await using reader = await open(schema, { secret: early })
   for (const app of [site, reader]) await app.statistics('flights').add(rows)
@@ -244,9 +241,7 @@ test('plans, grants and commands for keys take and show the declared name', asyn
     expect((await owner.view.refresh()).registry.head.number).toBe(before)
   }
 
-  expect(await cipherlog('clients grant early --grant flights:add --yes')).toContain(
-    'It opens no new value of flights.',
-  )
+  expect(await cipherlog('clients grant early --grant flights:add')).toContain('It opens no new value of flights.')
   await site.statistics('flights').add(rows)
   await expect(reader.statistics('flights').read()).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
   await cipherlog('clients grant site --grant other:put')

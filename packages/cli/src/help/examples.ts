@@ -136,7 +136,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   'cipherlog clients import': ['cipherlog clients import a.csv --label-field id --grant lunch:vote --out keys'],
   'cipherlog clients grant': [
-    'cipherlog clients grant shop --grant orders:put,read --grant audit:append --yes',
+    'cipherlog clients grant shop --grant orders:put,read --grant audit:append',
     'cipherlog clients grant shop --add --grant notes --read',
   ],
   'cipherlog clients change-key': ['cipherlog clients change-key'],

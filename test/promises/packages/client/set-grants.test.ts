@@ -10,7 +10,7 @@ import { acceptInvitation, requestToJoin } from '../../../../packages/client/src
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 import { requestToOperate } from '../../../../packages/client/src/operator/operators.ts'
 import { memberOf } from '../../../../packages/client/src/operator/reader-keys.ts'
-import { signRequest } from '../../../../packages/client/src/operator/signing-requests.ts'
+import { openSigningRequest, signRequest } from '../../../../packages/client/src/operator/signing-requests.ts'
 import type { Warned } from '../../../../packages/client/src/operator/access/report.ts'
 
 const reading = (...names: string[]): Grant[] => names.map((namespaces) => ({ namespaces, operations: ['read'] }))
@@ -339,6 +339,20 @@ test("addRecoveryKit() refuses if another operator's vote is in the kit already,
     await expect(draft.addRecoveryKit(kit)).rejects.toThrow('all their votes')
     await draft.addRecoveryKit(kit, { force: true })
   })
+})
+
+test("a request that removes an operator first revokes that operator's kit, and rotates without it", async () => {
+  const { operator, cluster, testLog } = await scene([])
+  await operator.addRecoveryKit(new Keyring())
+  const change = { add: [requestToOperate(new Keyring(), cluster)], remove: testLog.ledger.registry.operators.keys }
+  const request = await operator.draft((draft) => draft.setOperators(change))
+  const rotation = ['addKeyVersion', 'activateKeyVersion']
+  expect(openSigningRequest(request).events.map(({ operation }) => operation.type)).toEqual([
+    'revokeClient',
+    ...rotation,
+    ...rotation,
+    'setOperators',
+  ])
 })
 
 test('each call that gives grants refuses an unknown operation', async () => {
