@@ -82,7 +82,7 @@ export function runTargets(terminal: Terminal): Promise<Answer[]> {
   const withSecret = 'CIPHERLOG_SECRET=$(cat second.secret)'
   return runAll(terminal, setUp, [
     'cipherlog list towns',
-    // Every release must take a tagged cursor.
+    // The tag of this cursor is that of another namespace.
     'cipherlog list towns --cursor 61.dGFnZ2VkISEAAAAA | cut -d, -f1',
     `${withSecret} cipherlog keys rewrap towns --dir misspelt >/dev/null`,
     `${withSecret} CIPHERLOG_DIR=none cipherlog keys rewrap towns >/dev/null`,

@@ -13,6 +13,21 @@ export interface Difference {
 
 export const differences: readonly Difference[] = [
   {
+    step: 'If a job may read only a part, add `--skip-unreadable`',
+    question: /cipherlog list fees --prefix e$/,
+    when: (_, { value }) => keeps({ exitCode: 1, errors: ['ERR_LIST_INCOMPLETE'] }, value),
+  },
+  {
+    step: 'A list refuses the cursor of another namespace or partition',
+    question: /cipherlog list towns --cursor 61\./,
+    when: (_, { value }) => keeps({ errors: ['ERR_USAGE'] }, value),
+  },
+  {
+    step: 'Write `360s` or `180d` instead of `6m`',
+    question: /cipherlog apply \.\.\/minutes\.mjs --plan$/,
+    when: (_, { value }) => JSON.stringify(value).includes('6m could mean minutes or months'),
+  },
+  {
     step: 'remove each field that the warning `unknown-option` names',
     question: /^options: \w+ with the field /,
     when: (old, { value }) => old === 'accepted' && keeps({ error: 'TypeError' }, value),

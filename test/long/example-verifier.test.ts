@@ -79,9 +79,9 @@ test('they agree after a restore to a time before an erasure', async () => {
 })
 
 test('they excuse records only once their retention is over', async () => {
-  await cipherlog('namespaces keep audit 1h')
+  await cipherlog('namespaces keep audit 1h --yes')
   await expectAgreement(cluster, 6, 3)
-  await cipherlog('namespaces keep audit 1s')
+  await cipherlog('namespaces keep audit 1s --yes')
   await using log = await open(cluster)
   const options = { namespace: 'audit', partitionId: await tenant(log).partitionId() }
   await eventually(async () => {

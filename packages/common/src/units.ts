@@ -17,6 +17,20 @@ export function parseDuration(text: string): number {
   return ms
 }
 
+/** Why a duration of days or months cannot be taken as it is written; undefined if it has only one reading. */
+export function minutesOrMonths(text: string): string | undefined {
+  if (!/^\d+m$/.test(text)) return undefined
+  const count = Number.parseInt(text)
+  return `${text} could mean minutes or months. Write ${count * 60}s for minutes, or ${count * 30}d for months.`
+}
+
+/** As {@link parseDuration}, for a setting that is usually counted in days or months. It refuses the unit `m`. */
+export function parseLongDuration(text: string): number {
+  const doubt = minutesOrMonths(text)
+  if (doubt !== undefined) throw new UsageError(doubt)
+  return parseDuration(text)
+}
+
 /** The coarsest exact unit: 90000 → `90s`. */
 export function formatDuration(ms: number): string {
   for (const unit of ['d', 'h', 'm', 's']) {

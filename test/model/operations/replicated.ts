@@ -164,8 +164,9 @@ export const replicated = {
     await proposeNext(scene, shortened, instance)
     await end(scene, shortened, instance)
     const { retention } = (await (await scene.handle('admin')).view.refresh()).registry.namespace(shortened)!
-    const { text } = await scene.cluster.run({}, 'namespaces', 'keep', shortened, '1h')
-    assert.equal(text.includes('replicates a machine'), retention?.keepMs === undefined, 'the warning of the command')
+    const keep = (...flags: string[]) => scene.cluster.command('namespaces', 'keep', shortened, '1h', ...flags)
+    if (retention?.keepMs === undefined) await assert.rejects(keep(), /replicates a machine.*--yes/s)
+    await keep('--yes')
     await cluster.wait.run(scene, { hours: 2 })
     // Replicas drop nothing from a log as short as this one until it has ended.
     if ((await groupsOn(scene)) === skipped) await cluster.split.run(scene, { at: 'stock', group: 0 })

@@ -328,7 +328,7 @@ async function exportAndErase(): Promise<void> {
   await writeFile(at('erasure.receipt'), bytes)
   await writeFile(at('erasure.bundle'), bundle)
   await writeFile(at('acme.id'), await log.log('partition', { partition: 'acme' }).partitionId())
-  await cipherlog('namespaces', 'keep', 'retention', '1s')
+  await cipherlog('namespaces', 'keep', 'retention', '1s', '--yes')
   await setTimeout(1000)
   await (await log.log('retention').append('later')).receipt({ published: true })
   await cipherlog('backup', at('erased'))

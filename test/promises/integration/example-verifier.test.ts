@@ -50,7 +50,7 @@ test('they agree on groups, after a split and a transaction', async () => {
 })
 
 test('they refuse an old trail of the root log, whose shorter retention could excuse a missing record', async () => {
-  await cipherlog('namespaces keep audit 30d')
+  await cipherlog('namespaces keep audit 30d --yes')
   const old = await withTrails(cluster, [])
   await cipherlog('namespaces keep audit all')
   await append(cluster)

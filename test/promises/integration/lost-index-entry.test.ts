@@ -1,8 +1,8 @@
-/** The commands wait for the lost entry until their time limits end. */
+/** The work on an index passes over an entry whose loss the operators have accepted. */
 import { expect, test } from 'vitest'
 import { runningNode } from '../../support/lossy-cluster.ts'
 
-test('an index that has lost an entry answers again after a rebuild, which says what it cannot remove', async () => {
+test('an index that has lost an entry answers again after a rebuild, and each command counts that entry', async () => {
   const { attempt, cipherlog, use, loseAndAccept, bodyAt } = await runningNode()
   await cipherlog('indexes', 'create', 'orders', 'customer', '--field', 'customer')
   const { position } = await use(async (log) => {
@@ -16,16 +16,10 @@ test('an index that has lost an entry answers again after a rebuild, which says 
   await loseAndAccept(position)
   await use((log) => log.kv('orders').erase('a'))
 
-  expect(await attempt('indexes', 'rebuild', 'orders', 'customer')).toMatchObject({
-    code: 69,
-    err: expect.stringContaining(
-      'The index customer is rebuilt, and answers lookups, but some old entries may be left',
-    ),
-  })
+  const counted = { code: 0, out: expect.stringMatching(/"lost":1\b|cannot be deleted: 1\./) }
+  expect(await attempt('indexes', 'rebuild', 'orders', 'customer')).toMatchObject(counted)
   const { entries } = await use((log) => log.kv('orders').findPage('customer', 'ann'))
   expect(entries.map(({ name }) => name)).toEqual(['b'])
-  expect(await attempt('indexes', 'check', 'orders')).toMatchObject({
-    code: 69,
-    err: expect.stringContaining('The check of 1 record has found 0 missing entries'),
-  })
+  expect(await attempt('indexes', 'check', 'orders')).toMatchObject(counted)
+  expect(await attempt('indexes', 'drop', 'orders', 'customer')).toMatchObject(counted)
 }, 600_000)

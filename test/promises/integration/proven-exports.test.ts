@@ -145,11 +145,11 @@ describe('an export', () => {
     expect(() => log.log('audit').exportWithProof()).toThrow('allPartitions')
   })
 
-  test.each(['', ' --proof'])('of a misspelt partition warns that it is empty%s', async (flag) => {
+  test.each(['', ' --proof'])('of a misspelt partition fails%s', async (flag) => {
     const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
     const words = `export audit --partition acne${flag}`.split(' ')
-    expect(await run(['--dir', cluster.directory, ...words], io)).toBe(0)
-    expect(io.err()).toContain('check the spelling')
+    expect(await run(['--dir', cluster.directory, ...words], io)).toBe(1)
+    expect([io.out(), io.err()]).toEqual(['', expect.stringContaining('Check its spelling')])
   })
 
   test('fails if the client cannot open a record', async () => {
@@ -285,10 +285,10 @@ describe('the audit of an export', () => {
     const brief = tenant('acme', 'brief')
     await brief.append(1)
     const demands = { partitionId: await brief.partitionId() }
-    await cipherlog('namespaces keep brief 1h')
+    await cipherlog('namespaces keep brief 1h --yes')
     const [header] = await exported(brief)
     await expect(audit(forged(header!, [], 1), demands)).rejects.toMatchObject(failure('ERR_EXPORT_INCOMPLETE'))
-    await cipherlog('namespaces keep brief 1s')
+    await cipherlog('namespaces keep brief 1s --yes')
     await eventually(async () => {
       const [later] = await exported(brief)
       expect(await audit(forged(later!, [], 1), demands)).toMatchObject({ records: 0, expired: 1 })

@@ -79,7 +79,7 @@ describe('a self-contained export', () => {
   test('passes both steps without a record that had expired before it', async () => {
     const brief = tenant('acme', 'brief')
     await brief.append(1)
-    await cipherlog('namespaces keep brief 1s')
+    await cipherlog('namespaces keep brief 1s --yes')
     const demands = { trustPolicy: cluster.log.trustPolicy, partitionId: await brief.partitionId() }
     // A node drops a record only after an hour, so this is the file that an exporter would write then.
     await eventually(async () => {

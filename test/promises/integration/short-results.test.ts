@@ -1,10 +1,9 @@
 /** A command that leaves something out, or acts on another target than it was given, says so also with `--json`. */
-import { writeFile } from 'node:fs/promises'
+import { stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import type { Warning } from '@cipherlog/client'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { applySchema, planSchema } from '../../../packages/app/src/index.ts'
+import { planSchema } from '../../../packages/app/src/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { CellNames } from '../../../packages/client/src/sums/cell-names.ts'
 import { createKv, passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
@@ -106,79 +105,90 @@ test('an export warns of erased records, and SQL of a namespace that it leaves o
   expect(await warningsOf('sql select(1)')).toEqual(saying('sqlite_x is left out'))
 })
 
-test('an import warns of another partition before it writes anything', async () => {
+async function attempt(line: string) {
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  return { code: await run(['--dir', cluster.directory, ...line.split(' ')], io), err: io.err() }
+}
+
+const ends = (code: number, text = '') => ({ code, err: expect.stringContaining(text) as string })
+
+test('an import refuses another partition before it writes anything', async () => {
   const file = join(cluster.directory, 'mixed.jsonl')
   await writeFile(file, '{"id":"m"}\n{"id":"m","cipherlog.partition":"north"}\n')
-  const io = testIo({ CIPHERLOG_PASSPHRASE: 'wrong, so that nothing can be written' })
   const line = `import loads ${file} --name-field id --partition trial`
-  expect(await run(['--dir', cluster.directory, ...line.split(' ')], io)).toBe(78)
-  expect(io.err()).toContain('line 2: the import writes to the partition "north" instead of "trial"')
-  expect(await warningsOf(line)).toEqual(saying('"north"'))
+  expect(await attempt(line)).toEqual(ends(2, 'line 2 names the partition "north", but --partition names "trial"'))
+  expect(await cluster.log.kv('loads', { partition: 'trial' }).get('m')).toBeUndefined()
 })
 
-test('a list warns of the cursor of another namespace or partition, and of no other cursor', async () => {
+test('the export of a partition without history writes no file, and decrypted files are private', async () => {
+  const [file, empty, value] = ['east.jsonl', 'empty.jsonl', 'value'].map((name) => join(cluster.directory, name))
+  expect(await attempt(`export stock --partition East --out ${file}`)).toEqual(ends(1, '--allow-empty'))
+  expect(await attempt(`export stock --partition East --out ${empty} --allow-empty`)).toEqual(ends(0))
+  expect(await attempt('export stock --partition east --until 2020-01-01')).toEqual(ends(0))
+  expect(await attempt(`export stock --partition east --out ${file}`)).toEqual(ends(0))
+  expect(await attempt(`get stock a --out ${value}`)).toEqual(ends(0))
+  if (process.platform !== 'win32')
+    for (const path of [file!, value!]) expect((await stat(path)).mode & 0o777).toBe(0o600)
+})
+
+test('a list refuses the cursor of another namespace or partition, and no other cursor', async () => {
   const scopes = ['stock', 'seats'].flatMap((name) =>
     [undefined, 'east', 'west'].map((partition) => [name, partition] as const),
   )
   const handles = scopes.map(([name, partition]) => cluster.log.kv(name, { partition }))
   const cursors = await Promise.all(handles.map(async (kv) => (await kv.page({ limit: 1 })).next!))
-  const warnings: Warning[] = []
-  const onWarning = (warning: Warning) => void warnings.push(warning)
   for (const [i, kv] of handles.entries()) {
     for (const [j, after] of cursors.entries()) {
-      await kv.page({ after, onWarning })
-      expect([i, j, warnings.splice(0).map(({ code }) => code)]).toEqual([i, j, i === j ? [] : ['other-cursor']])
+      if (i === j) await kv.page({ after })
+      else await expect(kv.page({ after }), `${i} ${j}`).rejects.toThrow('another namespace or partition')
     }
     // Earlier releases wrote only the stored key.
-    expect((await kv.page({ after: cursors[i]!.split('.')[0], onWarning })).entries).toHaveLength(2)
+    expect((await kv.page({ after: cursors[i]!.split('.')[0] })).entries).toHaveLength(2)
   }
-  await handles[0]!.page({ after: cursors[1], allPartitions: true, onWarning })
-  expect(warnings).toEqual([])
+  await handles[0]!.page({ after: cursors[1], allPartitions: true })
 
+  await createKv(cluster, 'maps')
+  for (const name of ['a', 'b']) await cluster.log.files('maps', { partition: 'east' }).put(name, new Uint8Array(1))
   const agent = await startAgent(cluster.directory)
   onTestFinished(async () => void (await agent.stop()))
   for (const [i, after] of cursors.entries()) {
-    const ofCommand = (await warningsOf(`list stock --cursor ${after}`)).filter((text) => text.includes('cursor'))
-    const { warnings: ofAgent = [] } = (await agent.call('GET', `/v1/kv/stock?after=${after}`)).json
-    expect([ofCommand.length, ofAgent.length]).toEqual(i === 0 ? [0, 0] : [1, 1])
+    const { code } = await attempt(`list stock --cursor ${after}`)
+    expect([code, (await agent.call('GET', `/v1/kv/stock?after=${after}`)).status]).toEqual(
+      i === 0 ? [0, 200] : [2, 400],
+    )
   }
+  const files = (query: string) => agent.call('GET', `/v1/files/maps?${query}`)
+  const after = String((await files('partition=east&limit=1')).json['next'])
+  expect((await files(`partition=east&after=${after}`)).status).toBe(200)
+  expect((await files(`partition=west&after=${after}`)).status).toBe(400)
 })
 
-test('the agent warns of the cursor of another partition in a list of files', async () => {
-  await createKv(cluster, 'maps')
-  for (const partition of ['east', 'west'])
-    for (const name of ['a', 'b']) await cluster.log.files('maps', { partition }).put(name, new Uint8Array(1))
-  const agent = await startAgent(cluster.directory)
-  onTestFinished(async () => void (await agent.stop()))
-  const pageOf = async (query: string) => (await agent.call('GET', `/v1/files/maps?${query}`)).json
-  const after = String((await pageOf('partition=east&limit=1'))['next'])
-  expect((await pageOf(`partition=east&after=${after}`))['warnings']).toBeUndefined()
-  expect((await pageOf(`partition=west&after=${after}`))['warnings']).toMatchObject([{ code: 'other-cursor' }])
+test('a shorter retention needs consent, and a schema cannot set one in minutes', async () => {
+  await warningsOf('namespaces create visits --machine log --keep 90d')
+  const spelt = /keeps records for 90 days, and would keep records for 6 minutes\..* replicates a machine.* add --yes/
+  expect(await attempt('namespaces keep visits 360s')).toEqual({ code: 2, err: expect.stringMatching(spelt) as string })
+  expect(await attempt('namespaces keep loads newest')).toEqual(
+    ends(2, 'keeps everything, and would keep newest values.'),
+  )
+  expect(await warningsOf('namespaces keep visits 360s --yes')).toEqual([])
+
+  const stepsOf = async (namespace: string, keep: '6m' | '7m') =>
+    (await planSchema(cluster.log, { namespaces: { [namespace]: { machine: 'log', keep } } })).steps
+  const refused = [{ risk: 'impossible', message: expect.stringContaining('Write 420s for minutes') as string }]
+  expect([await stepsOf('visits', '7m'), await stepsOf('calls', '7m')]).toMatchObject([refused, refused])
+  expect(await stepsOf('visits', '6m')).toEqual([])
+  expect(await warningsOf('namespaces keep visits 1d')).toEqual([])
 })
 
-test('a retention is spelled out, and minutes cause a warning for a log', async () => {
-  const minutes = async (line: string) => (await warningsOf(line)).filter((text) => text.includes('months'))
-  expect(await minutes('namespaces create visits --machine log --keep 18m')).toEqual(saying('after 18 minutes'))
-  expect(await minutes('namespaces keep visits 3m')).toEqual(saying('after 3 minutes'))
-  expect([await minutes('namespaces keep visits 90d'), await minutes('namespaces keep loads 3m')]).toEqual([[], []])
-
-  const schema = {
-    namespaces: { visits: { machine: 'log', keep: '150m' }, calls: { machine: 'log', keep: '1m' } },
-  } as const
-  const messages = (await planSchema(cluster.log, schema)).steps.map(({ message }) => message)
-  expect(messages.sort()).toEqual(saying('from 90 days to 150 minutes', 'the retention 1 minute.'))
-  const { warnings } = await applySchema(cluster.log, schema, { allowDestructive: true, onWarning: () => undefined })
-  expect(warnings.filter(({ code }) => code === 'retention-in-minutes')).toHaveLength(2)
-})
-
-test('an export warns once that the sum of an unnamed cell lacks what was added under a later name key', async () => {
+test('an export and a list fail if the sum of an unnamed cell lacks what was added under a later name key', async () => {
   await warningsOf('namespaces create tolls --machine counter')
   // As under rules 2, the first contribution carries no name.
   const sealed = vi.spyOn(CellNames.prototype, 'sealed').mockResolvedValue(undefined)
   await warningsOf('add tolls 5 --cell Thun').finally(() => sealed.mockRestore())
   await warningsOf('keys rotate-names')
   await warningsOf('add tolls 3 --cell Thun')
-  expect(await warningsOf(`export tolls --out ${join(cluster.directory, 'tolls.csv')}`)).toEqual(
+  for (const line of ['export tolls', 'list tolls']) expect(await attempt(line)).toEqual(ends(1, '--skip-unreadable'))
+  expect(await warningsOf(`export tolls --skip-unreadable --out ${join(cluster.directory, 'tolls.csv')}`)).toEqual(
     saying('lack what was added under a later name key'),
   )
 })

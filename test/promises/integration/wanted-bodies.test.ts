@@ -71,7 +71,7 @@ test.each<[string, (log: Cipherlog) => Promise<unknown>, object]>([
   [
     'a signed read of a namespace with an erased value',
     (log) => log.read({ namespace: 'notes' }),
-    { entries: [{ problem: 'ERR_POLICY_READ' }, { value: 'kept' }, { op: 'erase' }] },
+    { entries: [{ problem: 'ERR_ERASED' }, { value: 'kept' }, { op: 'erase' }] },
   ],
   ['a receipt', async (log) => (await log.kv('notes').get('note'))!.receipt(), { verdict: 0 }],
   ['a disclosure', async (log) => [await log.disclose(positions.note)], [expect.any(Uint8Array)]],

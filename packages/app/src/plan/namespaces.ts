@@ -2,7 +2,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
-import { minutesWarning } from '@cipherlog/common/retention'
+import { minutesOrMonths } from '@cipherlog/common/units'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
 import { shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
@@ -21,6 +21,7 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
     const [before, after] = [existing.retention?.keepMs, wanted.retention?.keepMs]
     if (before === after) return
     if (keep === undefined) return void plan.undeclared.push({ kind: 'retention', target })
+    refuseMinutes(keep)
     await (await importAccess()).checkNewNamespace(log, wanted)
     const isShorter = (after ?? Infinity) < (before ?? Infinity)
     plan.steps.push({
@@ -28,13 +29,18 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
       target,
       risk: isShorter ? 'destructive' : 'safe',
       message: `Change the retention of ${target} from ${retentionText(before)} to ${retentionText(after)}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
-      warning: minutesWarning(target, declared.machine, keep),
       run: (operator, options) => operator.setRetention(target, after, options),
       ...(isShorter && { removal: {} }),
     })
   } catch (error) {
     plan.steps.push(impossible(existing ? 'change-namespace' : 'create-namespace', target, error))
   }
+}
+
+/** A schema that only repeats the present retention stays valid. @throws RangeError */
+function refuseMinutes(keep: string): void {
+  const doubt = minutesOrMonths(keep)
+  if (doubt !== undefined) throw new RangeError(`the retention ${doubt}`)
 }
 
 const retentionText = (keepMs: number | undefined): string =>
@@ -53,6 +59,7 @@ async function planCreation(
       message: `Create the poll ${wanted.name} with \`cipherlog polls create\`, once its trustees have made a key.`,
     }
   }
+  refuseMinutes(keep)
   const planned = steps.flatMap(({ circuit }) => circuit ?? [])
   await (await importAccess()).checkNewNamespace(log, wanted, log.view.current.registry, planned)
   return {
@@ -60,7 +67,6 @@ async function planCreation(
     risk: 'safe',
     message: `Create the ${machine === 'statistics' ? machine : `${machine} namespace`} ${shownName(wanted.name)}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
     eventsMax: 3,
-    warning: minutesWarning(wanted.name, machine, keep),
     run: (operator, options) => operator.ensureNamespace(wanted, options),
   }
 }

@@ -191,9 +191,7 @@ function retentionOf(keep = 'all'): WantedNamespace['retention'] {
   if (keep === 'all') return undefined
   const keepMs = keep === 'newest' ? 0 : durationMs(keep)
   if (keepMs === undefined)
-    throw new RangeError(
-      'keep must be a duration such as 30d, or newest, or all; the units are s, m (minutes), h and d',
-    )
+    throw new RangeError('keep must be a duration such as 30d, or newest, or all; the units are s, h and d')
   return { keepMs }
 }
 

@@ -93,12 +93,14 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
   export: [
+    { warn: ['--allow-empty'], without: ['--partition'] },
     {
       refuse: ['--accept-loss'],
       without: ['--proof', '--self-contained'],
       advice: 'To leave out lost records, give --skip-unreadable.',
     },
   ],
+  list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
   watch: [{ refuse: ['--accept-loss'], without: ['--proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [

@@ -88,7 +88,7 @@ const rows: Readonly<Record<string, Row>> = {
     parts: ['--partition north', '--subject eve', '--if-position 3.0', '--idempotency-key k', '--receipt ~r', request],
     refused: [/--request/],
   },
-  'namespaces keep': { always: 'staff 1d', parts: [request] },
+  'namespaces keep': { always: 'staff 1d', parts: ['--yes', request] },
   'indexes drop': { always: 'staff email', parts: [request] },
   'clients revoke': {
     always: 'eve --reason left',
@@ -213,6 +213,14 @@ describe.each(Object.entries(rows))('cipherlog %s', (path, row) => {
 })
 
 test.each([
+  ...[
+    'namespaces keep staff',
+    'namespaces create staff --machine kv --keep',
+    'backup ~a --follow --history',
+    'keys rotation-policy staff --rotate-after',
+    'keys rotation-policy staff --end-after',
+    `operators change --recovery-key ${key} --recovery-delay`,
+  ].map((line) => [`${line} 6m`, 'Write 360s for minutes, or 180d for months']),
   ['erase --whole-partition north --yes', '--namespaces'],
   ['erase --whole-partition= --namespaces staff --yes', 'empty'],
   ['erase staff eve --namespaces staff --yes', '--whole-partition'],

@@ -5,23 +5,25 @@ import {
   addedPrefix,
   expiryField,
   isAdded,
+  mapLeaves,
   nameField,
   partitionField,
   positionField,
   subjectField,
   tagsField,
   timeField,
+  typesField,
   valueField,
   type Attributes,
   type ExportedFields,
 } from '@cipherlog/client/fields/output'
 import { parseExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { nearest } from '@cipherlog/core'
+import { fromHex, nearest } from '@cipherlog/core'
 
 /** These count in every file, whether an export has written it or not. */
 const attributeFields = [partitionField, tagsField, expiryField, subjectField]
-const reservedFields = [...attributeFields, positionField, nameField, timeField, valueField]
+const reservedFields = [...attributeFields, positionField, nameField, timeField, typesField, valueField]
 
 export function isExported(value: Value): value is ExportedFields {
   return isFields(value) && Object.hasOwn(value, positionField)
@@ -65,6 +67,30 @@ export function checkReservedFields(value: Value, named: readonly string[], wher
   throw new UsageError(
     `${where}: ${valueField} is the whole record, so the field ${JSON.stringify(dropped)} would be lost. Remove one of the two.`,
   )
+}
+
+/** Each returns undefined for a text that an export does not write for its type. */
+const typeReaders = new Map<Value, (text: string) => Value | undefined>([
+  ['date', (text) => (new Date(text).toJSON() === text ? new Date(text) : undefined)],
+  ['bytes', (text) => (text.length % 2 === 0 && !/[^0-9a-f]/.test(text) ? fromHex(text) : undefined)],
+  ['number', (text) => (['NaN', 'Infinity', '-Infinity'].includes(text) ? Number(text) : undefined)],
+])
+
+/** Restores the texts that `cipherlog.types` names. @throws UsageError if one of them does not have its type. */
+export function withExportedTypes(record: Value, where: string): Value {
+  const types = isExported(record) ? (record[typesField] ?? '') : ''
+  if (types === '') return record
+  if (!isFields(types) || !Object.values(types).every((type) => typeReaders.has(type)))
+    throw new UsageError(`${where}: the field ${typesField} must be as the export has written it.`)
+  return mapLeaves(record, (leaf, pointer) => {
+    // An option may have given the field its type already.
+    if (typeof leaf !== 'string' || !Object.hasOwn(types, pointer)) return leaf
+    const restored = typeReaders.get(types[pointer]!)!(leaf)
+    if (restored !== undefined) return restored
+    throw new UsageError(
+      `${where}: ${pointer} does not have the type that ${typesField} gives it. Correct one of the two.`,
+    )
+  })
 }
 
 /** The record as it was before its export. Other records lose only their attributes. */

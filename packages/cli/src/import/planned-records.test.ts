@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream'
-import { exportedFields } from '@cipherlog/client/fields/output'
+import { exportedFields, withTypes } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
 import { expect, test } from 'vitest'
 import { plannedRecords, type ImportPlan, type PlannedRecord } from './planned-records.ts'
@@ -127,13 +127,12 @@ test('an exported record is imported with its partition, expiry and subject', as
   const text = [attributes, {}]
     .map((each) => toStrictJson(exportedFields({ position: 'o#1.0', name: 'a', ...each }, new Date(5))))
     .join('\n')
-  const plan = { nameField: 'cipherlog.name', partition: 'rest' }
+  const plan = { nameField: 'cipherlog.name' }
   const value = '1970-01-01T00:00:00.005Z'
   expect(await planned(text, plan, 'a.jsonl')).toMatchObject([
     { value, partition: 'north', expiresAt: attributes.expiresAt, about: { subjectId: 'ab.cd' } },
-    { value, partition: 'rest', expiresAt: undefined },
+    { value, partition: undefined, expiresAt: undefined },
   ])
-  expect(await notesOf(text, plan, 'a.jsonl')).toEqual([expect.stringContaining('"north" instead of "rest"')])
   expect((await planned(text, { ...plan, dropSubjects: true }, 'a.jsonl'))[0]!.about).toEqual({})
   await expect(planned(text.replace(/2031[^"]*/, '1/2/2031'), plan, 'a.jsonl')).rejects.toThrow('a time with its zone')
 })
@@ -141,7 +140,7 @@ test('an exported record is imported with its partition, expiry and subject', as
 test('an export that another program has saved again keeps its attributes', async () => {
   const text =
     '"cipherlog.position","cipherlog.partition","cipherlog.expiresAt"\n"o#1.0","",""\n"o#2.0","p","2031-01-02 01:00:00+0100"\n'
-  expect(await planned(text, {})).toMatchObject([
+  expect(await planned(text, { yes: true })).toMatchObject([
     { partition: undefined, expiresAt: undefined },
     { partition: 'p', expiresAt: Date.UTC(2031, 0, 2) },
   ])
@@ -149,10 +148,10 @@ test('an export that another program has saved again keeps its attributes', asyn
 
 test('reserved columns count without cipherlog.position, and are not stored as data', async () => {
   const text = 'id,cipherlog.expiresAt,size,cipherlog.partition\na,2031-01-02T00:00:00Z,7,east\nb,,8,\n'
-  const records = await planned(text, { nameField: 'id', partition: 'rest' })
+  const records = await planned(text, { nameField: 'id' })
   expect(records.map(({ value, partition, expiresAt }) => [value, partition, expiresAt])).toEqual([
     [{ size: '7' }, 'east', Date.UTC(2031, 0, 2)],
-    [{ size: '8' }, 'rest', undefined],
+    [{ size: '8' }, undefined, undefined],
   ])
   const line = '{"cipherlog.tags":{"by":"eve"},"cipherlog.subjectId":"ab.cd","cipherlog.value":5}'
   expect(await planned(line, {}, 'a.jsonl')).toMatchObject([
@@ -168,13 +167,26 @@ test.each<[object, ImportPlan, string]>([
   [{ 'cipherlog.expiresAt': '2031-01-02T00:00:00Z' }, {}, 'no effect in a log'],
   [{ id: 1, 'cipherlog.tags': { by: 'eve' } }, { nameField: 'id' }, 'no effect in a kv'],
   [{ n: 1, 'cipherlog.partition': 'east' }, { amountField: 'n' }, 'no effect in a counter'],
+  [{ 'cipherlog.position': 'o#1.0', 'cipherlog.name': 'a', 'cipherlog.partition': 'east' }, {}, 'or add --yes'],
+  [{ 'cipherlog.expiresAt': '2031-01-02T00:00:00Z' }, { yes: true }, 'no effect in a log'],
+  [{ 'cipherlog.partition': 'east' }, { partition: 'west', yes: true }, '"east", but --partition names "west"'],
+  [
+    { 'cipherlog.position': 'o#1.0', at: 'soon', 'cipherlog.types': { '/at': 'date' } },
+    {},
+    '/at does not have the type',
+  ],
+  [
+    { 'cipherlog.position': 'o#1.0', at: '1', 'cipherlog.types': { '/at': 'money' } },
+    {},
+    'as the export has written it',
+  ],
 ])('the record %j is refused with the plan %j', async (record, plan, says) => {
   await expect(planned(JSON.stringify(record), plan, 'a.jsonl')).rejects.toThrow(says)
 })
 
 test.each<[object, ImportPlan, string[]]>([
-  [{ 'cipherlog.position': 'o#1.0', 'cipherlog.name': 'a', 'cipherlog.partition': 'east' }, {}, ['in a log']],
-  [{ 'cipherlog.partition': 'east' }, { partition: 'west' }, ['"east" instead of "west"', '--partition has no effect']],
+  [{ 'cipherlog.position': 'o#1.0', 'cipherlog.name': 'a', 'cipherlog.partition': 'east' }, { yes: true }, []],
+  [{ 'cipherlog.partition': 'east' }, { partition: 'east' }, []],
   [{ n: 1, 'cipherlog.partition': 'east' }, { amountField: 'n', cellField: 'cipherlog.partition' }, []],
   [{ 'cipherlog.subject': 'eve', 'cipherlog.colour': 'red' }, { subjectField: 'cipherlog.subject' }, []],
 ])('the record %j is taken with the plan %j and the warnings %j', async (record, plan, warnings) => {
@@ -183,9 +195,14 @@ test.each<[object, ImportPlan, string[]]>([
   )
 })
 
-test('an import names five other partitions once each, and then says that there are more', async () => {
-  const lines = [...'aabcdefgh', 'own'].map((partition) => JSON.stringify({ 'cipherlog.partition': partition }))
-  const notes = await notesOf(lines.join('\n'), { partition: 'own' }, 'a.jsonl')
-  const named = [...'abcde'].map((name) => `the partition "${name}"`)
-  expect(notes.map((note) => /writes to (.*) instead/.exec(note)![1])).toEqual([...named, 'further partitions'])
+const [at, bytes] = [new Date('2026-11-02T08:00:00Z'), Uint8Array.of(1, 2, 255)]
+
+test.each([
+  [{ at, text: at.toISOString(), 'a/b~': [{ bytes, hex: '0102ff' }, Number.NaN, -Infinity], a: { 'b~': ['NaN'] } }, {}],
+  [{ at, later: new Date(8.64e15), none: new Uint8Array(0) }, { dateField: ['at'] }],
+  [{ 'cipherlog.types': { '/at': 'bytes' }, at }, {}],
+  [bytes, {}],
+])('an exported value comes back with its types (%#)', async (value, plan) => {
+  const line = toStrictJson(withTypes(exportedFields({ position: 'o#1.0' }, value)))
+  expect((await planned(line, plan, 'a.jsonl')).map((record) => record.value)).toStrictEqual([value])
 })

@@ -9,6 +9,7 @@ import {
   importedValue,
   isExported,
   isExportedName,
+  withExportedTypes,
 } from '../export/exported-fields.ts'
 import { amountOf } from './amount.ts'
 import { FieldTypes, typedFields, type TypePlan } from './field-types.ts'
@@ -33,7 +34,9 @@ export interface ImportPlan extends SubjectPlan, TypePlan {
   /** For a kv: holds the name. */
   readonly nameField?: string | undefined
   readonly keepNameField?: boolean | undefined
-  /** For records that name no partition of their own. */
+  /** An export may lose the attributes that its new namespace cannot keep. */
+  readonly yes?: boolean | undefined
+  /** The partition of all records. One that names another is refused. */
   readonly partition?: string | undefined
   /** For a log: tags of all records. An exported record keeps its other tags. */
   readonly tag?: Attributes['tags']
@@ -69,8 +72,6 @@ const [amountMin, amountMax] = [-(2n ** 31n), 2n ** 32n - 1n]
 const partMax = 2n ** 31n - 1n
 /** More than currencies and cloud bills have. */
 export const decimalsMax = 18
-/** An export may have thousands of tenants. */
-const partitionsShownMax = 5
 
 /**
  * @param onNote - receives hints about the types of fields.
@@ -101,8 +102,6 @@ export async function* plannedRecords(
   if (plan.keepNameField === true) chain = nextChain(chain, 'keepNameField')
   if (plan.tag !== undefined) chain = nextChain(chain, JSON.stringify(plan.tag))
   let number = 0
-  let overridden = 0
-  const otherPartitions = new Set<string>()
   const names = new RepeatedNames(name, onWarning)
   const sums = new Map<string, bigint>()
   for await (const values of sourceValues(chunks, name, {
@@ -127,20 +126,19 @@ export async function* plannedRecords(
         }
         if (nameField !== undefined) throw partOfFile(where)
       }
-      const typed = types?.convert(value, where) ?? value
+      const typed = withExportedTypes(types?.convert(value, where) ?? value, where)
       // In a log, an exported value of a kv loses its partition together with its name.
       const keepsPartition = nameField !== undefined || !isExportedName(value)
       for (const field of lostFields(attributes, plan, keepsPartition).filter((each) => !columns.includes(each))) {
-        const problem = `The field ${field} has no effect in a ${machineOf(plan)}.`
-        // An export has its attributes unasked, and may be imported into another type of namespace.
-        if (!isExported(value)) throw new UsageError(`${where}: ${problem} Remove it, or choose another namespace.`)
-        onWarning(problem)
+        // An export has its attributes unasked, so its user may accept their loss.
+        if (isExported(value) && plan.yes === true) continue
+        const advice = isExported(value)
+          ? 'Remove it, choose another namespace, or add --yes'
+          : 'Remove it, or choose another namespace'
+        throw new UsageError(`${where}: The field ${field} has no effect in a ${machineOf(plan)}. ${advice}.`)
       }
-      if (keepsPartition && plan.partition !== undefined && (partition ?? plan.partition) !== plan.partition) {
-        overridden++
-        if (!otherPartitions.has(partition!) && otherPartitions.size <= partitionsShownMax)
-          onWarning(otherPartition(where, partition!, plan.partition, otherPartitions.add(partition!).size))
-      }
+      if (keepsPartition && partition !== undefined && (plan.partition ?? partition) !== partition)
+        throw otherPartition(where, partition, plan.partition!)
       return {
         number: ++number,
         size: text.length,
@@ -166,16 +164,13 @@ export async function* plannedRecords(
   }
   names.end()
   types?.end(onWarning)
-  if (overridden > 0 && overridden === number)
-    onWarning('--partition has no effect, because every record names another one in its field cipherlog.partition.')
   if (isSummed === true) yield partsOf(sums, 10n ** BigInt(exactDecimals - decimals), chain)
 }
 
-/** @param count - the other partitions so far. */
-function otherPartition(where: string, partition: string, wanted: string, count: number): string {
-  const which = count > partitionsShownMax ? 'further partitions' : `the partition ${JSON.stringify(partition)}`
-  return `${where}: the import writes to ${which} instead of ${JSON.stringify(wanted)}, because the field cipherlog.partition overrides --partition. Remove that field to move the records.`
-}
+const otherPartition = (where: string, named: string, wanted: string): UsageError =>
+  new UsageError(
+    `${where} names the partition ${JSON.stringify(named)}, but --partition names ${JSON.stringify(wanted)}. To move the records, remove their field cipherlog.partition. To keep their partitions, give each record that field, and leave out --partition.`,
+  )
 
 /** The parts of a file would come back as text, and its other records can make a sweep delete the parts of a good file. */
 const partOfFile = (where: string): UsageError =>

@@ -75,6 +75,8 @@ export function withOperator<T>(
     const { Operator } = await import('@cipherlog/client/operator')
     const warn = warnOnce(output)
     const onWarning = ({ code, message }: Warning): void => {
+      // `namespaces keep` names replicated machines in its question.
+      if (code === 'machine-needs-snapshot') return
       // The result of `kit create` lists the gaps itself.
       if (code !== 'kit-incomplete' || requestFile !== undefined) warn(message)
     }

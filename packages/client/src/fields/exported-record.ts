@@ -18,6 +18,7 @@ export const tagsField = `${addedPrefix}tags`
 export const expiryField = `${addedPrefix}expiresAt`
 export const subjectField = `${addedPrefix}subjectId`
 export const valueField = `${addedPrefix}value`
+export const typesField = `${addedPrefix}types`
 
 /** The attributes of a record besides its value. An import restores them. */
 export interface Attributes {
@@ -52,6 +53,27 @@ export function exportedFields(
     ...(subjectId === undefined ? {} : { [subjectField]: subjectId }),
     ...(hasFields ? value : { [valueField]: value }),
   }
+}
+
+/** Replaces each value that is neither an array nor an object. `change` also gets its JSON Pointer (RFC 6901). */
+export function mapLeaves(value: Value, change: (leaf: Value, pointer: string) => Value, pointer = ''): Value {
+  const inner = (item: Value, name: string) =>
+    mapLeaves(item, change, `${pointer}/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`)
+  if (Array.isArray(value)) return (value as readonly Value[]).map((item, i) => inner(item, String(i)))
+  if (!isFields(value)) return change(value, pointer)
+  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, inner(item, name)]))
+}
+
+/** Adds `cipherlog.types` if the row has values that JSON writes as text: dates, bytes, NaN and the infinities. */
+export function withTypes(row: ExportedFields): ExportedFields {
+  const types: Record<string, string> = {}
+  mapLeaves(row, (leaf, pointer) => {
+    if (leaf instanceof Date) types[pointer] = 'date'
+    else if (leaf instanceof Uint8Array) types[pointer] = 'bytes'
+    else if (typeof leaf === 'number' && !Number.isFinite(leaf)) types[pointer] = 'number'
+    return leaf
+  })
+  return Object.keys(types).length === 0 ? row : { ...row, [typesField]: types }
 }
 
 /** The lines of a CSV file of exported records. Every field of a row must be among the columns. */

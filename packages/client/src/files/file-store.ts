@@ -77,8 +77,8 @@ export class FileStore {
   }
 
   async *list(options: FileListOptions): AsyncGenerator<ListedFile> {
-    const { prefix, linearizable, confirmed, onProblem, onWarning, timeoutMs, signal } = options
-    const ofList = { prefix, linearizable, confirmed, onProblem, onWarning, timeoutMs, signal }
+    const { prefix, linearizable, confirmed, onProblem, timeoutMs, signal } = options
+    const ofList = { prefix, linearizable, confirmed, onProblem, timeoutMs, signal }
     let { after, limit } = options
     // A malformed manifest must not count towards the limit, because a short page looks like the last one.
     do {

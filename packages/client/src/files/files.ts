@@ -47,7 +47,6 @@ const listOptionKinds: OptionKinds<FileListOptions> = {
   after: ['string'],
   limit: ['number'],
   onProblem: ['function'],
-  onWarning: ['function'],
 }
 
 /** The result of an upload. Its position and its receipt are those of the record that holds the file's hash. */

@@ -133,14 +133,17 @@ async function judge(
   return { index: index.definition.name, ...(partition !== undefined && { partition }), names: [holder.name, name] }
 }
 
+/** Gets the stored key of an entry whose loss the operators have accepted, possibly several times. */
+type OnLost = (key: string) => void
+
 /** Looks for stale entries, and for those of dropped indexes, in one page of a companion. */
 export async function scanEntries(
   context: IndexContext,
   definitions: DefinitionCache,
   { namespace, companion }: { readonly namespace: string; readonly companion: string },
-  { after, repair }: { readonly after: string | undefined; readonly repair: boolean },
+  { after, repair, onLost }: { readonly after: string | undefined; readonly repair: boolean; readonly onLost: OnLost },
 ): Promise<{ readonly entries: number; readonly stale: number; readonly next: string | undefined }> {
-  const { entries: listed, next } = await pageAfter(context, companion, after)
+  const { entries: listed, next } = await pageAfter(context, companion, after, onLost)
   // The list has proven every key event under which these entries were written.
   const { indexes } = await persistently(context, () => definitions.of(namespace))
   const entries = listed.filter(({ partition }) => partition !== definitionsPartition)
@@ -169,8 +172,8 @@ export async function isStale(
 }
 
 /** The list is confirmed, because one replica must not be able to keep a record out of an index. */
-function pageAfter(context: IndexContext, namespace: string, after: string | undefined) {
-  const options = { allPartitions: true, confirmed: true, onProblem: unlessFaulty }
+function pageAfter(context: IndexContext, namespace: string, after: string | undefined, onLost?: OnLost) {
+  const options = { allPartitions: true, confirmed: true, onProblem: unlessFaulty, onLost }
   return persistently(context, () =>
     pageOf(undefined, (limit) => listNames(context.reader.context, { namespace }, options, { after, limit })),
   )

@@ -1,4 +1,4 @@
-import { CipherlogError, encode } from '@cipherlog/core'
+import { CipherlogError, encode, NotLeaderError } from '@cipherlog/core'
 import { sentCommand } from '@cipherlog/format'
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
@@ -19,6 +19,43 @@ const failure = (work: Promise<unknown>) =>
   )
 const valuesOf = async (): Promise<unknown[]> =>
   (await log.read({ namespace: 'audit' })).entries.map(({ value }) => value)
+
+describe('a timeout', () => {
+  const unreachable = new CipherlogError('ERR_UNAVAILABLE', 'No route.')
+  const nextEntry = () => log.watch({ namespace: 'audit', timeoutMs: 20 }).next()
+  const held = () => {
+    world.testLog.intercept = () => new Promise(() => undefined)
+  }
+
+  test.each([
+    ['a redirection', new NotLeaderError('b'), false, () => log.kv('orders').get('a', { timeoutMs: 20 }), /20 ms\.$/],
+    ['a fault', unreachable, false, () => log.kv('orders').get('a', { timeoutMs: 20 }), /20 ms\. The last .* No route/],
+    ['a fault that lasts', unreachable, false, nextEntry, /waited for the next entry\. The last .* No route/],
+    ['a fault that is past', unreachable, true, nextEntry, /waited for the next entry\.$/],
+    [
+      'a slow callback',
+      unreachable,
+      true,
+      () => log.transaction(() => new Promise(() => undefined), { timeoutMs: 20 }),
+      /waited for the callback of the transaction\.$/,
+    ],
+  ])('after %s names only its cause', async (_, fault, isPast, call, message) => {
+    held()
+    const ended = call()
+    await Promise.resolve()
+    log.replicas.events.failed('a', fault, ['a', 'b'])
+    if (isPast) log.replicas.events.answered('b')
+    await expect(ended).rejects.toThrow(message)
+  })
+
+  test('of the wait for an erasure names the replica that has not signed', async () => {
+    const done = await log.kv('orders').erase('a')
+    world.testLog.intercept = ({ method }, next) => (method === 'erasures' ? Promise.reject(unreachable) : next())
+    await expect(log.untilErased(done, { timeoutMs: 100 })).rejects.toThrow(
+      /sign the erasure: \w{32} \(does not answer\)/,
+    )
+  })
+})
 
 /** Proposals of bundles are taken, and answered when `release` is called. */
 function holdProposals() {

@@ -24,11 +24,15 @@ export const callOptionKinds: OptionKinds<CallOptions> = { timeoutMs: ['number']
 interface Limits extends CallOptions {
   /** The clock of the timeout, if it is a default that extends on a slow line. */
   readonly timer?: TimedClock | undefined
+  /** For a call that can wait although the replicas answer: names what it waits for at the moment. */
+  readonly waitsFor?: (() => string) | undefined
 }
 
 interface Fault {
   readonly address: string
   readonly error: CipherlogError
+  /** Whether any replica has answered since. */
+  isPast: boolean
 }
 
 /** By the clock of a handle, which is its own. Its calls share bundles and requests, so a fault belongs to no single call. */
@@ -36,7 +40,15 @@ const lastFaults = new WeakMap<TimedClock, Fault>()
 
 /** Notes a fault that is retried, so that the calls which time out meanwhile can name it. */
 export function noteFault(clock: TimedClock, address: string, error: CipherlogError): void {
-  lastFaults.set(clock, { address, error })
+  // A follower that names the leader has done its part.
+  if (error.code === 'ERR_NOT_LEADER' && error.details['leaderId'] !== undefined) return
+  lastFaults.set(clock, { address, error, isPast: false })
+}
+
+/** Notes an answer of a replica. The faults before it do not explain why a wait goes on. */
+export function noteAnswer(clock: TimedClock): void {
+  const fault = lastFaults.get(clock)
+  if (fault !== undefined) fault.isPast = true
 }
 
 /** Ends one call when its timeout expires or its caller's signal aborts. */
@@ -76,7 +88,7 @@ export function hasLimits({ timeoutMs, signal }: CallOptions): boolean {
 
 async function limited<T>(
   clock: TimedClock,
-  { timeoutMs = Infinity, signal, timer = clock }: Limits,
+  { timeoutMs = Infinity, signal, timer = clock, waitsFor }: Limits,
   work: (deadline: Deadline) => Promise<T>,
 ): Promise<T> {
   // Not `timeoutMs <= 0`: NaN is to be refused too.
@@ -86,7 +98,8 @@ async function limited<T>(
   const faultBefore = lastFaults.get(clock)
   const expire = (): void => {
     const fault = lastFaults.get(clock)
-    deadline.end(late(timeoutMs, fault === faultBefore ? undefined : fault))
+    const isUnrelated = fault === faultBefore || (waitsFor !== undefined && fault?.isPast === true)
+    deadline.end(late(timeoutMs, waitsFor?.(), isUnrelated ? undefined : fault))
   }
   const abort = (): void => deadline.end(aborted(signal!.reason))
   signal?.addEventListener('abort', abort, { once: true })
@@ -127,7 +140,7 @@ export async function cancellable<T>(
 /**
  * Iterates under the timeout and the signal of a call.
  * @param start - starts the iteration. Its signal aborts when the caller no longer waits for entries.
- * @param how.endsQuietly - the iteration ends without an error when the caller's signal aborts.
+ * @param how.endsQuietly - the iteration waits for new entries, and ends without an error when the caller's signal aborts.
  * @param how.endMsMax - the time allowed for cleaning up after a timeout or an abort.
  * @throws as {@link withDeadline}.
  */
@@ -141,11 +154,12 @@ export async function* eachWithDeadline<T>(
   const left = new AbortController()
   const entries = start(left.signal)
   const leave = (): void => left.abort()
+  const waitsFor = endsQuietly ? () => 'the next entry' : undefined
   let isWaiting = false
   try {
     for (;;) {
       isWaiting = true
-      const next = await withDeadline(clock, { timeoutMs, signal }, () => entries.next())
+      const next = await withDeadline(clock, { timeoutMs, signal, waitsFor }, () => entries.next())
       isWaiting = false
       if (next.done === true) return
       // A caller that aborts between two entries may never ask again, and its watch must still free its place.
@@ -172,8 +186,8 @@ function aborted(cause: unknown): CipherlogError {
   return new CipherlogError('ERR_ABORTED', 'The call was aborted by its signal.', { cause })
 }
 
-function late(ms: number, fault: Fault | undefined): CipherlogError {
-  const message = `The call timed out after ${ms} ms.`
+function late(ms: number, awaited: string | undefined, fault: Fault | undefined): CipherlogError {
+  const message = `The call timed out after ${ms} ms${awaited === undefined ? '' : `, while it waited for ${awaited}`}.`
   if (fault === undefined) return new CipherlogError('ERR_TIMEOUT', message)
   const { address, error: cause } = fault
   return new CipherlogError(

@@ -55,6 +55,8 @@ export interface IndexReport {
   readonly missing: number
   /** Entries of erased records or of dropped indexes. They change no result. */
   readonly stale: number
+  /** The entries whose loss the operators have accepted, if there are any. They cannot be deleted, and no lookup returns them. */
+  readonly lost?: number
   /** The first hundred pairs of records that break a unique index. */
   readonly duplicates: readonly Duplicate[]
   /** From a check: each index, with the number of records that have its fields. */
@@ -64,6 +66,8 @@ export interface IndexReport {
   /** From a check: the id of a client that has replaced the stored definitions. A repair stores the right ones again. */
   readonly replacedBy?: Uint8Array
 }
+
+type Swept = Pick<IndexReport, 'stale' | 'lost'>
 
 const nothing: IndexReport = { records: 0, indexed: 0, missing: 0, stale: 0, duplicates: [] }
 
@@ -116,7 +120,7 @@ export class IndexAdmin {
     })
     if (!isReplaced) return report
     await this.#events.confirmInGroups()
-    return { ...report, stale: await this.#sweepAfter(`The index ${name} is rebuilt, and answers lookups`) }
+    return { ...report, ...(await this.#sweepAfter(`The index ${name} is rebuilt, and answers lookups`)) }
   }
 
   async drop(name: string): Promise<IndexReport> {
@@ -129,9 +133,9 @@ export class IndexAdmin {
     if ((isKnown || isLost) && !(await this.#change(without, before === undefined))) return nothing
     // A group that lacks the removal still answers lookups, from entries that nobody keeps up.
     await this.#events.confirmInGroups()
-    const stale = await this.#sweepAfter(`${this.#namespace} has no index ${name} any more`)
-    if (!isKnown && !isLost && stale === 0) throw unknownIndex(this.#namespace, name, before.indexes)
-    return { ...nothing, stale }
+    const swept = await this.#sweepAfter(`${this.#namespace} has no index ${name} any more`)
+    if (!isKnown && !isLost && swept.stale === 0) throw unknownIndex(this.#namespace, name, before.indexes)
+    return { ...nothing, ...swept }
   }
 
   async check(repair: boolean): Promise<IndexReport> {
@@ -141,7 +145,7 @@ export class IndexAdmin {
     const report = indexes.length === 0 ? nothing : await this.#scan(definitions, indexes, repair)
     const { records, missing, duplicates } = report
     const found = `The check of ${counted(records, 'record')} has ${repair ? 'added' : 'found'} ${missing} missing entries, and found ${counted(duplicates.length, 'duplicate')}`
-    return { ...report, stale: await this.#sweepAfter(found, repair), ...(replacedBy && { replacedBy }) }
+    return { ...report, ...(await this.#sweepAfter(found, repair)), ...(replacedBy && { replacedBy }) }
   }
 
   async #begin(): Promise<Definitions> {
@@ -325,8 +329,8 @@ export class IndexAdmin {
     }
   }
 
-  /** A lost entry ends every sweep. @param done - what the call has achieved even then. */
-  #sweepAfter(done: string, repair = true): Promise<number> {
+  /** @param done - what the call has achieved even if an entry is unavailable. */
+  #sweepAfter(done: string, repair = true): Promise<Swept> {
     return this.#sweep(repair).catch((cause: unknown) => {
       if (errorCode(cause) !== 'ERR_UNAVAILABLE') throw cause
       const message = `${done}, but some old entries may be left, which no lookup returns. ${(cause as Error).message}`
@@ -334,18 +338,19 @@ export class IndexAdmin {
     })
   }
 
-  /** @returns the number of stale entries. */
-  async #sweep(repair: boolean): Promise<number> {
+  async #sweep(repair: boolean): Promise<Swept> {
     const { entry } = await this.#definitions()
     let [stale, done] = [0, 0]
+    const lost = new Set<string>()
+    const onLost = (key: string): void => void lost.add(key)
     for (let after: string | undefined; entry !== undefined;) {
       this.#events.throwIfEnded()
-      const page = await scanEntries(this.#indexes, this.#indexes.definitions, entry, { after, repair })
+      const page = await scanEntries(this.#indexes, this.#indexes.definitions, entry, { after, repair, onLost })
       stale += page.stale
       this.#onProgress?.({ step: 'entries', done: (done += page.entries) })
       if ((after = page.next) === undefined) break
     }
-    return stale
+    return { stale, ...(lost.size > 0 && { lost: lost.size }) }
   }
 }
 

@@ -96,7 +96,7 @@ export function countPartition(
     for (const { scope, files } of await plan(context, target, deadline)) {
       let records = 0
       for await (const { op, problem, stored } of partitionHistory(context.log, scope, { signal: deadline?.signal })) {
-        // Where the namespace is not public, a replica does not say why it withholds a record.
+        // A client without the grant `read` cannot tell which records are erased.
         if (erasesPartition(stored.head)) records = 0
         else if (op !== eraseOperation && problem !== erased) records++
       }

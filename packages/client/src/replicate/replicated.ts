@@ -70,7 +70,8 @@ export class Replicated<State, Command, Result> {
     const [{ clock, replicas }, instance] = [this.#context.log, this.#instance]
     const { linearizable = true, timeoutMs = linearizable ? replicas.readMsMax : undefined, signal } = options
     const timer = options.timeoutMs === undefined ? replicas.limitClock('readMsMax') : clock
-    await withDeadline(clock, { timeoutMs, signal, timer }, async () =>
+    const waitsFor = () => 'the instance to apply the newest commands'
+    await withDeadline(clock, { timeoutMs, signal, timer, waitsFor }, async () =>
       linearizable ? instance.follower.barrier() : undefined,
     )
     instance.requireRunning()
@@ -87,8 +88,13 @@ export class Replicated<State, Command, Result> {
     if (follower.error !== undefined) return
     const { timeoutMs = writer.done.proposeMsMax, signal } = options
     const timer = options.timeoutMs === undefined ? log.replicas.limitClock('proposeMsMax') : log.clock
+    const waitsFor = () => 'the last proposals and the snapshot of the instance'
     try {
-      await withDeadline(log.clock, { timeoutMs, signal, timer }, () => (this.#closing ??= this.#upkeep.close()))
+      await withDeadline(
+        log.clock,
+        { timeoutMs, signal, timer, waitsFor },
+        () => (this.#closing ??= this.#upkeep.close()),
+      )
     } finally {
       follower.stop()
     }

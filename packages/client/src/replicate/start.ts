@@ -41,7 +41,8 @@ export function startMachine(
     const message = `The schema declares a subject for ${namespace}, but an erasure could not remove a command from the state of a machine. Replicate it in a namespace without a subject.`
     throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
   }
-  return withDeadline(log.clock, options, async (deadline) => {
+  const waitsFor = () => `the machine to load its snapshot and the commands of ${namespace}`
+  return withDeadline(log.clock, { ...options, waitsFor }, async (deadline) => {
     const { signal } = deadline ?? new AbortController()
     const { retention } = await retryTransient(log.replicas, { timeoutMs: options.timeoutMs, signal }, async () => {
       await log.view.refresh()

@@ -59,16 +59,19 @@ export class Transactions {
     const { clock, random, done } = this.#writer
     const { timeoutMs = done.proposeMsMax } = options
     const end = clock.monotonic() + timeoutMs
-    return withDeadline(clock, options, async (deadline) => {
+    let awaited = ''
+    return withDeadline(clock, { ...options, waitsFor: () => awaited }, async (deadline) => {
       let contended = new Set<string>()
       for (let attempts = 1; ; attempts++) {
         const attempt = new Attempt(this.#writer, this.#earlyReads, {
           timeoutMs: options.timeoutMs,
           signal: deadline?.signal,
         })
+        awaited = 'other transactions that write the same names'
         const call = () => {
           deadline?.signal.throwIfAborted()
-          return this.#call(callback, attempt, options)
+          awaited = 'the callback of the transaction'
+          return this.#call(callback, attempt, options).finally(() => (awaited = 'the commit of the transaction'))
         }
         const run = () => this.#attempt(attempt, call, deadline, attempts === 1)
         const outcome = await (contended.size === 0 ? run() : this.#turns.runAtAll(contended, run))

@@ -32,11 +32,18 @@ export class ConnectionEvents {
   readonly #unlisted = new Set<string>()
   readonly #onExhausted: (() => void) | undefined
   readonly #onFailed: OnFailed | undefined
+  readonly #onAnswered: (() => void) | undefined
   #isConnected = false
   #leader: string | undefined
 
   /** @param onExhausted - called after each failure that leaves no endpoint which can serve. */
-  constructor(onEvent: ((event: ConnectionEvent) => void) | undefined, onExhausted?: () => void, onFailed?: OnFailed) {
+  constructor(
+    onEvent: ((event: ConnectionEvent) => void) | undefined,
+    onExhausted?: () => void,
+    onFailed?: OnFailed,
+    onAnswered?: () => void,
+  ) {
+    this.#onAnswered = onAnswered
     this.#onFailed = onFailed
     this.#onExhausted = onExhausted
     // The callback is deferred, so that an error in it cannot fail a call of the SDK.
@@ -49,6 +56,7 @@ export class ConnectionEvents {
   }
 
   answered(endpoint: string): void {
+    this.#onAnswered?.()
     this.#lost.delete(endpoint)
     this.#unlisted.delete(endpoint)
     if (!this.#isConnected) this.#notify({ kind: 'connected', endpoint })

@@ -21,7 +21,7 @@ import {
   type Traffic,
 } from '@cipherlog/core'
 import type { ReadSigner } from '../keys/read-signer.ts'
-import { noteFault } from '../model/deadline.ts'
+import { noteAnswer, noteFault } from '../model/deadline.ts'
 import { noteFailedRequest } from '../model/value-problems.ts'
 import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
@@ -139,11 +139,16 @@ export class Replicas {
         return sum('bytes')
       },
     }
-    this.events = new ConnectionEvents(options.onConnection, options.onExhausted, (address, error) => {
-      noteFailedRequest(error)
-      if (faultOf(error) === 'transient') noteFault(options.clock, address, error)
-      if (this.events.isLost(address)) this.routes?.lost(address)
-    })
+    this.events = new ConnectionEvents(
+      options.onConnection,
+      options.onExhausted,
+      (address, error) => {
+        noteFailedRequest(error)
+        if (faultOf(error) === 'transient') noteFault(options.clock, address, error)
+        if (this.events.isLost(address)) this.routes?.lost(address)
+      },
+      () => noteAnswer(options.clock),
+    )
     const shared = options.routes === 'own' ? undefined : options.routes
     this.#addresses = [
       ...new Set(options.endpoints.map((each) => (shared?.isForwarded(each) ? each : checkedAddress(each)))),

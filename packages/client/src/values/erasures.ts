@@ -111,15 +111,25 @@ export async function untilErased(
   positions: readonly string[],
   { onProgress, ...deadline }: ErasureOptions,
 ): Promise<ErasureStatus> {
-  return withDeadline(context.clock, deadline, async (call) => {
+  let status: ErasureStatus | undefined
+  return withDeadline(context.clock, { ...deadline, waitsFor: () => awaitedIn(status) }, async (call) => {
     for (;;) {
-      const status = await erasureStatus(context, positions)
+      status = await erasureStatus(context, positions)
       call?.signal.throwIfAborted()
       onProgress?.(status)
       if (status.isDone) return status
       await sleep(context.clock, pollMs)
     }
   })
+}
+
+function awaitedIn(status: ErasureStatus | undefined): string {
+  if (status === undefined) return 'each replica to report its progress with the erasure'
+  const states: Readonly<Record<string, string>> = { answer: 'does not answer', copy: 'may hold a copy' }
+  const waiting = status.replicas.flatMap(({ replica, step }) =>
+    step === undefined ? [] : `${replica} (${Object.hasOwn(states, step) ? states[step] : `waits for ${step}`})`,
+  )
+  return `these replicas to sign the erasure: ${[...new Set(waiting)].join(', ')}`
 }
 
 async function statusOf(context: ErasureContext, position: string): Promise<ReplicaErasure[]> {

@@ -11,7 +11,7 @@ import { noResult } from '../model/errors.ts'
 import type { Consumer } from './consumer-entries.ts'
 import type { ConsumerOffset, StoredOffset } from './consumer-offset.ts'
 import type { Kv } from '../values/kv.ts'
-import { erased, notGranted, type LogContext, type WatchEntry } from './log-entry.ts'
+import { erased, type LogContext, type WatchEntry } from './log-entry.ts'
 import { lost } from './proven/accepted-losses.ts'
 import { watchOptionKinds, withLosses, type WatchOptions } from './watch.ts'
 
@@ -125,12 +125,11 @@ function warnOfPassed({ context, name, options }: Consumer, entry: WatchEntry): 
   const { namespace, position, problem } = entry
   const { onWarning, proven, skipUnreadable } = options
   if (skipUnreadable === true || problem === erased || (problem === lost && proven === true)) return
-  const orGone = problem === notGranted && proven !== true ? ', or the value is gone' : ''
   context.safeguards.warn(
     {
       code: 'value-passed',
       cause: `${name} ${namespace} ${problem}`,
-      message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}${orGone}), and will not get it again. Further such values are not reported. Use changes() of a handle, which stops before a value whose key or grant it lacks, or pass skipUnreadable: true.`,
+      message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}), and will not get it again. Further such values are not reported. Use changes() of a handle, which stops before a value whose key or grant it lacks, or pass skipUnreadable: true.`,
     },
     onWarning,
   )

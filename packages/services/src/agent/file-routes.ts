@@ -6,16 +6,7 @@ import { z } from 'zod'
 import { bytesIn, rangeOf } from './byte-range.ts'
 import { RequestError } from './errors.ts'
 import { anyValue, callQuery, fileAnswer, fileBody, present, route, storedFile } from './route.ts'
-import {
-  conditionOf,
-  confirmed,
-  cursorWarnings,
-  expiresIn,
-  pageOf,
-  paging,
-  partition,
-  subject,
-} from './value-routes.ts'
+import { conditionOf, confirmed, expiresIn, pageOf, paging, partition, subject } from './value-routes.ts'
 
 const timeoutMs = callQuery.timeoutMs.describe('The time limit of each step, in milliseconds.')
 
@@ -114,12 +105,10 @@ const list = route({
   answer: z.strictObject({
     entries: z.array(z.strictObject({ name: z.string(), ...storedFile.shape, meta: anyValue.optional() })),
     next: z.string().optional().describe('Absent on the last page.'),
-    warnings: cursorWarnings,
   }),
   handle: ({ log, namespace, query: { partition, limit = 256, prefix, after, confirmed, timeoutMs } }) =>
     pageOf(
-      (onWarning) =>
-        log.files(namespace, { partition }).list({ limit, prefix, after, confirmed, timeoutMs, onWarning }),
+      () => log.files(namespace, { partition }).list({ limit, prefix, after, confirmed, timeoutMs }),
       limit,
       ({ name, position, size, sha256, meta }) => present({ name, position, size, sha256, meta }),
     ),

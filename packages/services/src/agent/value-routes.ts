@@ -1,5 +1,5 @@
 /** The agent's calls on `kv` namespaces. */
-import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value, Warning } from '@cipherlog/client'
+import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { parseLookupValue, type LookupType } from '@cipherlog/common/lookup-values'
 import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
@@ -64,11 +64,6 @@ export const paging = {
   ),
 }
 
-export const cursorWarnings = z
-  .array(z.strictObject({ code: z.string(), message: z.string() }))
-  .optional()
-  .describe('Present if `after` is from another namespace or partition.')
-
 const page = z.strictObject({
   entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
   next: z.string().optional().describe('Absent on the last page.'),
@@ -77,21 +72,19 @@ const page = z.strictObject({
 const entryOfValue = ({ name, value, position }: Listed): Value => ({ name, ...fieldsOf(value), position })
 
 export function pageOf<T extends Pick<Listed, 'cursor'>>(
-  start: (onWarning: (warning: Warning) => void) => AsyncIterable<T>,
+  start: () => AsyncIterable<T>,
   limit: number,
   entryOf: (listed: T) => Value,
 ): Promise<Answer> {
   return lists.take(async (): Promise<Answer> => {
     const entries: Value[] = []
     let length = 0
-    const warned: { warnings?: Value[] } = {}
-    for await (const listed of start(({ code, message }) => void (warned.warnings = [{ code, message }]))) {
+    for await (const listed of start()) {
       entries.push(entryOf(listed))
       length += toStrictJson(entries.at(-1)!).length
-      if (entries.length === limit || length >= pageLengthMax)
-        return { json: { entries, next: listed.cursor, ...warned } }
+      if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: listed.cursor } }
     }
-    return { json: { entries, ...warned } }
+    return { json: { entries } }
   })
 }
 
@@ -157,17 +150,14 @@ const list = route({
     early,
     ...callQuery,
   }),
-  answer: page.extend({ warnings: cursorWarnings }),
+  answer: page,
   handle: ({
     log,
     namespace,
     query: { partition, limit = 256, prefix, from, to, after, confirmed, early, timeoutMs },
   }) =>
     pageOf(
-      (onWarning) =>
-        log
-          .kv(namespace, { partition })
-          .list({ limit, prefix, from, to, after, confirmed, early, timeoutMs, onWarning }),
+      () => log.kv(namespace, { partition }).list({ limit, prefix, from, to, after, confirmed, early, timeoutMs }),
       limit,
       entryOfValue,
     ),

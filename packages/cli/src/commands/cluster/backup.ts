@@ -9,7 +9,7 @@ import { nodeNumbered } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
-import { parseDuration } from '@cipherlog/common/units'
+import { parseLongDuration } from '@cipherlog/common/units'
 import { CipherlogError, counted } from '@cipherlog/core'
 import type { Spared } from '@cipherlog/recovery/backup/kept-backups'
 import { acceptedWarning } from '@cipherlog/recovery/backup/losses/accepted-losses'
@@ -68,7 +68,7 @@ export function addBackup(program: CliCommand): void {
     .option(
       '--history <duration>',
       'with --follow: how long the folder keeps values and wraps that the cluster has dropped; default: as in the last run, at first 7d',
-      parseDuration,
+      parseLongDuration,
     )
     .option('--once', 'with --follow: end as soon as the folder has caught up')
     .handle((context, folder: string, options: BackupOptions) => backUp(context, resolve(folder), options))

@@ -1,6 +1,4 @@
 /** `cipherlog export NS`: the contents of a namespace for other programs, as CSV, JSON Lines or JSON. */
-import { createWriteStream } from 'node:fs'
-import { rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type {
   Cipherlog,
@@ -14,21 +12,22 @@ import type {
   WatchOptions,
 } from '@cipherlog/client'
 import { decimalText } from '@cipherlog/client/fields'
-import { csvTable, exportedFields, type ExportedFields } from '@cipherlog/client/fields/output'
+import { csvTable, exportedFields, withTypes, type ExportedFields } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
 import { asUsageError, UsageError } from '@cipherlog/common/exit-codes'
 import { openStream, requireWritable } from '@cipherlog/common/files'
 import { longLosses, shortPosition } from '@cipherlog/common/positions'
 import { parseMoment, parsePeriod } from '@cipherlog/common/units'
 import { CipherlogError, counted } from '@cipherlog/core'
-import { rename } from '@cipherlog/core/rename'
 import { collect, integer, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
+import { writePrivateFile } from '../../export/private-file.ts'
 import type { UnreadableRecord, UnreadableRecords } from '../../export/unreadable-records.ts'
 import { readLines } from '../../import/lines.ts'
 import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
 import { forTerminal, warnOnce } from '../../terminal/output.ts'
+import { lacksHistory } from '../../session/lookups.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { appendLogOf, kvOf, readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 import { rangeOf, withLongPositions } from './watch.ts'
@@ -42,6 +41,7 @@ interface ExportOptions extends TagOptions {
   readonly proof?: true
   readonly selfContained?: true
   readonly skipUnreadable?: boolean
+  readonly allowEmpty?: true
   readonly acceptLoss?: readonly string[]
   readonly cell?: readonly string[]
   readonly cells?: string
@@ -92,6 +92,7 @@ export function addExport(program: CliCommand): void {
       '--skip-unreadable',
       'leave out records that this client cannot open, or values of --until that are no longer kept, instead of failing; with --proof, list those that nobody can open',
     )
+    .option('--allow-empty', 'with --partition: write the export even if the partition has never had data')
     .option('--accept-loss <position>', `with --proof: ${acceptLossHelp}`, collect)
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
@@ -105,6 +106,7 @@ export function addExport(program: CliCommand): void {
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
         const read = await rowsOf(log, namespace, options, signal, warnOnce(context.output))
+        await requireKnownPartition(log, namespace, options)
         const found = await nothingFound()
         await writeTexts(context, out, textsOf(format, complete(read, options, signal, context.output), found))
         return found
@@ -130,7 +132,6 @@ export function addExport(program: CliCommand): void {
           `${counted(records, 'record')} written to ${out}${lacking}`,
         )
       }
-      if (records + unreadable + (erased ?? missing?.length ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (found.hasFiles === true) {
         context.output.note(
           'The export has records of files, which `cipherlog import` does not take. Copy files with `cipherlog files get`.',
@@ -150,10 +151,15 @@ async function nothingFound(): Promise<Found> {
   return { records: 0, unreadable: new UnreadableRecords(), last: undefined }
 }
 
-/** A misspelt partition looks like one without records. */
-function warnOfEmptyPartition({ output }: Context, { partition }: ExportOptions): void {
-  if (partition !== undefined)
-    output.warn('The export is empty. If you expected records, check the spelling of the partition.')
+/** The export of a misspelt partition would pass for that of an empty one. @throws CipherlogError `ERR_NOT_FOUND` */
+async function requireKnownPartition(
+  log: Cipherlog,
+  namespace: string,
+  { partition, allowEmpty }: ExportOptions,
+): Promise<void> {
+  if (partition === undefined || allowEmpty === true || !(await lacksHistory(log, [{ namespace, partition }]))) return
+  const message = `The partition ${partition} has never had data in ${namespace}, so nothing was exported. Check its spelling, or add --allow-empty.`
+  throw new CipherlogError('ERR_NOT_FOUND', message)
 }
 
 async function exportWithProof(context: Context, namespace: string, options: ExportOptions): Promise<void> {
@@ -170,7 +176,9 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   const signal = context.stopSignal()
   let [header, trailer] = ['', '']
   async function* linesOf(log: Cipherlog): AsyncGenerator<string> {
-    for await (const line of appendLogOf(log, namespace, options).exportWithProof({
+    const appends = appendLogOf(log, namespace, options)
+    await requireKnownPartition(log, namespace, options)
+    for await (const line of appends.exportWithProof({
       ...range,
       skipUnreadable,
       selfContained,
@@ -183,13 +191,10 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     }
   }
   const isRecord = (line: string): boolean => !/^\{"(tree|writer|leaf|end)":/.test(line)
-  // The file is as secret as the records.
-  await withReadOnlyLog(context, (log) => writeTexts(context, out, linesOf(log), 0o600, isRecord)).catch(
-    (error: unknown) => {
-      if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
-      throw asUsageError(error)
-    },
-  )
+  await withReadOnlyLog(context, (log) => writeTexts(context, out, linesOf(log), isRecord)).catch((error: unknown) => {
+    if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
+    throw asUsageError(error)
+  })
   const scope = JSON.parse(header) as { partitionId?: string; since: string; until: string }
   const totals = JSON.parse(trailer) as { records: number; leftOut: number; unreadable?: number }
   const { records, leftOut: erased, unreadable = 0 } = totals
@@ -207,7 +212,6 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   if (erased > 0) output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
   if (out === undefined) output.note(summary)
   else output.result(result, `${summary} written to ${out}`)
-  if (records + erased + unreadable === 0) warnOfEmptyPartition(context, options)
   if (unreadable > 0) {
     output.warn(
       `The export lists ${counted(unreadable, 'record')} that nobody can open. Its lines with "unreadable" name the writers. The verifier must accept them with --accept-unreadable.`,
@@ -242,7 +246,14 @@ async function rowsOf(
     throw new UsageError('--after and --since are for logs. A kv is exported as it is now, or as it was at --until.')
   if (after !== undefined && since !== undefined) throw new UsageError('Choose one of --after and --since.')
   if (machine === 'counter') {
-    if (cell.length === 0 && cells === undefined) return (found) => allSums(log, namespace, decimals, found, warn)
+    const onGap = (text: string): void => {
+      if (options.skipUnreadable === true) return warn(text)
+      throw new CipherlogError(
+        'ERR_EXPORT_INCOMPLETE',
+        `${text} To export the sums as they are, add --skip-unreadable.`,
+      )
+    }
+    if (cell.length === 0 && cells === undefined) return (found) => allSums(log, namespace, decimals, found, onGap)
     const names = new Set([...cell, ...(cells === undefined ? [] : await linesOf(cells))])
     return (found) => sums(log, namespace, [...names], decimals, found)
   }
@@ -324,10 +335,10 @@ async function* records(
     if (entry.caughtUp === true) break
     const { verdictName, op, position, logTime, client, value, problem, partition, tags, subjectId } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
-    if (problem === 'ERR_ERASED') found.erased++
-    else if (problem === 'ERR_POLICY_READ') {
+    if (problem === 'ERR_ERASED' && !hadGrant) found.erased++
+    else if (problem === 'ERR_ERASED' || problem === 'ERR_POLICY_READ') {
       withheld++
-      firstWithheld ??= { position, client, logTime, problem }
+      firstWithheld ??= { position, client, logTime, problem: 'ERR_POLICY_READ' }
     } else if (problem !== undefined) found.unreadable.add({ position, client, logTime, problem })
     if (value === undefined) continue
     found.records++
@@ -335,7 +346,7 @@ async function* records(
     yield exportedFields({ position, time: new Date(logTime).toISOString(), partition, tags, subjectId }, value)
   }
   if (firstWithheld === undefined) return
-  // Replicas do not say why they withhold a record. From a client with the grant, they withhold only erased ones.
+  // A reader can notice the end of its grant a second late. Until then, a withheld record looks like an erased one.
   await log.view.refresh()
   if (hadGrant && mayRead(log, namespace)) found.erased += withheld
   else found.unreadable.add(firstWithheld, withheld)
@@ -368,9 +379,9 @@ async function* allSums(
   namespace: string,
   decimals: number,
   found: Found,
-  warn: (text: string) => void,
+  onGap: (text: string) => void,
 ): AsyncGenerator<ExportedFields> {
-  const onWarning = ({ message }: Warning): void => warn(message)
+  const onWarning = ({ message }: Warning): void => onGap(message)
   const onProblem = ({ name, error }: UnreadableSum): void => found.unreadable.add({ cell: name, problem: error.code })
   for await (const { name, unnamed, ...reading } of log
     .counter(namespace)
@@ -410,7 +421,7 @@ async function* textsOf(format: SourceFormat, rows: ReadRows, found: Found): Asy
   }
   let isFirst = true
   for await (const row of rows(found)) {
-    yield `${format === 'jsonl' ? '' : isFirst ? '[\n' : ',\n'}${toStrictJson(row)}${format === 'jsonl' ? '\n' : ''}`
+    yield `${format === 'jsonl' ? '' : isFirst ? '[\n' : ',\n'}${toStrictJson(withTypes(row))}${format === 'jsonl' ? '\n' : ''}`
     isFirst = false
   }
   if (format === 'json') yield isFirst ? '[]\n' : '\n]\n'
@@ -442,12 +453,10 @@ async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<Export
   }
 }
 
-/** A file appears when it is complete. */
 async function writeTexts(
   { stdout, output }: Context,
   out: string | undefined,
   texts: AsyncIterable<string>,
-  mode = 0o666,
   isRecord: (text: string) => boolean = () => true,
 ) {
   output.progress(undefined)
@@ -467,14 +476,5 @@ async function writeTexts(
       if (++count % 100 === 0) output.progress(`${count} records`)
     }
   }
-  const part = `${out}.part`
-  try {
-    await pipeline(withProgress, createWriteStream(part, { flush: true, mode }))
-    await rename(part, out)
-  } catch (error) {
-    await rm(part, { force: true })
-    throw error
-  } finally {
-    output.progress(undefined)
-  }
+  await writePrivateFile(out, withProgress()).finally(() => output.progress(undefined))
 }

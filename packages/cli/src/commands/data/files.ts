@@ -1,17 +1,15 @@
 /** `cipherlog files`: streams of any size in a kv namespace. A transfer takes no lock, so other commands can run meanwhile. */
-import { randomUUID } from 'node:crypto'
 import { fstatSync } from 'node:fs'
-import { open, rm, stat } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { stat } from 'node:fs/promises'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, Files, StoredFile } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { openStream, requireAbsent, requireWritable, syncDirectory } from '@cipherlog/common/files'
+import { openStream, requireWritable } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { formatSize } from '@cipherlog/common/units'
 import { CipherlogError, counted, errorCode } from '@cipherlog/core'
-import { rename } from '@cipherlog/core/rename'
+import { writePrivateFile } from '../../export/private-file.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { withLog, withReadOnlyLog } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
@@ -151,16 +149,7 @@ async function get(context: Context, namespace: string, name: string, options: G
     const file = await filesOf(log, namespace, options).get(name, { confirmed })
     if (file === undefined) throw new CipherlogError('ERR_NOT_FOUND', noFile(namespace, name))
     if (out === undefined) return pipeline(withProgress(output, file), stdout, { end: false })
-    const unfinished = join(dirname(out), `cipherlog-${randomUUID()}.part`)
-    const target = (await open(unfinished, 'wx', 0o600)).createWriteStream({ flush: true })
-    try {
-      await pipeline(withProgress(output, file, context.stopSignal()), target)
-      await requireAbsent(out)
-      await rename(unfinished, out)
-      await syncDirectory(dirname(out))
-    } finally {
-      await rm(unfinished, { force: true })
-    }
+    await writePrivateFile(out, withProgress(output, file, context.stopSignal()))
     output.result({ ...file, file: out }, `${formatSize(file.size)} written to ${out}`)
   })
 }

@@ -78,6 +78,7 @@ export function addImport(program: CliCommand): void {
     .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
     .option('--subject-field <name>', 'log, kv: the field that holds the subject of each record')
     .option('--drop-subjects', 'log, kv: write the records of an export without their subjects')
+    .option('--yes', 'import an export although this type of namespace cannot keep its partitions, expiries or tags')
     .option('--amount-field <name>', 'counter: the field that holds the amount; negative ones are refunds')
     .option('--decimals <n>', 'counter: 2 reads 12.50 as 1250; default: 0', integer(0, decimalsMax))
     .option('--cell-field <name>', 'counter: the field that holds the name of the cell')
@@ -198,6 +199,7 @@ function planOf(options: ImportOptions): ImportPlan {
     timeZone,
     null: options.null,
     skipFiles,
+    yes: options.yes,
     format,
     separator,
     keyField,

@@ -88,17 +88,26 @@ export function addIndexes(program: CliCommand): void {
     .handle(async (context, namespace: string, index: string) => {
       const again = `Once the request is submitted, run this command again if \`cipherlog indexes list ${namespace}\` shows ${index} twice, and otherwise \`cipherlog indexes check ${namespace} --repair\`.`
       const report = await run(context, again, (operator, work) => operator.rebuildIndex(namespace, index, work))
-      context.output.result({ namespace, index, ...report }, `The index ${index} of ${namespace} has a new key.`)
+      context.output.result(
+        { namespace, index, ...report },
+        `The index ${index} of ${namespace} has a new key.${lostText(report)}`,
+      )
     })
 
   ofIndex('drop')
     .description('remove an index, and delete its entries')
     .handle(async (context, namespace: string, index: string) => {
       const again = 'Once the request is submitted, run this command again to delete the entries.'
-      const { stale } = await run(context, again, (operator, work) => operator.dropIndex(namespace, index, work))
-      context.output.result({ namespace, index, deleted: stale }, `The index ${index} of ${namespace} is dropped.`)
+      const { stale, lost } = await run(context, again, (operator, work) => operator.dropIndex(namespace, index, work))
+      context.output.result(
+        { namespace, index, deleted: stale, lost },
+        `The index ${index} of ${namespace} is dropped.${lostText({ lost })}`,
+      )
     })
 }
+
+const lostText = ({ lost }: { readonly lost?: number | undefined }): string =>
+  lost === undefined ? '' : ` Lost entries, which cannot be deleted: ${lost}.`
 
 async function check(context: Context, namespace: string, { repair }: { readonly repair?: true }): Promise<void> {
   const { output } = context
@@ -114,7 +123,7 @@ async function check(context: Context, namespace: string, { repair }: { readonly
   const counts = indexes.map(({ name, records: count }) => `Records in the index ${onOneLine(name)}: ${count}.`)
   output.result(
     { namespace, ...report, notReady },
-    all.length === 0 ? `${namespace} has no index.` : [text, ...counts].join('\n'),
+    all.length === 0 ? `${namespace} has no index.` : [text + lostText(report), ...counts].join('\n'),
   )
   for (const { name } of indexes.filter((each) => each.records === 0 && records > 0))
     output.warn(

@@ -6,12 +6,15 @@ import type {
   Kv,
   Listed,
   ListOptions as RangeOptions,
+  UnreadableSum,
+  UnreadableValue,
   Version,
   Warning,
 } from '@cipherlog/client'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
-import { counted, toHex } from '@cipherlog/core'
+import { CipherlogError, counted, toHex } from '@cipherlog/core'
+import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
@@ -29,6 +32,7 @@ interface ListOptions extends PartitionOptions {
   readonly allPartitions?: true
   readonly confirmed?: true
   readonly early?: true
+  readonly skipUnreadable?: true
   readonly strict?: true
 }
 
@@ -39,8 +43,7 @@ interface Entry {
 }
 
 interface Listeners {
-  /** Without it, an entry that cannot be opened ends the list. */
-  readonly onProblem: (() => void) | undefined
+  readonly onProblem: (problem: UnreadableValue | UnreadableSum) => void
   readonly onWarning: (warning: Warning) => void
   readonly onPartitions: () => void
 }
@@ -72,10 +75,8 @@ export function addLists(program: CliCommand): void {
     .option('--from <name>', 'ordered namespaces: start at this name')
     .option('--to <name>', 'ordered namespaces: stop before this name')
     .option('--names-only', 'sums: skip decryption, which needs the key and can take seconds')
-    .option(
-      '--strict',
-      'fail instead of warning if an entry cannot be opened, or if the list may be incomplete for another reason',
-    )
+    .option('--skip-unreadable', 'end with 0 even if entries are left out because this client cannot open them')
+    .addOption(new Option('--strict').hideHelp())
     .option('--limit <n>', 'print at most this many entries, and a cursor for the rest', count)
     .option('--cursor <cursor>', 'continue an earlier list, at the cursor that it printed')
     .onClosedPipe('stop')
@@ -84,15 +85,14 @@ export function addLists(program: CliCommand): void {
         throw new UsageError(
           'Name a namespace: `cipherlog namespaces list` shows them. See also `clients list` and `keys list`.',
         )
-      let [unreadable, cursor, listed] = [0, '', 0]
-      const doubts = new Set<string>()
+      let [cursor, listed, hasPartitions] = ['', 0, false]
+      const unreadable = new Map<string, CipherlogError>()
+      const gaps = new Set<string>()
       const listeners: Listeners = {
-        onProblem: options.strict ? undefined : () => void unreadable++,
-        onWarning: ({ message }) => void doubts.add(message),
-        onPartitions: () =>
-          void doubts.add(
-            `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
-          ),
+        onProblem: (problem) =>
+          void unreadable.set('position' in problem ? problem.position : problem.cursor, problem.error),
+        onWarning: ({ message }) => void gaps.add(message),
+        onPartitions: () => void (hasPartitions = true),
       }
       await withReadOnlyLog(context, async (log) => {
         for await (const { entry, text } of entriesOf(log, namespace, options, listeners)) {
@@ -101,13 +101,10 @@ export function addLists(program: CliCommand): void {
           listed++
         }
       })
-      if (unreadable > 0) {
+      if (hasPartitions)
         context.output.warn(
-          `The list leaves out ${counted(unreadable, 'value')} that cannot be opened with this keyring; --strict shows why.`,
+          `${namespace} also has values in partitions, which are not listed. Add --all-partitions, or --partition NAME.`,
         )
-      }
-      for (const message of doubts) context.output.warn(message)
-      if (options.strict && doubts.size > 0) throw new CommandEnded(exitCodes.refused)
       if (listed === options.limit) {
         const others = (['partition', 'prefix', 'to'] as const).flatMap((name) =>
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
@@ -115,9 +112,20 @@ export function addLists(program: CliCommand): void {
         if (options.allPartitions) others.push(' --all-partitions')
         if (options.confirmed) others.push(' --confirmed')
         if (options.early) others.push(' --early')
-        if (options.strict) others.push(' --strict')
+        if (options.skipUnreadable) others.push(' --skip-unreadable')
         context.output.note(`To continue: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
       }
+      const [first] = unreadable.values()
+      if (first !== undefined)
+        gaps.add(
+          `The list leaves out ${counted(unreadable.size, 'value')} that this client cannot open. The first has the error ${first.code}: ${first.message}`,
+        )
+      if (gaps.size > 0 && options.skipUnreadable !== true) {
+        const message = `${[...gaps].join(' ')} To accept an incomplete list, add --skip-unreadable.`
+        throw new CipherlogError('ERR_LIST_INCOMPLETE', message, { details: { unreadable: unreadable.size } })
+      }
+      for (const message of gaps) context.output.warn(message)
+      if (options.strict && hasPartitions) throw new CommandEnded(exitCodes.refused)
     })
 
   withPartition(program.command('history'))
@@ -180,7 +188,6 @@ async function* entriesOf(
     confirmed,
     early: options.early && ('quorum' as const),
     onProblem,
-    onWarning,
   }
   const entries =
     allPartitions || partition !== undefined
@@ -194,20 +201,21 @@ async function* entriesOf(
 
 /**
  * The names outside any partition. The whole namespace is listed until the first name in a partition shows that there are
- * some. Both lists have the same order, so the narrower one continues from there.
+ * some. Both lists have the same order, so the narrower one continues after the last name.
  */
 async function* outsidePartitions(kv: Kv, range: RangeOptions, onPartitions: () => void): AsyncGenerator<Listed> {
   let left = range.limit ?? Infinity
-  const { after, onWarning } = range
-  // The wider list would take the cursor of a partition without a warning.
-  if (after !== undefined) await kv.page({ after, limit: 1, onWarning, onProblem: () => undefined })
+  let { after } = range
+  // The wider list would take the cursor of a partition.
+  if (after !== undefined) await kv.page({ after, limit: 1, onProblem: () => undefined })
   for await (const entry of kv.list({ ...range, allPartitions: true })) {
     if (entry.partition !== undefined) {
       onPartitions()
-      yield* kv.list({ ...range, after: entry.cursor, limit: left, onWarning: () => undefined })
+      yield* kv.list({ ...range, after, limit: left })
       return
     }
     yield entry
+    after = entry.cursor
     left--
   }
 }

@@ -2,9 +2,8 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator, WantedNamespace } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { minutesWarning } from '@cipherlog/common/retention'
-import { formatDuration, parseDuration } from '@cipherlog/common/units'
-import { CipherlogError, encode, errorCode, toHex } from '@cipherlog/core'
+import { formatDuration, parseLongDuration } from '@cipherlog/common/units'
+import { CipherlogError, encode, errorCode, spellDuration, toHex } from '@cipherlog/core'
 import {
   namespaceName,
   readPolicies,
@@ -18,6 +17,7 @@ import {
 import { declaredNameOf, shownMachine, shownName } from '@cipherlog/registry/statistics-names'
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
+import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { opensMoreHelp, withConsent } from '../../session/key-changes.ts'
 import { changeAccess, withAnonymousClient, withOperator } from '../../session/session.ts'
@@ -98,7 +98,7 @@ for a replicated machine, run an instance that has the option snapshots.
 /** Parses a retention: a duration, `newest` or `all`. Returns undefined for `all`. */
 function keepMsOf(text: string): number | undefined {
   if (text === 'all') return undefined
-  return text === 'newest' ? 0 : parseDuration(text)
+  return text === 'newest' ? 0 : parseLongDuration(text)
 }
 
 export function addNamespaces(program: CliCommand): void {
@@ -143,13 +143,13 @@ export function addNamespaces(program: CliCommand): void {
     .description('set how long a namespace keeps old content')
     .argument('<name>', 'the namespace')
     .argument('<time>', 'how long old content is kept: a duration such as 30d, newest, or all')
+    .option('--yes', 'do not ask before a shorter retention drops old content')
     .addHelpText('after', aboutKeep)
-    .handle(async (context, name: string, time: string) => {
+    .handle(async (context, name: string, time: string, { yes }: { readonly yes?: true }) => {
       const keepMs = keepMsOf(time)
-      const { before, number, leaf } = await withOperator(context, async (operator, { view }, warn) => {
-        const existing = view.current.registry.namespace(name)
-        const warning = minutesWarning(name, existing?.machine, time)
-        if (warning !== undefined) warn(warning)
+      const { before, number, leaf } = await withOperator(context, async (operator, { view }) => {
+        const existing = await view.find(({ registry }) => registry.namespace(name))
+        if (existing !== undefined && yes !== true) await confirmShorter(context, existing, keepMs)
         return { before: existing, ...(await operator.setRetention(name, keepMs)) }
       })
       const kept = keptText(before?.machine, { keepMs })
@@ -184,6 +184,21 @@ export function addNamespaces(program: CliCommand): void {
     })
 }
 
+/** @throws UsageError if the retention gets shorter, unless the user agrees. */
+async function confirmShorter(
+  context: Context,
+  { name, machine, retention }: NamespaceDefinition,
+  keepMs = Infinity,
+): Promise<void> {
+  if (keepMs >= (retention?.keepMs ?? Infinity)) return
+  const [before, after] = [retention, { keepMs }].map((each) => keptText(machine, each, spellDuration))
+  const ofMachines =
+    machine === 'log' ? ' If an application replicates a machine there, start an instance with snapshots first.' : ''
+  const loss = `${name} keeps ${before}, and would keep ${after}. Older content is dropped permanently.${ofMachines}`
+  if (await confirm(context, `${loss} Shorten the retention?`)) return
+  throw new UsageError(`${loss} Nothing was changed. To shorten the retention without a question, add --yes.`)
+}
+
 async function create(context: Context, name: string, options: CreateOptions): Promise<void> {
   requireName(name)
   const { machine, own } = await machineOf(options.machine)
@@ -205,8 +220,6 @@ async function create(context: Context, name: string, options: CreateOptions): P
     context.output.warn('--no-isolation has no effect on a built-in machine.')
   const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
   if (keepMs !== undefined) requireValidRetention(machine, keepMs)
-  const warning = minutesWarning(name, machine, options.keep)
-  if (warning !== undefined) context.output.warn(warning.message)
   const runs = (isolated: boolean | undefined) =>
     own === undefined
       ? { machine }
@@ -311,10 +324,10 @@ function requireValidRetention(machine: Machine, keepMs: number): void {
   }
 }
 
-export function keptText(machine: string | undefined, { keepMs }: Retention = {}): string {
+export function keptText(machine: string | undefined, { keepMs }: Retention = {}, format = formatDuration): string {
   if (keepMs === undefined) return 'everything'
-  if (machine === 'log') return `records for ${formatDuration(keepMs)}`
-  return keepMs === 0 ? 'newest values' : `newest values, and others for ${formatDuration(keepMs)}`
+  if (machine === 'log') return `records for ${format(keepMs)}`
+  return keepMs === 0 ? 'newest values' : `newest values, and others for ${format(keepMs)}`
 }
 
 /**

@@ -2,10 +2,11 @@
 import type { Cipherlog, Kv, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { toExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { requireWritable, writeNew } from '@cipherlog/common/files'
+import { requireWritable } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
+import { writePrivateFile } from '../../export/private-file.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { formatValue } from '../../terminal/format-value.ts'
 import { warnOnce } from '../../terminal/output.ts'
@@ -205,7 +206,7 @@ export function addValues(program: CliCommand): void {
         context.output.result({ ...read, ...saved }, formatValue(read.value))
       } else {
         const { value, ...provenRead } = read
-        await writeNew(out, fileContent(value))
+        await writePrivateFile(out, [fileContent(value)])
         context.output.result({ ...provenRead, ...saved, file: out }, out)
       }
       context.output.note(provenance(read))

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { formatEntry } from './watch.ts'
 
-test('only a write across groups is printed with its transaction', () => {
+test('a write is printed with its partition and its transaction, if it has them', () => {
   const entry = {
     logTime: 0,
     position: 'example.com/log/0#7.1',
@@ -13,5 +13,6 @@ test('only a write across groups is printed with its transaction', () => {
     value: 90,
   } as Parameters<typeof formatEntry>[0]
   expect(formatEntry(entry)).toMatch(/ {2}applied {2}wallets put {2}eur = 90$/)
+  expect(formatEntry({ ...entry, partition: 'lyon' })).toBe(`${formatEntry(entry)}  (in lyon)`)
   expect(formatEntry({ ...entry, transaction: 'ab'.repeat(16) })).toBe(`${formatEntry(entry)}  (transaction abababab)`)
 })

@@ -140,7 +140,7 @@ export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): stri
     verdictName,
     `${shownName(namespace)} ${op}`,
     ...contentOf(entry),
-    ...(op === 'append' ? labelsOf(entry) : []),
+    ...labelsOf(entry),
     ...(entry.transaction === undefined ? [] : [`(transaction ${entry.transaction.slice(0, 8)})`]),
   ].join('  ')
 }

@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { exitCodeOf, exitCodes, UsageError } from '@cipherlog/common/exit-codes'
-import { formatDuration, formatSize, parseDuration, parseSize } from '@cipherlog/common/units'
+import { formatDuration, formatSize, parseDuration, parseLongDuration, parseSize } from '@cipherlog/common/units'
 import { toHex } from '@cipherlog/core'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { integer } from '../../arguments/arguments.ts'
@@ -69,13 +69,13 @@ export function addKeyLife(keys: CliCommand): void {
     .command('rotation-policy')
     .description('set when a keyset is due for rotation')
     .argument('<keyset>', keysetHelp)
-    .option('--rotate-after <duration>', 'rotate at this age, such as 90d', parseDuration)
+    .option('--rotate-after <duration>', 'rotate at this age, such as 90d', parseLongDuration)
     .option('--rotate-after-entries <count>', 'rotate after this many entries', count)
     .option('--rotate-after-bytes <size>', 'rotate after this much data, such as 10GB', parseSize)
     .option(
       '--end-after <duration>',
       'refuse writes once rotation is overdue by this time; default: never',
-      parseDuration,
+      parseLongDuration,
     )
     .option('--end-after-entries <count>', 'refuse writes once rotation is overdue by this many entries', count)
     .option('--end-after-bytes <size>', 'refuse writes once rotation is overdue by this much data', parseSize)

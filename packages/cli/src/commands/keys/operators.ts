@@ -6,7 +6,7 @@ import { readProfile } from '@cipherlog/client/profile'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, replaceContent, readTrustPolicy } from '@cipherlog/common/files'
 import { toJson } from '@cipherlog/common/printable-json'
-import { formatDuration, parseDuration } from '@cipherlog/common/units'
+import { formatDuration, parseLongDuration } from '@cipherlog/common/units'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { collect, hexBytes, integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
@@ -153,7 +153,7 @@ function changeOf(options: ChangeOptions): NewOperatorsOptions {
   const recovery =
     keys.length === 0
       ? undefined
-      : { threshold: recoveryThreshold ?? keys.length, delayMs: parseDuration(recoveryDelay), keys }
+      : { threshold: recoveryThreshold ?? keys.length, delayMs: parseLongDuration(recoveryDelay), keys }
   return {
     add,
     remove: remove.map((key) => hexBytes(key, 32, 'The key of an operator')),

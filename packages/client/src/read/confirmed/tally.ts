@@ -21,6 +21,8 @@ export class Vote {
   readonly reach: Uint8Array | undefined
   /** By key in hex. */
   readonly found: ReadonlyMap<string, ConfirmedKey>
+  /** The values that the member has reported as lost and accepted, each as `generation#leaf.command`. */
+  readonly acceptedLosses = new Set<string>()
   /** The generation of each log that a command came from. */
   readonly #generations = new Map<string, number>()
 
@@ -34,6 +36,12 @@ export class Vote {
   /** Whether the member has a command for the key. */
   names({ name }: NamedKey): boolean {
     return this.found.has(name)
+  }
+
+  /** Whether the command that the member names for the key is one of its accepted losses. */
+  supportsLoss({ name }: NamedKey): boolean {
+    const named = this.found.get(name)
+    return named !== undefined && this.acceptedLosses.has(`${named.generation}#${named.leaf}.${named.command}`)
   }
 
   supportsAbsence(named: NamedKey): boolean {

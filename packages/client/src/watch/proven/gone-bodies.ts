@@ -13,7 +13,6 @@ import {
   isBodyGone,
   leafKinds,
   partitionOfKey,
-  readPolicies,
   suites,
   verdicts,
   verifyLeaf,
@@ -28,13 +27,12 @@ import { positionsOf } from '../cursor.ts'
 import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
+import { grantsMsMax, mayRead } from '../../read/withheld-bodies.ts'
 import { lost } from './accepted-losses.ts'
 import { kindOf, provenLeaves } from './proven-leaves.ts'
 import { keyName, partitionName, RemovalRules } from './removal-rules.ts'
 
 const envelopesMax = 4096
-/** For so long, a registry that was fetched for this purpose shows that the client lacks a grant. */
-const grantsMsMax = 1000
 /** A replica acts on a key event before it is published, and on the erasure of a subject before all groups have it. */
 const spreadingMs = 1000
 
@@ -117,10 +115,7 @@ export class GoneBodies {
   }
 
   #mayRead({ namespace }: CommandHead): boolean {
-    const { view, self } = this.#whole
-    const { registry } = view.current
-    if (registry.namespace(namespace)?.readPolicy === readPolicies.public) return true
-    return self !== undefined && registry.grantFor(self, namespace, 'read', this.#now) !== undefined
+    return mayRead(this.#whole, namespace, this.#now)
   }
 
   async #isExplained(claim: Claim, signal: AbortSignal): Promise<boolean> {

@@ -27,7 +27,7 @@ import type { KnownDisk, PeerDisks } from './peer-disks.ts'
 const shares = { removal: 1 / 4, session: 1 / 32, preparation: 1 / 32 } as const
 
 const reasons = {
-  data: 'so the log accepts only deletions, erasures and key events; erase data, delete it in a namespace with a retention, shorten a retention with `cipherlog namespaces keep`, or enlarge the disk',
+  data: 'so the log accepts only deletions, erasures and key events; erase data, delete it in a namespace with a retention, shorten a retention with `cipherlog namespaces keep --yes`, or enlarge the disk',
   share:
     'and this client has used its share of that; wait until removed data has freed its space, remove data as another client, or enlarge the disk',
   stuck: 'so no majority can store another entry; free up space or enlarge the disk',

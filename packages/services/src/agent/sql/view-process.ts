@@ -58,7 +58,12 @@ export class ViewProcess {
     let pending: ViewQuery | undefined = query
     const timer = setTimeout(() => {
       pending = undefined
-      reject(new CipherlogError('ERR_TIMEOUT', `The call timed out after ${timeoutMs} ms.`))
+      reject(
+        new CipherlogError(
+          'ERR_TIMEOUT',
+          `The call timed out after ${timeoutMs} ms, while it waited for the SQL view.`,
+        ),
+      )
     }, timeoutMs)
     const run = async (): Promise<void> => {
       this.#waiting--
