@@ -5,9 +5,10 @@ import { Readable, Writable } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { createCluster, listNodes, readProfile, registerOwnClient, type NodeFiles } from '@cipherlog/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
+import { giveToAll } from '@cipherlog/client/ceremony'
 import { Operator } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
-import { risingCircuit } from '@cipherlog/testkit/rising-rule'
+import { risingCircuit, risingFile } from '@cipherlog/testkit/rising-rule'
 import { randomOf } from '../../../packages/testkit/src/simulation/world/blueprint.ts'
 import { Prng } from '../../../packages/testkit/src/prng.ts'
 import { riseMax, ruledNamespace } from '../model.ts'
@@ -153,6 +154,7 @@ export class Cluster {
 export async function createRuledNamespace(cluster: Cluster, admin: Cipherlog): Promise<void> {
   const { registry } = await admin.view.refresh()
   await new Operator(admin).submit({ type: 'setRules', rulesVersion: registry.rulesVersion, circuits: [risingCircuit] })
+  await giveToAll(admin.replicas.nodeRoutes, risingFile)
   const rule = ['--circuit', risingCircuit.id, '--parameter', String(riseMax)]
   const keyset = toHex(registry.namespace('people')!.keyset)
   await cluster.command('namespaces', 'create', ruledNamespace, '--machine', 'kv', '--keyset', keyset, '--yes', ...rule)
