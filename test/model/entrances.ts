@@ -158,4 +158,4 @@ export function parseGrants(grants: Grants): Grant[] {
 }
 
 const idOf = ({ view }: Cipherlog, name: string): Uint8Array =>
-  view.current.registry.clients().find(({ label }) => label === name)!.id
+  view.current.registry.clients().findLast(({ label }) => label === name)!.id

@@ -110,10 +110,12 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
         if (needWholeHistory.has(step.op)) await untilHistoryIsWhole(scene)
         // A stall could also hit a change that is running, and take it past its deadline.
         await (kind === 'read' ? take(scene, step, change === undefined).catch(record) : take(scene, step))
+        const hasChanged = change !== undefined
         await change
         change = undefined
         await scene.close(['fresh'])
         if (kind === 'alone') await takeReturnedValues(scene)
+        if (scenario.isHistory !== true) await scene.copies.check((kind !== 'read' && kind !== 'write') || hasChanged)
         if (step.snapshot === true) await takeSnapshots(scene)
         if (scenario.isHistory === true) await recordMoment(scene)
         hadGroups ||= scene.history.hasGroups

@@ -5,7 +5,7 @@
 import { copyFileSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { clusterFiles } from '@cipherlog/cluster'
-import type { Cluster } from './world/cluster.ts'
+import { firstKeyringOf, type Cluster } from './world/cluster.ts'
 
 export class Safe {
   /** The file of the kit, once the operator has made one. */
@@ -29,6 +29,12 @@ export class Safe {
 
   renew(): void {
     this.#copy(this.#cluster.directory, this.folder)
+  }
+
+  /** After its theft the keyring has a new reader, so this backup is that reader's first. */
+  renewFirst(): void {
+    this.renew()
+    copyFileSync(join(this.folder, clusterFiles.keyring), firstKeyringOf(this.#cluster.directory))
   }
 
   /** Replaces the keyring with the copy. No program may be running. */

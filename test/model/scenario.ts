@@ -61,6 +61,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   ],
   access: [
     'regrant',
+    'theft',
     'applyFile',
     'invite',
     'revoke',

@@ -5,10 +5,11 @@ import type { MergingSet } from '@cipherlog/client/merging'
 import { Operator } from '@cipherlog/client/operator'
 import { commandEntrance, libraryEntrance, type Entrance } from './entrances.ts'
 import { Model, type Backup, type Command } from './model.ts'
+import { Copies } from './operations/copies.ts'
 import type { RunningInstance } from './operations/replicated.ts'
 import { Shelf } from './recovery/shelf.ts'
 import { Safe } from './safe.ts'
-import { retention, type Cluster } from './world/cluster.ts'
+import { retention, type Cluster, type Interruption } from './world/cluster.ts'
 
 /**
  * `veteran` has run since the start, `fresh` is opened for one step, and `admin` makes the changes. These three are one client.
@@ -43,6 +44,7 @@ export class Scene {
   readonly model = new Model(retention)
   readonly cluster: Cluster
   readonly safe: Safe
+  readonly copies = new Copies(this)
   /** Only histories use it. */
   readonly shelf = new Shelf()
   /** Makes the changes of access. */
@@ -99,6 +101,8 @@ export class Scene {
     service: undefined as Service | undefined,
     /** The secrets of all services by their names, also of those that a restore has lost. */
     secrets: new Map<string, string>(),
+    /** Set once a secret was stolen. The operator's own keyring is then stolen at the end. */
+    ownTheft: undefined as Interruption | undefined,
     /** The secrets that `keys destroy` has removed. */
     destroyed: [] as Uint8Array[],
   }

@@ -152,6 +152,8 @@ export const operatorsTour: readonly Step[] = [
   ...['team', 'tags'].map((index) => ({ op: 'createIndex', namespace: 'prices', index, killedAfter })),
   { op: 'rebuildIndex', index: 0, killedAfter },
   { op: 'dropIndex', index: 1 },
+  { op: 'theft', killedAfter: 40 },
+  { op: 'theft' },
   { op: 'checkIndexes', index: 0 },
   { op: 'mistake', namespace: 'sorted' },
   { op: 'raceUpdates', ...ada },

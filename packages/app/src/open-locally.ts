@@ -1,7 +1,7 @@
 /** `open` without a secret: applies the schema as the owner of a local cluster, and connects as the chosen client. */
 import { Cipherlog, type OpenOptions, type SecretOptions, type Warning } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
-import { ClientKeyrings } from './client-keyrings.ts'
+import { ClientKeyrings } from '@cipherlog/cluster/client-keyrings'
 import { openLocalCluster, withSetupLock, type LocalCluster } from './local-cluster.ts'
 import { applySchema } from './plan/apply.ts'
 import { planTasks } from './plan/plan.ts'

@@ -9,6 +9,7 @@
  *     generation            the newest generation that a restore has begun here
  *     zones.json            zones of new replicas by peer id, until the first `up` has put them on the log
  *     kubernetes.json       for a cluster from the Helm chart: context, namespace and name of the release
+ *     stolen-keys.json      the ids of this keyring's stolen keys, until `clients replace` has finished
  *     on-demand             for a cluster that `open` has made: its users start the node
  *     nodes/<n>/            node.toml, node.keys.pem, data/, node.log, node.pid
  *     nodes/<replica id>/   files of a removed replica: evidence, never started again
@@ -30,6 +31,7 @@ export const clusterFiles = {
   memory: 'me.memory',
   zones: 'zones.json',
   release: 'kubernetes.json',
+  theft: 'stolen-keys.json',
 } as const
 
 export interface NodeFiles {

@@ -8,6 +8,7 @@ import { secretOfVersion } from '@cipherlog/client/operator'
 import { readKit } from '../../../packages/recovery/src/kit/kit-file.ts'
 import type { Scene, Service } from '../scene.ts'
 import { passphrase, type Interruption } from '../world/cluster.ts'
+import { sameKeyset } from './copies.ts'
 import { codeOf, killedAfter, kvOf, oneOf, operation } from './operation.ts'
 import { writes } from './writes.ts'
 
@@ -40,9 +41,11 @@ export const access = {
       else if (step.keys === 'options') await regrant(scene, service, step)
       else {
         const { text } = await scene.entrance.setGrants(service.name, grantsFor(step.reads), 'unchanged', step)
+        const before = service.reads
         service.reads = step.reads
         await checkList(scene)
         await mend(scene, text)
+        await noteChange(scene, service, before)
       }
       await checkAccess(scene)
     },
@@ -69,7 +72,9 @@ async function regrant(
   step: Interruption & { readonly reads: readonly string[]; readonly rewraps?: boolean },
 ): Promise<void> {
   const { given } = await scene.entrance.setGrants(service.name, grantsFor(step.reads), 'follow', step)
+  const before = service.reads
   service.reads = step.reads
+  await noteChange(scene, service, before)
   for (const { namespaces, older } of given) {
     if (older !== undefined && step.rewraps !== true) continue
     const log = await scene.serviceHandle()
@@ -81,6 +86,13 @@ async function regrant(
     }
     // The command has asked for a second reader's confirmation, which no read has needed.
     if (older !== undefined) await log.rewrap(log.view.current.registry.namespace(namespace)!.keyset)
+  }
+}
+
+async function noteChange({ copies }: Scene, { name, reads }: Service, before: readonly string[]): Promise<void> {
+  for (const namespace of probed.filter((each) => before.includes(each) !== reads.includes(each))) {
+    if (reads.includes(namespace)) copies.given(name, sameKeyset[namespace])
+    else await copies.taken(name, sameKeyset[namespace])
   }
 }
 
@@ -104,7 +116,7 @@ export async function followRestore(scene: Scene, output: string): Promise<void>
   const { clients } = await checkList(scene)
   await mend(scene, output)
   const { service } = kept
-  const restored = clients.find(({ label }) => label === service?.name)
+  const restored = clients.findLast(({ label }) => label === service?.name)
   if (service === undefined || restored === undefined) kept.service = undefined
   else {
     const back = probed.filter((name) => restored.opens.includes(name) && !service.reads.includes(name))

@@ -11,6 +11,7 @@ import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { backUp } from './backups.ts'
 import { rulesOf } from './cluster.ts'
+import { sameKeyset } from './copies.ts'
 import { erasing } from './erasing.ts'
 import { endWatches } from './following.ts'
 import { ofValues, rewrap } from './keys.ts'
@@ -93,13 +94,20 @@ export const custody = {
   /** The manual's procedure: rewrap, retire, make a new backup, and destroy. */
   destroyKey: operation('alone', 2, { namespace: ofValues, killedAfter }, async (scene, step) => {
     const { cluster, kept, safe } = scene
+    const { registry } = await (await scene.handle('admin')).view.refresh()
+    if (registry.keyset(registry.namespace(step.namespace)!.keyset)!.readers.size === 1) {
+      for (const name of sameKeyset[step.namespace === 'people' ? 'people' : 'prices'])
+        scene.copies.destroyable.add(name)
+      await cluster.command('keys', 'rotate', step.namespace, '--destroyable', '--grace', '0s')
+      await writes.put.run(scene, { by: 'fresh', namespace: step.namespace, name: 'bob' })
+    }
     const { keyEpoch, version } = await activeVersion(scene, step.namespace)
     const { keyset } = await rewrap(scene, step.namespace)
     await cluster.command('keys', 'retire', step.namespace, String(keyEpoch))
     await backUp(scene)
     const destroy = () => cluster.run(step, 'keys', 'destroy', step.namespace, String(keyEpoch), '--yes')
     // The log has the secret of a shared version, sealed to each reader.
-    if (version.shares !== undefined) return assert.rejects(destroy(), /ERR_REGISTRY_KEY_STATE/)
+    if (version.shares!.length > 0) return assert.rejects(destroy(), /ERR_REGISTRY_KEY_STATE/)
     const before = await secretsOf(scene, keyset)
     await destroy()
     const after = await secretsOf(scene, keyset)

@@ -30,6 +30,7 @@ import { rights } from './rights.ts'
 import { rules } from './rules.ts'
 import { schema } from './schema.ts'
 import { tenants } from './tenants.ts'
+import { thefts } from './thefts.ts'
 import { stateDamage } from './state-damage.ts'
 import { statistics } from './statistics.ts'
 import { fullDisks } from './full-disks.ts'
@@ -67,6 +68,7 @@ const ofOperators = [
   rights,
   rescues,
   access,
+  thefts,
   cluster,
   cancelledMoves,
   nodes,

@@ -78,6 +78,7 @@ export async function takeAway(scene: Scene, revocation: Revocation, step: Inter
   } else if (revocation.of === 'client') await entrance.remove(revocation.client, step)
   else await entrance.setGrants(revocation.client, ['events:envelope,append'], 'unchanged', step)
   model.revoke(revocation)
+  if (revocation.of === 'client') await scene.copies.taken(revocation.client)
 }
 
 /** Takes a right away again that a restore has announced as possibly back. */

@@ -42,6 +42,9 @@ export const retention = { prices: 0, recent: 1, sorted: 72 }
 
 export const passphrase = 'correct-horse'
 
+/** The copy of the operator's keyring from before the cluster first ran. */
+export const firstKeyringOf = (directory: string): string => `${directory}.first-keyring`
+
 /** The first words of the command lines that have ended with 0 in this process. */
 export const commandLines = new Set<string>()
 
@@ -168,6 +171,7 @@ export async function copyTemplate(host: Host, scratch: string, shape: Shape, di
   if (!templates.has(name)) templates.set(name, makeTemplate(host, join(scratch, name), shape))
   const template = await templates.get(name)!
   cpSync(template.directory, directory, { recursive: true })
+  cpSync(firstKeyringOf(template.directory), firstKeyringOf(directory))
   host.begin(template.stoppedAt + 1000)
 }
 
@@ -182,6 +186,7 @@ async function makeTemplate(host: Host, directory: string, shape: Shape) {
     // With the same name key, a name is in the same group each time that a seed runs.
     random: randomOf(new Prng(1)),
   })
+  cpSync(join(directory, 'me.keyring'), firstKeyringOf(directory))
   const cluster = new Cluster(host, directory, shape, (error) => {
     throw error
   })

@@ -121,6 +121,7 @@ const ofOperator: Calls = {
   ],
   removeClient: [[bytes, 'why', odd]],
   removeReader: [[bytes, odd]],
+  replaceClient: [[bytes, odd]],
   replaceNameKey: [[odd]],
   retireKeyVersion: [[bytes, 1, 'retired', odd]],
   retireNode: [[bytes, odd]],

@@ -202,7 +202,7 @@ export const draftingCommands =
   `apply, namespaces create, namespaces keep, indexes create, indexes rebuild, indexes drop,
   circuits register, cluster groups on, cluster groups restore, cluster groups pause, cluster groups resume,
   cluster groups limits, cluster nodes zone, cluster nodes retire, cluster rules, clients add, clients grant,
-  clients change-key, clients revoke, keys create, keys rotate, keys revoke, keys rotate-names, keys destroy,
+  clients change-key, clients revoke, clients replace, keys create, keys rotate, keys revoke, keys rotate-names, keys destroy,
   keys rotation-policy, keys rotate-due, keys retire, kit create, operators change, operators recover, operators refuse,
   ceremony register, trustees register, polls create`.split(/,\s+/)
 

@@ -95,6 +95,10 @@ const rows: Readonly<Record<string, Row>> = {
     parts: ['--keep-keys', '--yes', request],
     refused: [/--keep-keys.*--yes/],
   },
+  'clients replace': {
+    always: 'eve --stolen',
+    parts: ['--reason lost', '--out ~s', '--since 1d', '--keep bob', '--yes', '--new-passphrase-file ~p', request],
+  },
   'clients grant': { always: 'eve --grant staff', parts: ['--add', '--read', '--keep-keys', '--yes', request] },
   'keys rotate': {
     always: 'staff',

@@ -140,6 +140,10 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog clients grant shop --add --grant notes --read',
   ],
   'cipherlog clients change-key': ['cipherlog clients change-key'],
+  'cipherlog clients replace': [
+    'cipherlog clients replace shop --stolen --out shop-2.secret',
+    'cipherlog clients replace me --stolen --since 3d',
+  ],
   'cipherlog clients revoke': [`cipherlog clients revoke alice --reason 'left the company'`],
   'cipherlog clients list': ['cipherlog clients list'],
   'cipherlog join': ['cipherlog join https://10.0.0.4:7443', 'cipherlog join INVITATION'],

@@ -186,6 +186,8 @@ export class Keyring {
     if (stored.type === 'contentKey' || this.#tombstones.has(purpose)) return
     const own = this.#entries.get(purpose)
     if (stored.type === 'operator') return this.#mergeOperator(stored)
+    // Readers keep their stored order, because the first one gets new keys, and the others may be stolen.
+    if (stored.type === 'reader' && own !== undefined && this.#entries.delete(purpose)) this.#entries.set(purpose, own)
     if (own === undefined || stored.type === 'client' || stored.type === 'openedPoll') this.#put(stored)
     // If two processes have changed a client's key at once, only the log knows which key counts.
     for (const entry of [own, stored]) {
@@ -293,6 +295,19 @@ export class Keyring {
     if (present !== undefined) this.add({ ...present, type: 'formerClient' })
     this.add({ type: 'client', cluster, client, secretKey })
     this.#entries.delete(nextClientPurpose(cluster, client))
+  }
+
+  /**
+   * After a theft: replaces the client, and adds a reader that comes first. The other secrets stay, for older values and backups.
+   * @internal
+   */
+  renew(cluster: Uint8Array, random: Random = systemRandom): void {
+    const readers = this.of('reader', cluster)
+    const types = ['client', 'nextClient', 'formerClient', 'contentKey', 'reader'] as const
+    for (const entry of types.flatMap((type) => this.of(type, cluster))) this.#entries.delete(purposeOf(entry))
+    this.add({ type: 'client', cluster, client: random.bytes(16), secretKey: this.newSigningKey(random) })
+    this.add({ type: 'reader', cluster, signingKey: random.bytes(32), kemKey: random.bytes(32) })
+    for (const reader of readers) this.add(reader)
   }
 
   /** Operator keys, by index. */

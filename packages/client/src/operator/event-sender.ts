@@ -71,7 +71,8 @@ export class EventSender {
   readonly log: Cipherlog
   /** In the sender of one call: collects its warnings. */
   report: Report | undefined
-  readonly #signers: readonly OperatorSigner[]
+  /** Undefined: the keys that the log's keyring has at each moment. */
+  readonly #signers: readonly OperatorSigner[] | undefined
   readonly #onWarning: ((warning: Warning) => void) | undefined
   /** In the sender of one call: aborts when the call has ended. */
   #ended: AbortSignal | undefined
@@ -81,14 +82,14 @@ export class EventSender {
   #draft: EventDraft | undefined
 
   /** @param onWarning - gets the warnings of a sender without a report. */
-  constructor(log: Cipherlog, signers: readonly OperatorSigner[], onWarning?: (warning: Warning) => void) {
+  constructor(log: Cipherlog, signers: readonly OperatorSigner[] | undefined, onWarning?: (warning: Warning) => void) {
     this.#onWarning = onWarning
     this.log = log
     this.#signers = signers
   }
 
   get signers(): readonly OperatorSigner[] {
-    return this.#signers
+    return this.#signers ?? this.log.keyring.operators(this.log.cluster)
   }
 
   get isDraft(): boolean {
@@ -328,7 +329,7 @@ export class EventSender {
   #signersFor(role: SigningRole = roles.operator): readonly OperatorSigner[] {
     const { quorum, recovery } = this.log.view.current.registry.operatorSet
     const keys = role === roles.operator ? quorum : recovery?.keys
-    const signers = keys === undefined ? [] : signersOf(keys, this.#signers)
+    const signers = keys === undefined ? [] : signersOf(keys, this.signers)
     const what = role === roles.operator ? 'operator keys' : 'keys of the recovery set'
     if (keys === undefined) throw keyMissing(`${what}: this cluster has none`)
     if (signers.length < keys.threshold) {

@@ -29,7 +29,7 @@ import { removeClient, removeReader, type RemoveClientOptions, type RemovedClien
 import type { Warned } from './access/report.ts'
 import { setGrants, type ChangedGrants, type SetGrantsOptions } from './access/set-grants.ts'
 import type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions } from './calls/call-types.ts'
-import { Calls } from './calls/calls.ts'
+import { Calls, type Work } from './calls/calls.ts'
 import { registerCircuit, type RegisterCircuitOptions, type RegisteredCircuit } from './circuits.ts'
 import {
   fieldsOf,
@@ -59,6 +59,7 @@ import { createPoll, type NewPoll } from './polls.ts'
 import type { PausedEntry } from './quarantine.ts'
 import { addClient, invite, type Invited, type InviteOptions, type RemovedReader } from './readers.ts'
 import { signedEvents } from './signing-requests.ts'
+import { replaceClient, type ReplaceClientOptions, type ReplacedClient } from './theft/replace-client.ts'
 import { createTrusteesKeyset } from './trustees.ts'
 
 export type { AppliedEvent, OperatorOptions, SubmitOptions, WaitOptions }
@@ -80,7 +81,7 @@ export class Operator {
     refuseUnknownOptions('new Operator', options, { signers: true, onWarning: true })
     this.#log = log
     this.#onWarning = onWarning
-    this.#events = new EventSender(log, options.signers ?? log.keyring.operators(log.cluster))
+    this.#events = new EventSender(log, options.signers)
   }
 
   /** An operator that sends its events through another sender. */
@@ -94,7 +95,7 @@ export class Operator {
    * For the command line: runs several calls, and warns once of all new secrets. The caller compares keys and grants afterwards.
    * @internal
    */
-  static asOneCall<T>(operator: Operator, keyringName: string, work: (operator: Operator) => Promise<T>): Promise<T> {
+  static asOneCall<T>(operator: Operator, keyringName: string, work: Work<T>): Promise<T> {
     return operator.#calls.together(keyringName, work)
   }
 
@@ -277,6 +278,19 @@ export class Operator {
     checkOptions('removeClient', options, optionsOf.removeClient)
     return this.#calls.warned(['removeClient'], options, (operator, events) =>
       removeClient(operator, events, client, reason, options),
+    )
+  }
+
+  /**
+   * Answers the theft of another client's keys: removes the client, replaces the name key, adds its successor, and rebuilds the
+   * indexes that it could read. If the call ends early, repeat it. A draft ends at the first step that needs a request.
+   * @throws CipherlogError `ERR_REPLACEMENT_UNFINISHED` after the revocation, if this keyring cannot take one of the other steps.
+   */
+  async replaceClient(client: Uint8Array, options: ReplaceClientOptions): Promise<ReplacedClient & Warned> {
+    checkArgument('the id of the client', client, 'Uint8Array')
+    checkOptions('replaceClient', options, optionsOf.replaceClient)
+    return this.#calls.warned(['replaceClient'], options, (operator, events) =>
+      replaceClient(operator, events, client, options),
     )
   }
 

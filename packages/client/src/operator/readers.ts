@@ -52,6 +52,9 @@ export interface InviteOptions {
   readonly force?: boolean | undefined
 }
 
+/** With `only`, the client gets no keysets but these. */
+type Inviting = InviteOptions & { readonly only?: readonly Uint8Array[] }
+
 /** The result of {@link Operator.invite}. */
 export interface Invited {
   /** 16 bytes; the client chose it. */
@@ -197,7 +200,7 @@ export async function invite(
   operator: Operator,
   events: EventSender,
   line: string,
-  options: InviteOptions,
+  options: Inviting,
 ): Promise<Invited> {
   const { log } = events
   await requireRulesForWrites(log.view, 'invitations')
@@ -245,7 +248,7 @@ async function inviteOnce(
   operator: Pick<Operator, 'submit'>,
   events: EventSender,
   line: string,
-  { grants: named, label, reads = true, force }: InviteOptions,
+  { grants: named, label, reads = true, force, only }: Inviting,
 ): Promise<Invited> {
   const { log } = events
   const { cluster, view, keyring } = log
@@ -267,7 +270,8 @@ async function inviteOnce(
   const names = reads ? { reader } : { kemKey }
   let granted = isHere ? joinGrants(known.grants, grants) : [...grants]
   requireOperations(events.registry, named, known?.grants)
-  const wanted = reads ? readableKeysets(registry, granted, logTimeOf(log)) : []
+  const readable = reads ? readableKeysets(registry, granted, logTimeOf(log)) : []
+  const wanted = readable.filter(({ id }) => only?.some((keyset) => equalBytes(keyset, id)) ?? true)
   const held = keysetsOf(registry, reader)
   const opened = wanted.filter((entry) => !held.includes(entry)).flatMap(({ id }) => namespacesOf(registry, id))
   requireConsent(

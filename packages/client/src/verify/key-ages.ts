@@ -166,6 +166,12 @@ async function timeOf(log: KeyLog, number: number): Promise<number> {
   return time
 }
 
+/** A log time at which a key event had been applied: the proven one, or else the event's expiry. */
+export async function latestTimeOf(log: KeyLog, number: number): Promise<number> {
+  const signed = log.view.current.registry.signedEvent(number)
+  return (await provenTimeOf(log, signed).catch(noResult)) ?? decodeKeyEvent(signed).event.notAfter
+}
+
 async function provenTimeOf(log: KeyLog, signed: Uint8Array): Promise<number | undefined> {
   const { policy, checkpoint } = log.view.current
   const restored = policy.groupStarts.map(({ start }) => ({ origin: start.oldOrigin, size: start.end.treeSize }))

@@ -3,7 +3,7 @@
  * shown.
  */
 import { LeafReader, type AuditedLeaf, type TrailSource } from '@cipherlog/audit'
-import { keyEventInWords, labelIn } from './key-event-words.ts'
+import { keyEventInWords, labelIn } from '@cipherlog/audit/key-event-words'
 import {
   detailsOf,
   indexedLeaf,

@@ -19,7 +19,7 @@ import {
 } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { decodeKeyEvent } from '@cipherlog/registry'
-import { keyEventInWords, nameIn, type Labels } from './key-event-words.ts'
+import { keyEventInWords, nameIn, type Labels } from '@cipherlog/audit/key-event-words'
 import { isShown, type IndexedLeaf, type RowFilter, type RowKind } from './record-index.ts'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'

@@ -4,7 +4,7 @@ import { live } from 'lit-html/directives/live.js'
 import { toHex } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import { shownName, type Registry } from '@cipherlog/registry'
-import { nameIn, type Labels } from '../audit/key-event-words.ts'
+import { nameIn, type Labels } from '@cipherlog/audit/key-event-words'
 import { folderOf, type KnownLog } from '../watch/known-logs.ts'
 import { filterIn, fragmentOf, type Filter } from './filter.ts'
 

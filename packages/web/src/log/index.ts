@@ -2,7 +2,7 @@
 import { html, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { shownName, type Registry } from '@cipherlog/registry'
-import type { Labels } from '../audit/key-event-words.ts'
+import type { Labels } from '@cipherlog/audit/key-event-words'
 import type { Shell } from '../shell/shell.ts'
 import type { ClusterWatch } from '../watch/cluster-watch.ts'
 import { folderOf, type KnownLog } from '../watch/known-logs.ts'

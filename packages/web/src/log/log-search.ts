@@ -4,7 +4,7 @@
  */
 import { decode, toHex } from '@cipherlog/core'
 import { leafKinds, leafRecord } from '@cipherlog/format'
-import type { Labels } from '../audit/key-event-words.ts'
+import type { Labels } from '@cipherlog/audit/key-event-words'
 import { detailsOf, openLeafBytes, type RowDetails } from '../audit/read-leaf.ts'
 import type { KnownLog } from '../watch/known-logs.ts'
 import { kindOf } from '../watch/log-ends.ts'

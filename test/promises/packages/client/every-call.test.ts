@@ -245,6 +245,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Operator.invite': (options) => operator.invite(request, { grants: [], ...options }),
   'Operator.removeReader': (options) => operator.removeReader(new Uint8Array(16), options),
   'Operator.removeClient': (options) => operator.removeClient(world.identity.client, 'left', options),
+  'Operator.replaceClient': (options) => operator.replaceClient(new Uint8Array(16), { stolen: true, ...options }),
   'Operator.checkAccess': (options) => operator.checkAccess(options),
   'Operator.addRecoveryKit': (options) => operator.addRecoveryKit(new Keyring(), options),
   'Operator.setGrants': (options) => operator.setGrants(world.identity.client, [], options),

@@ -4,6 +4,7 @@ import { withLog, withOperator } from '../../session/session.ts'
 import { addAddClient } from './add-client.ts'
 import { addGrantClient } from './grant-client.ts'
 import { addImportClients } from './import-clients.ts'
+import { addReplaceClient } from './replace-client.ts'
 import { addRevokeClient } from './revoke-client.ts'
 
 export function addClients(program: CliCommand): void {
@@ -14,6 +15,7 @@ export function addClients(program: CliCommand): void {
   addGrantClient(clients)
   addChangeKey(clients)
   addRevokeClient(clients)
+  addReplaceClient(clients)
 
   clients
     .command('list')
@@ -31,7 +33,7 @@ replace them.
 
 Change the key periodically, or when someone may have seen it. This does not
 help if someone has the whole keyring, because they can change the key too, and
-have your decryption keys. In that case, have an operator revoke the client.
+have your decryption keys. In that case, an operator runs \`clients replace\`.
 `
 
 function addChangeKey(clients: CliCommand): void {

@@ -81,7 +81,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   const { Keyring } = await import('@cipherlog/client')
   const { applySchema, planSchema } = await import('@cipherlog/app')
   const { withSetupLock } = await import('@cipherlog/app/local-cluster')
-  const stored = new (await import('@cipherlog/app/client-keyrings')).ClientKeyrings(directory, log)
+  const stored = new (await import('@cipherlog/cluster/client-keyrings')).ClientKeyrings(directory, log)
   let keyring = client === undefined ? undefined : ((await stored.find(client)) ?? new Keyring())
   const keyrings = (): Record<string, Keyring> | undefined => keyring && { [client!]: keyring }
 

@@ -8,7 +8,7 @@ import { fieldsOf } from './definition-fields.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
 
-type Work<T> = (operator: Operator, events: EventSender) => Promise<T>
+export type Work<T> = (operator: Operator, events: EventSender) => Promise<T>
 
 /** The name of a method, and those of its arguments that may have unknown fields. */
 type Checked = readonly [method: string, ...(readonly [argument: unknown, known: KnownOptions])[]]

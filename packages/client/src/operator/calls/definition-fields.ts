@@ -54,6 +54,13 @@ export const optionsOf = {
   invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'], force: ['boolean'] },
   removeReader: { ...limits, graceMs: ['number'] },
   removeClient: { ...limits, onGroup: ['function'], takeKeys: ['boolean'] },
+  replaceClient: {
+    ...indexWork,
+    stolen: ['boolean'],
+    reason: ['string'],
+    successor: ['object'],
+    onSuccessor: ['function'],
+  },
   checkAccess: limits,
   createKeyset: {
     ...limits,

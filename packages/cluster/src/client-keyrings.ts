@@ -3,7 +3,7 @@
  * as that one, and still opens after a change of the passphrase.
  */
 import { existsSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createKeyringFile, openKeyringFile, type Cipherlog, type Keyring } from '@cipherlog/client'
 import { encodeSecret } from '@cipherlog/client/client-secret'
@@ -11,6 +11,12 @@ import { generatedPassphraseCost } from '@cipherlog/client/cluster-folder'
 import { readProfile, tlsOf } from '@cipherlog/client/profile'
 import { CipherlogError, toHex, utf8 } from '@cipherlog/core'
 import { hmacSha256 } from '@cipherlog/crypto/hash'
+
+export const keyringFileOf = (directory: string, label: string): string => join(directory, `client-${label}.keyring`)
+
+export async function labelsIn(directory: string): Promise<string[]> {
+  return (await readdir(directory)).flatMap((file) => /^client-(.+)\.keyring$/.exec(file)?.[1] ?? [])
+}
 
 export class ClientKeyrings {
   readonly #directory: string
@@ -53,7 +59,7 @@ export class ClientKeyrings {
   }
 
   #fileOf(label: string): string {
-    return join(this.#directory, `client-${label}.keyring`)
+    return keyringFileOf(this.#directory, label)
   }
 
   #sealingOf(label: string) {

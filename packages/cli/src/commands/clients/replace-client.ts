@@ -1,0 +1,178 @@
+/** `cipherlog clients replace`: the answer to a stolen secret or keyring. */
+import type { IndexProgress, ReplacedClient } from '@cipherlog/client/operator'
+import { withLock } from '@cipherlog/client/lock'
+import { listNodes } from '@cipherlog/cluster/layout'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { shown } from '@cipherlog/common/shown-path'
+import { parseMoment } from '@cipherlog/common/units'
+import { counted, errorCode, toHex } from '@cipherlog/core'
+import { collect } from '../../arguments/arguments.ts'
+import { confirm } from '../../session/confirm.ts'
+import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
+import { clientNamed } from '../../session/lookups.ts'
+import { changeAccess, liveProfile, lockFile, withLog } from '../../session/session.ts'
+import { readPassphrase } from '../../terminal/passphrase.ts'
+
+interface ReplaceOptions {
+  readonly stolen?: true
+  readonly reason: string
+  readonly out?: string
+  readonly since?: string
+  readonly keep: readonly string[]
+  readonly yes?: true
+  readonly newPassphraseFile?: string
+}
+
+const aboutReplacing = `
+It revokes the client, rotates every key that the thief has, replaces the name
+key, and rebuilds indexes. With --out, a successor gets the same label, grants
+and keys. Older values stay disclosed.
+
+For the client of your own keyring, it also replaces your operator key and the
+passphrase. It shows the key events since --since, and asks before it removes
+the clients, kits, readers and keys that they have added.
+
+If the command is interrupted, run it again. Once it has ended with 0, another
+run answers another theft, and revokes the successor. If several operators must
+sign, each run with --request writes the next request.
+`
+
+export function addReplaceClient(clients: CliCommand): void {
+  clients
+    .command('replace')
+    .description('shut out the thief of a secret or keyring, and give its client new keys')
+    .argument('<client>', "the client's id, or its label if that is unique")
+    .option('--stolen', 'somebody else has its keys; required')
+    .option('--reason <text>', 'the reason, which is public and permanent', 'stolen')
+    .option('--out <file>', 'write the secret of its successor to this file')
+    .option('--since <time>', 'for your own keyring: a time before the theft, such as 2026-12-24T18:00Z or 2d (ago)')
+    .option('--keep <id>', 'for your own keyring: an addition since then that is yours; may be repeated', collect, [])
+    .option('--yes', 'for your own keyring: remove the other additions without asking')
+    .option(
+      '--new-passphrase-file <file>',
+      'for your own keyring: read its new passphrase from this file; default: $CIPHERLOG_NEW_PASSPHRASE, or a prompt',
+    )
+    .addHelpText('after', aboutReplacing)
+    .handle(async (context, name: string, options: ReplaceOptions) => {
+      if (options.stolen !== true) {
+        throw new UsageError(
+          'Nothing was changed. After a theft, add --stolen. For a routine change, see "Replace a secret" in docs/reference/schema.md.',
+        )
+      }
+      const client = await clientNamed(context, name, true)
+      const { pendingTheft } = await import('@cipherlog/cluster/theft/own-keyring')
+      const own = [toHex((await liveProfile(context)).client), (await pendingTheft(context.directory))?.client]
+      await (own.includes(toHex(client)) ? replaceKeyring(context, options) : replaceSecret(context, client, options))
+    })
+}
+
+async function replaceSecret(context: Context, client: Uint8Array, options: ReplaceOptions): Promise<void> {
+  const { directory, output } = context
+  const { out, reason, since, keep, newPassphraseFile } = options
+  if ((since ?? keep[0] ?? newPassphraseFile) !== undefined)
+    output.warn('--since, --keep and --new-passphrase-file have no effect, because this is not your own keyring.')
+  const { replaceStolenSecret } = await import('@cipherlog/cluster/theft/stolen-secret')
+  await changeAccess(context, async (operator, log) => {
+    const done = await replaceStolenSecret(operator, log, { directory, client, out, reason, ...progressOf(context) })
+    if (done.needsSignatures) return output.note('Once this request is submitted, run the same command again.')
+    const successor =
+      out === undefined
+        ? 'To give it a new secret, run this again with --out FILE. A person joins again with `cipherlog join`.'
+        : 'Give the service its new secret. It has idempotency keys of its own, so a write of the old secret is applied again if the new one repeats it.'
+    const operators =
+      log.view.current.registry.operators.keys.length > 1
+        ? ['If that keyring had the key of an operator, remove it now: `cipherlog operators change --remove KEY`.']
+        : []
+    const wrote = out === undefined ? '' : ` Wrote the new secret to ${shown(out)}.`
+    report(context, { ...done, secretFile: out }, wrote, [successor, ...operators])
+  })
+}
+
+async function replaceKeyring(outer: Context, options: ReplaceOptions): Promise<void> {
+  const { directory, output } = outer
+  const { reason, keep, yes = false } = options
+  const since = options.since === undefined ? undefined : parseMoment(options.since, Date.now())
+  if (since !== undefined && since > Date.now()) throw new UsageError('--since must be a time before the theft.')
+  if (options.out !== undefined) output.warn('--out has no effect, because your own keyring is renewed in place.')
+  const { context, theft } = await renewed(outer, options)
+  const { describeAddition, replaceOwnKeyring, Replacement } = await import('@cipherlog/client/theft')
+  const { Operator } = await import('@cipherlog/client/operator')
+  const { keyEventInWords } = await import('@cipherlog/audit/key-event-words')
+  await changeAccess(context, async (outside, { view }) => {
+    const labels = () =>
+      new Map(view.current.registry.clients().map(({ id, label }) => [toHex(id), label ?? toHex(id)]))
+    const done = await Operator.asOneCall(outside, 'The keyring', (operator, events) =>
+      replaceOwnKeyring(new Replacement(operator, events, progressOf(context)), theft, {
+        reason,
+        since,
+        keep,
+        onEvents(list) {
+          const known = labels()
+          const lines = list.map(([number, operation]) => `  ${number}. ${keyEventInWords(operation, known)}`)
+          output.note(['The key events since then, with those of this command:', ...lines].join('\n'))
+        },
+        removes: async (additions) => yes || confirm(context, `Remove ${additions.map(describeAddition).join(', ')}?`),
+      }),
+    )
+    if (done.needsSignatures) return output.note('Once this request is submitted, run the same command again.')
+    const nodes = (await listNodes(directory)).length > 0
+    await (await import('@cipherlog/cluster/theft/own-keyring')).forgetTheft(directory)
+    const removed = done.removed.length === 0 ? '' : ` Removed ${done.removed.map(describeAddition).join(', ')}.`
+    report(context, { client: theft.client, ...done }, `${removed} This keyring has new keys.`, [
+      'Back up this keyring, and run `cipherlog kit create FILE` for each kit, because older copies lack its new keys. Restart the programs that use this folder.',
+      ...(nodes
+        ? ['If the thief has the folder `nodes` too, give each node new keys: `cipherlog cluster replace N`.']
+        : []),
+    ])
+  })
+}
+
+/** Gives the keyring its new keys, unless an earlier run has. @returns a context with its passphrase from now on. */
+async function renewed(context: Context, { newPassphraseFile: file }: ReplaceOptions) {
+  const { openKeyringFile } = await import('@cipherlog/client')
+  const { generatedPassphraseOf } = await import('@cipherlog/client/cluster-folder')
+  const { pendingTheft, recordTheft, renewKeyring } = await import('@cipherlog/cluster/theft/own-keyring')
+  const profile = await liveProfile(context)
+  const { directory, keyringFile, token } = profile
+  const variable = 'CIPHERLOG_NEW_PASSPHRASE'
+  const isGiven = (file ?? context.env[variable]) !== undefined
+  let asked: Promise<string> | undefined
+  const ask = () =>
+    (asked ??= readPassphrase(
+      { ...context, file, option: '--new-passphrase-file', variable, what: 'The renewed keyring' },
+      { confirm: true, question: 'New passphrase for the keyring: ' },
+    ))
+  const opening = async (passphrase: string) =>
+    openKeyringFile(keyringFile, { passphrase, token }).then(() => passphrase)
+  const present = await context
+    .passphrase()
+    .then(opening)
+    .catch(async (error: unknown) => {
+      // An interrupted run has changed the passphrase.
+      if (!isGiven || errorCode(error) !== 'ERR_PASSPHRASE') throw error
+      return opening(await ask())
+    })
+  const under = (passphrase: string): Context => ({ ...context, passphrase: () => Promise.resolve(passphrase) })
+  const theft = (await pendingTheft(directory)) ?? (await withLog(under(present), (log) => recordTheft(directory, log)))
+  const chosen = async () => (isGiven || (await generatedPassphraseOf(keyringFile)) === undefined ? ask() : undefined)
+  const passphrase = await withLock(lockFile(context), () => renewKeyring(profile, theft, present, chosen))
+  return { context: under(passphrase), theft }
+}
+
+const progressOf = ({ output }: Context) => ({
+  onProgress: ({ step, done }: IndexProgress) => output.progress(`Rebuilding an index: ${done} ${step} …`),
+})
+
+/** @throws CommandEnded with `--request`, because nothing is left to sign. */
+function report(
+  { output, requestFile }: Context,
+  { needsSignatures: _, ...result }: ReplacedClient & Readonly<Record<string, unknown>>,
+  more: string,
+  next: readonly string[],
+): void {
+  const work = `Rotated ${counted(result.rotated.length, 'key')}${result.indexes.map(({ namespace, index }) => `, and the key of the index ${index} of ${namespace}`).join('')}.`
+  output.result(result, `The stolen keys neither write nor open new values. ${work}${more}`)
+  for (const step of next) output.note(step)
+  output.note('Make a backup now, so that a restore keeps all this. Treat older values as read by the thief.')
+  if (requestFile !== undefined) throw new CommandEnded()
+}

@@ -1,0 +1,82 @@
+/** Finds who has gained keys or rights since the theft of an operator's keyring. Any of them may be the thief. */
+import { toHex } from '@cipherlog/core'
+import type { Grant, KeyOperation } from '@cipherlog/format'
+import { decodeKeyEvent, type Registry } from '@cipherlog/registry'
+import { isMarkedAsKit, nameOfClient } from '@cipherlog/registry/access'
+import { latestTimeOf, type KeyLog } from '../../verify/key-ages.ts'
+import { joinGrants } from '../readers.ts'
+
+export interface Addition {
+  readonly kind: 'client' | 'recovery kit' | 'reader' | 'operator' | 'recovery key'
+  /** The id of a client or kit, and otherwise the public key, in hex. */
+  readonly id: string
+  /** The label of a client or kit, and otherwise its id. */
+  readonly name: string
+}
+
+export const describeAddition = ({ kind, id, name }: Addition): string =>
+  `the ${kind} ${name}${name === id ? '' : ` (${id})`}`
+
+export const operationAt = (registry: Registry, number: number): KeyOperation =>
+  decodeKeyEvent(registry.signedEvent(number)).event.operation
+
+/** The number of the first key event that may have been applied at `time` or later. */
+export async function firstEventSince(log: KeyLog, time: number): Promise<number> {
+  let [earlier, first] = [0, log.view.current.registry.head.number + 1]
+  while (first - earlier > 1) {
+    const middle = Math.floor((earlier + first) / 2)
+    if ((await latestTimeOf(log, middle)) < time) earlier = middle
+    else first = middle
+  }
+  return first
+}
+
+/** The operators, the recovery set, the readers and the clients' rights before an event. */
+export function stateBefore(registry: Registry, first: number) {
+  let { operators, recovery } = registry.genesis
+  const readers = new Set<string>()
+  const clients = new Map<string, readonly Grant[]>()
+  for (let number = 1; number < first; number++) {
+    const operation = operationAt(registry, number)
+    if (operation.type === 'setOperators') [operators, recovery] = [operation.operators, operation.recovery ?? recovery]
+    const version = operation.type === 'addKeyVersion' ? operation.version : undefined
+    const members = operation.type === 'createKeyset' ? operation.members : (version?.members ?? [])
+    const reader = 'reader' in operation ? operation.reader : undefined
+    for (const { signingKey } of reader === undefined ? members : [reader]) readers.add(toHex(signingKey))
+    if (operation.type === 'addClient' || operation.type === 'setGrants')
+      clients.set(toHex(operation.client), operation.grants)
+  }
+  return { operators, recovery, readers, clients }
+}
+
+/** The additions that are still in effect. A client counts too if it has gained a grant or a key. */
+export function additionsSince(registry: Registry, first: number): Addition[] {
+  const before = stateBefore(registry, first)
+  const withNewKey = new Set<string>()
+  for (let number = first; number <= registry.head.number; number++) {
+    const operation = operationAt(registry, number)
+    if (operation.type === 'setGrants' && (operation.reader ?? operation.kemKey) !== undefined)
+      withNewKey.add(toHex(operation.client))
+  }
+  const keysAdded = (kind: Addition['kind'], now: readonly Uint8Array[], known: readonly string[]): Addition[] =>
+    [...new Set(now.map(toHex))].filter((id) => !known.includes(id)).map((id) => ({ kind, id, name: id }))
+  const clients = registry.clients().flatMap((client): Addition[] => {
+    const id = toHex(client.id)
+    const grants = before.clients.get(id)
+    const hasGained =
+      grants === undefined || withNewKey.has(id) || joinGrants(grants, client.grants).length > grants.length
+    if (client.revoked !== undefined || !hasGained) return []
+    return [{ kind: isMarkedAsKit(client) ? 'recovery kit' : 'client', id, name: nameOfClient(client) }]
+  })
+  const { quorum, recovery } = registry.operatorSet
+  const readers = registry
+    .keysets()
+    .flatMap((keyset) => [...keyset.readers.values()].map(({ signingKey }) => signingKey))
+  const ofClients = registry.clients().flatMap(({ reader }) => (reader === undefined ? [] : toHex(reader.signingKey)))
+  return [
+    ...keysAdded('operator', quorum.keys, before.operators.keys.map(toHex)),
+    ...keysAdded('recovery key', recovery?.keys.keys ?? [], before.recovery?.keys.keys.map(toHex) ?? []),
+    ...clients,
+    ...keysAdded('reader', readers, [...before.readers, ...ofClients]),
+  ]
+}
