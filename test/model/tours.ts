@@ -63,6 +63,8 @@ export const tour: readonly Step[] = [
   { op: 'touch', by, value: 0 },
   { op: 'handOver', by, index: 0, name: 'bob', mail },
   { op: 'find', by, index: 0, limit: 1 },
+  { op: 'undoImport', namespace: 'people' },
+  { op: 'undoImport', namespace: 'people', later: 'keep', killedAfter: 30 },
   ...['race', 'afterCommit'].map((op) => ({ op, ...pair })),
   disclose,
   { op: 'splitTenants', namespace: 'events' },

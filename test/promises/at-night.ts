@@ -88,6 +88,7 @@ export const atNight: readonly string[] = [
   'test/promises/packages/client/every-call.test.ts',
   'test/promises/packages/client/groups.test.ts',
   'test/promises/packages/client/statistics.test.ts',
+  'test/promises/packages/client/undo.test.ts',
   'test/promises/packages/crypto/fuzz.test.ts',
   'test/promises/packages/explore.test.ts',
   'test/promises/packages/prover/ceremony.test.ts',

@@ -1,6 +1,6 @@
 /** The commands and the program of docs/operating/undo.md run word for word, apart from their times and the name of a backup. */
 import { existsSync } from 'node:fs'
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -14,7 +14,7 @@ import { quickenKeyring } from '../support/quick-keyring.ts'
 
 const passphrase = 'of the tests'
 const blocks = (await codeBlocksOf('docs/operating/undo.md')).map(({ code }) => code)
-const [exportBefore, importBefore, program, runProgram, separate, importTenant] = blocks
+const [exportBefore, undo, program, separate, importTenant] = blocks
 const folder = await mkdtemp(join(tmpdir(), 'cipherlog-undo-'))
 const machine = machineAt(folder, passphrase)
 let log: Cipherlog
@@ -62,27 +62,39 @@ test('a bad import is undone: changed names get their values back, and added nam
   await log.kv('orders', { partition: 'zenith' }).put('ruined', { total: 3 })
   const ruined = await log.kv('orders').get('ruined')
   await log.kv('orders').put('brief', { total: 5 }, { expiresIn: '2s' })
+  await log.kv('orders').put('erased', { total: 6 })
   const began = await now()
-  await writeFile(join(folder, 'bad.csv'), 'id,total\nruined,0\nrepaired,0\nbrief,0\nadded,0\n')
+  await writeFile(join(folder, 'bad.csv'), 'id,total\nruined,0\nrepaired,0\nbrief,0\nadded,0\nerased,0\n')
   for (const words of [[], ['--partition', 'zenith']])
     await machine.cipherlog('import', 'orders', join(folder, 'bad.csv'), '--name-field', 'id', ...words)
   const ended = await now()
-  await log.kv('orders').put('repaired', { total: 20 })
   await log.kv('orders').put('later', { total: 4 })
+  await log.kv('orders').erase('erased')
+  const bad = await orders()
+  const [dryRun, forReal] = undo!
+    .replaceAll('2026-12-24T18:00Z', began)
+    .replaceAll('2026-12-24T18:05Z', ended)
+    .split('\n')
 
-  // The old value of `brief` has expired by the time at which the program writes it again.
+  // The earlier value of `brief` has expired by the time of the undo.
   await sleep(2000)
-  await linkPackage(folder)
-  await writeFile(join(folder, 'undo.js'), program!)
-  const printed = await machine.shell(runProgram!.replace(/2026.*/, `${began} ${ended}`))
-  expect(printed).toBe('repaired has changed since the import, and stays\n')
-  expect(await orders()).toEqual({ ruined: { due }, repaired: { total: 20 }, later: { total: 4 } })
+  expect(await machine.shell(dryRun!)).toMatch(/^delete +brief$[^]*would restore 3 names, and delete 6\./m)
+  await expect(machine.shell(forReal!.replace(' --yes', ''))).rejects.toThrow('add --yes')
+  await expect(machine.shell(`TZ=America/New_York ${forReal!.replace('Z ', ' ')}`)).rejects.toThrow('has no zone')
+  expect(await orders()).toEqual(bad)
+  await machine.shell(forReal!)
+  expect(await orders()).toEqual({ ruined: { due }, repaired: { total: 2 }, later: { total: 4 } })
   expect(await orders('zenith')).toEqual({ ruined: { total: 3 } })
   const { subjectId, expiresAt } = ruined!
   expect(await log.kv('orders').get('ruined')).toMatchObject({ subjectId, expiresAt })
 
-  await machine.shell(exportBefore!.replace('2026-12-24T18:00', began) + importBefore)
-  expect(await orders()).toEqual({ ruined: { due: due.toISOString() }, repaired: { total: 2 }, later: { total: 4 } })
+  await linkPackage(folder)
+  await writeFile(join(folder, 'undo.js'), program!)
+  expect(await machine.shell(`node undo.js ${began} ${ended}`)).toBe('0 names are undone\n')
+  const exporting = exportBefore!.replace('2026-12-24T18:00', began).trim()
+  await expect(machine.shell(exporting)).rejects.toThrow('is erased')
+  await machine.shell(`${exporting} --skip-unreadable`)
+  expect(await readFile(join(folder, 'before.jsonl'), 'utf8')).toContain('"cipherlog.types":{"/due":"date"}')
 })
 
 test('an erased tenant returns from an older backup, and nothing else that was erased does', async () => {

@@ -26,6 +26,7 @@ const sdkFolders = [
   'files',
   'indexes',
   'partitions',
+  'undo',
   'replicate',
   'sql',
   'sums',

@@ -38,6 +38,7 @@ import { addSql } from './commands/data/sql.ts'
 import { addStatus } from './commands/cluster/status.ts'
 import { addSums } from './commands/data/sums.ts'
 import { addTrustees } from './commands/polls/trustees.ts'
+import { addUndo } from './commands/data/undo.ts'
 import { addValues } from './commands/data/values.ts'
 import { addWatch } from './commands/data/watch.ts'
 import { addWitness } from './commands/audit/witness.ts'
@@ -59,6 +60,7 @@ const dataCommands = [
   addCircuits,
   addImport,
   addExport,
+  addUndo,
   addErase,
   addResume,
   addAgent,

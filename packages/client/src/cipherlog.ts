@@ -83,6 +83,7 @@ import {
   type SubjectErasure,
   type SubjectErasureOptions,
 } from './values/subject.ts'
+import type { UndoOptions, UndoPlan } from './undo/options.ts'
 import { EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
 import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
@@ -436,6 +437,17 @@ export class Cipherlog {
   async countPartition(partition: string, options: PartitionScope): Promise<PartitionCount[]> {
     const { countPartition } = await import('./partitions/erase-partition.ts')
     return countPartition({ host: this, log: this.#log, writer: this.#writer }, partition, options)
+  }
+
+  /**
+   * Undoes the puts and deletions that a `kv` namespace got in a period, such as those of a bad import. Each name gets its earlier
+   * value back, unless that is erased or has expired. Call it again with the same times after an interruption.
+   * @throws CipherlogError `ERR_UNDO_REFUSED` with the reasons, or `ERR_NOT_FOUND` if the period has no write; PolicyError. Nothing is
+   *   changed then. An error after the first write has `details.done`.
+   */
+  async undo(namespace: string, options: UndoOptions): Promise<UndoPlan> {
+    const { undo } = await import('./undo/undo.ts')
+    return undo({ host: this, log: this.#log, writer: this.#writer }, namespace, options)
   }
 
   /**

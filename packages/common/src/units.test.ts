@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { formatDuration, formatSize, parseDuration, parseMoment, parseSize } from './units.ts'
+import { formatDuration, formatSize, parseDuration, parseInstant, parseMoment, parseSize } from './units.ts'
 
 describe('parseDuration()', () => {
   test.each([
@@ -76,4 +76,16 @@ test('sizes are abbreviated, and never rounded up', () => {
     '123 MB',
     '999 TB',
   ])
+})
+
+test('parseInstant() refuses an age, and a time without a zone unless the machine is on UTC', () => {
+  const [ms, newYork] = [Date.UTC(2026, 11, 24, 18), () => -300]
+  expect(parseInstant('2026-12-24T18:00', () => 0)).toBe(ms)
+  for (const text of ['2026-12-24T18:00Z', '2026-12-24 18:00:00.0 utc', '2026-12-24T13:00-05:00'])
+    expect(parseInstant(text, newYork)).toBe(ms)
+  expect(() => parseInstant('2026-12-24T18:00', newYork)).toThrow(
+    '2026-12-24T18:00:00Z for UTC, or 2026-12-24T18:00:00-05:00',
+  )
+  expect(() => parseInstant('2026-12-24', () => 330)).toThrow('2026-12-24T00:00:00+05:30')
+  expect(() => parseInstant('2h', () => 0)).toThrow('is an age')
 })

@@ -62,6 +62,26 @@ export function parseMoment(text: string, now: number): number {
   throw new UsageError(`${JSON.stringify(text)} is not a time; write it like 2026-12-24, 2026-12-24T18:00 or 2h (ago).`)
 }
 
+/**
+ * As {@link parseMoment}, for a time that must mean one instant to everybody, and again in a repetition of the command. It refuses an
+ * age, and a time without a zone unless this machine's clock shows UTC then.
+ */
+export function parseInstant(
+  text: string,
+  offsetMinutesAt = (ms: number) => -new Date(ms).getTimezoneOffset(),
+): number {
+  const ms = parseMoment(text, Date.now())
+  if (!dateAndTime.test(text))
+    throw new UsageError(
+      `${text} is an age, which means another time in each run. Write ${new Date(ms).toISOString()}.`,
+    )
+  const offset = offsetMinutesAt(ms)
+  if (offset === 0 || /:\d\d(?:[.,]\d+)? ?[ZUG+-]/i.test(text)) return ms
+  const wall = new Date(ms).toISOString().replace(/(?:\.000)?Z$/, '')
+  const zone = `${offset < 0 ? '-' : '+'}${new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16)}`
+  throw new UsageError(`${text} has no zone. Write ${wall}Z for UTC, or ${wall}${zone} for the time of this machine.`)
+}
+
 const units = ['B', 'KB', 'MB', 'GB', 'TB'] as const
 
 /** Bytes. @throws UsageError `ERR_USAGE` */

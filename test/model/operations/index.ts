@@ -37,6 +37,7 @@ import { fullDisks } from './full-disks.ts'
 import { trailDamage } from './trail-damage.ts'
 import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
+import { undoing } from './undoing.ts'
 import { views } from './views.ts'
 import { writes } from './writes.ts'
 
@@ -59,6 +60,7 @@ const ofApplications = [
   machines,
   replicated,
   agent,
+  undoing,
 ]
 const ofOutsiders = [disclosing, exporting, dishonest]
 const ofOperators = [

@@ -122,6 +122,13 @@ test('an export names the values that retention, an erasure or a loss has taken 
   expect(JSON.parse(await cipherlog('--json', ...words, '--skip-unreadable'))).toMatchObject({ records: 1, missing })
   const onlyMissing = ['export', 'rates', '--until', words[3]!, '--format', 'csv', '--skip-unreadable']
   expect((await attempt(...onlyMissing)).err).toContain('is past its retention')
+  const period = { since: time, until: Date.now() }
+  for (const [namespace, why] of Object.entries({ rates: 'past its retention', orders: 'lost' }))
+    await expect(log.undo(namespace, period)).rejects.toThrow(new RegExp(`had a value that is ${why}.*--skip-missing`))
+  expect(await log.undo('rates', { ...period, skipMissing: true })).toMatchObject({
+    changes: [],
+    left: [{ name: 'euro' }],
+  })
   for (const flags of [
     ['--until', '17.0'],
     ['--since', '1h'],

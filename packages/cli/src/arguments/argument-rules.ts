@@ -101,6 +101,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
   ],
   list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
+  undo: [{ warn: ['--yes'], with: ['--dry-run'] }],
   watch: [{ refuse: ['--accept-loss'], without: ['--proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [

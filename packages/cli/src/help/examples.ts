@@ -73,6 +73,10 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog export audit --partition acme --since 2026-11-01 --until 2026-12-01 --proof --out november.jsonl',
     'cipherlog export audit --partition acme --self-contained --out acme.jsonl',
   ],
+  'cipherlog undo': [
+    'cipherlog undo orders --since 2026-12-24T18:00Z --until 2026-12-24T18:05Z --dry-run',
+    'cipherlog undo orders --since 2026-12-24T18:00Z --until 2026-12-24T18:05Z --later keep',
+  ],
   'cipherlog erase': [
     'cipherlog erase customers ada',
     'cipherlog erase --subject ada --yes',

@@ -24,7 +24,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
       'log',
       'watch',
     ],
-    'Manage data': ['apply', 'namespaces', 'indexes', 'files', 'import', 'export', 'erase', 'resume'],
+    'Manage data': ['apply', 'namespaces', 'indexes', 'files', 'import', 'export', 'undo', 'erase', 'resume'],
     'Connect other programs': ['agent', 'bridge'],
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],
     'Manage access and keys': ['clients', 'join', 'keys', 'kit', 'operators'],

@@ -46,6 +46,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     read: [],
     consume: ['a'],
     eraseSubject: ['a'],
+    undo: ['a'],
     erasePartition: ['a'],
     countPartition: ['a'],
     disclose: ['a#1.0'],

@@ -198,6 +198,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Kv.delete, of a name with an older form': (options) => kv().delete('Zürich', options),
   'Kv.update': (options) => kv().update('a', () => 1, options),
   'Kv.list': (options) => next(kv().list(options)),
+  'Cipherlog.undo': (options) => log.undo('orders', { since: 0, until: 1, ...options }),
   'Kv.listAt': (options) => next(kv().listAt(0, options)),
   'Kv.page': (options) => kv().page(options),
   'Kv.find': (options) => next(kv().find('plate', 'a', options)),

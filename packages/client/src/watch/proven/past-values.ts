@@ -55,7 +55,7 @@ export interface PastValue<T = Value> {
 }
 
 /** The caller's clock may be a little ahead of this one. */
-const aheadMsMax = 5_000
+export const aheadMsMax = 5_000
 /** The message of an error names this many missing values. */
 const namedMax = 10
 
@@ -72,9 +72,7 @@ export async function* pastValues(
   await readWithDeadline(replicas, { signal }, () => view.refresh().then(() => findNamespace(view, namespace, 'kv')))
   if (until > Math.max(clock.now(), view.logTime ?? 0) + aheadMsMax)
     throw new CipherlogError('ERR_EXPORT_RANGE', 'That time has not come yet; choose a time in the past.')
-  // Every lost value is reported as missing, so a replica cannot hide one.
-  const losses = { has: () => true, report: () => undefined }
-  const whole: LogContext = { ...given, losses, needsEveryLog: true, withStored: true, opensLater: true }
+  const whole = contextOfPast(given)
   const heads = new PastHeads(whole, namespace, until, allPartitions ? () => true : keysIn(whole, scope))
   const chosen = new Map((await heads.read(signal)).map((write) => [write.position, write]))
   /** By stored key, in hex. */
@@ -131,6 +129,29 @@ export async function* pastValues(
   for await (const entry of untilPresent(whole, others, { since }, signal)) if (hasName(entry)) seeName(entry)
   if (onMissing !== undefined) missing.forEach((each) => onMissing(each))
   else if (missing.size > 0) throw incomplete([...missing.values()])
+}
+
+function contextOfPast(given: LogContext): LogContext {
+  // Every lost value is reported as missing, so a replica cannot hide one.
+  const losses = { has: () => true, report: () => undefined }
+  return { ...given, losses, needsEveryLog: true, withStored: true, opensLater: true }
+}
+
+/**
+ * The applied puts and deletions from a time up to the present, with the proof that none is left out. Those of one stored key keep
+ * their order.
+ * @param scope - without a partition, it stands for all partitions.
+ */
+export function writesSince(
+  given: LogContext,
+  scope: NameScope,
+  since: number,
+  signal: AbortSignal,
+): AsyncGenerator<StoredEntry> {
+  const whole = contextOfPast(given)
+  const isInScope = scope.partition === undefined ? () => true : keysIn(whole, scope)
+  const writes = openedEntries(whole, scope.namespace, (entry) => isWrite(entry) && isInScope(entry.key!))
+  return untilPresent(whole, writes, { since }, signal)
 }
 
 const isWrite = ({ op, verdictName }: StoredEntry): boolean =>

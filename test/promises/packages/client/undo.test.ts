@@ -1,0 +1,210 @@
+/** An undo restores all names, or changes nothing and says why. */
+import { toHex } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
+import { routingKeyOf } from '@cipherlog/registry'
+import { expect, onTestFinished, test } from 'vitest'
+import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
+import type { Value } from '../../../../packages/client/src/model/content.ts'
+import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import type { UndoOptions } from '../../../../packages/client/src/undo/options.ts'
+
+async function started({ isUnique = false } = {}) {
+  const world = await testWorld()
+  const log = await world.connect()
+  onTestFinished(() => log.close())
+  const indexing = new Operator(log, { signers: [world.testLog.genesis.operator] })
+  if (isUnique) await indexing.createIndex('orders', 'mail', { fields: ['mail'], unique: true, lockOutWriters: true })
+  const { clock } = world.testLog
+  const now = () => (clock.time += 1000) - 500
+  const state = async () => {
+    const found: Record<string, Value> = {}
+    for await (const { partition, name, value } of log.kv('orders').list({ allPartitions: true }))
+      found[partition === undefined ? name : `${partition}/${name}`] = value
+    return found
+  }
+  /** Runs a mistake, and returns its undo. */
+  const mistake = async (work: () => Promise<unknown>) => {
+    const since = now()
+    await work()
+    const until = now()
+    return (options: Partial<UndoOptions> = {}) => log.undo('orders', { since, until, ...options })
+  }
+  const orders = log.kv('orders')
+  /** Gives the names 0, 1, … these addresses. */
+  const mail = (all: Iterable<string>) =>
+    log.transaction((tx) => [...all].forEach((each, i) => tx.put(orders, String(i), { mail: each })))
+  return { ...world, log, orders, clock, state, mistake, mail }
+}
+
+const refusedFor = (...reasons: string[]) => ({
+  code: 'ERR_UNDO_REFUSED',
+  details: { names: reasons.map((reason) => ({ reason })) },
+})
+
+test('names get their values, subjects and expiries back, in all partitions and across a new name key', async () => {
+  const { log, operator, orders, state, mistake } = await started()
+  const acme = log.kv('orders', { partition: 'acme' })
+  await orders.put('ruined', { due: new Date(5) }, { subject: 'ada', expiresIn: '30d' })
+  for (const kv of [orders, acme]) for (const name of ['deleted', 'plain']) await kv.put(name, 1)
+  const [before, ruined] = [await state(), (await orders.get('ruined'))!]
+  const undo = await mistake(async () => {
+    await orders.put('ruined', 0, { subject: null, expiresAt: null })
+    await operator.replaceNameKey()
+    await log.view.refresh()
+    for (const name of ['ruined', 'added']) await orders.put(name, 2)
+    await acme.put('plain', 0, { subject: 'bob', expiresIn: '1d' })
+    await orders.delete('deleted')
+    await log.files('orders').put('scan', Uint8Array.of(1))
+  })
+  const [bad, steps] = [await state(), new Set<string>()]
+  expect((await undo({ dryRun: true, partition: 'acme' })).changes).toEqual([
+    { name: 'plain', partition: 'acme', action: 'restore' },
+  ])
+  await expect(undo({ onPlan: () => Promise.reject(new Error('no')) })).rejects.toThrow('no')
+  expect(await state()).toEqual(bad)
+
+  expect((await undo({ onProgress: ({ step }) => steps.add(step) })).changes).toHaveLength(4)
+  expect([...steps]).toEqual(['writes', 'values', 'check', 'write'])
+  expect(
+    Object.entries(await state())
+      .filter(([name]) => !name.startsWith('cipherlog/'))
+      .sort(),
+  ).toEqual(Object.entries(before).sort())
+  expect(await log.files('orders').get('scan')).toBeDefined()
+  expect(await orders.get('ruined')).toMatchObject({ subjectId: ruined.subjectId, expiresAt: ruined.expiresAt })
+  expect(await acme.get('plain')).not.toHaveProperty('expiresAt')
+  expect(await undo()).toEqual({ changes: [], unchanged: 4, left: [] })
+  // Neither the earlier subject nor the present one was dropped.
+  for (const subject of ['ada', 'bob']) await log.eraseSubject(subject)
+  expect([await orders.get('ruined'), await acme.get('plain')]).toEqual([undefined, undefined])
+})
+
+test('no erased or expired value comes back', async () => {
+  const { log, orders, clock, state, mistake } = await started()
+  await orders.put('expired', 1, { expiresIn: '1m' })
+  await orders.put('old subject', 1, { subject: 'ada' })
+  for (const name of ['new subject', 'brief']) await orders.put(name, 1)
+  const undo = await mistake(async () => {
+    for (const name of ['expired', 'old subject']) await orders.put(name, 0)
+    await orders.put('new subject', 0, { subject: 'ada' })
+    await orders.put('brief', 0, { expiresIn: '1m' })
+  })
+  await log.eraseSubject('ada')
+  clock.time += 61_000
+  await log.log('audit').append('time has passed')
+  expect((await undo()).left).toMatchObject([{ reason: 'erased' }])
+  expect(await state()).toEqual({ brief: 1 })
+})
+
+test.each(['before', 'after'])('an erasure %s the last check of a write brings nothing back', async (when) => {
+  const { testLog, connect, orders, state, mistake } = await started()
+  await orders.put('a', 1, { subject: 'ada' })
+  const undo = await mistake(() => orders.put('a', 0, { subject: null }))
+  const erase = async () => (await connect()).eraseSubject('ada')
+  const { intercept } = testLog
+  const eraseAtProposal = (): void => {
+    testLog.intercept = async (call, answer) => {
+      if (call.method !== 'propose') return answer()
+      testLog.intercept = intercept
+      await erase()
+      return answer()
+    }
+  }
+  await expect(undo({ onPlan: when === 'before' ? erase : eraseAtProposal })).rejects.toThrow(
+    when === 'before' ? 'erased meanwhile' : 'repeat that erasure',
+  )
+  expect(await state()).toEqual(when === 'before' ? { a: 0 } : {})
+  await undo()
+  expect(await state()).toEqual({})
+})
+
+test.each([false, true])('a later write is overwritten only on request (index: %s)', async (isUnique) => {
+  const { orders, state, mistake } = await started({ isUnique })
+  const putAll = (value: number) => Promise.all([...'abc'].map((name) => orders.put(name, value)))
+  await putAll(1)
+  const undo = await mistake(() => putAll(0))
+  await orders.put('a', 2)
+  await orders.delete('b')
+  await expect(undo()).rejects.toMatchObject(refusedFor('later', 'later'))
+  await expect(undo({ later: 'keep', onPlan: () => orders.put('c', 0) })).rejects.toThrow('written or erased meanwhile')
+  expect(await state()).toEqual({ a: 2, c: 0 })
+  expect((await undo({ later: 'keep' })).left).toHaveLength(3)
+  await undo({ later: 'overwrite' })
+  expect(await state()).toEqual({ a: 1, b: 1, c: 1 })
+})
+
+test('the writes of another client in the period stay, and a period without writes is an error', async () => {
+  const { operator, keyring, identity, connect, orders, state, mistake } = await started()
+  const other = await operator.addClient({ grants: [everything], keyring: new Keyring() })
+  const shop = (await connect({ keyring, identity: other })).kv('orders')
+  await expect((await mistake(() => Promise.resolve()))()).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
+  const undo = await mistake(async () => {
+    for (const name of ['before', 'alone']) await shop.put(name, 'shop')
+    for (const name of ['before', 'after']) await orders.put(name, 0)
+    await shop.put('after', 'shop')
+  })
+  await expect(undo()).rejects.toThrow(`${toHex(other.client)} (3 writes)`)
+  const clients = [toHex(identity.client)]
+  await expect(undo({ clients })).rejects.toMatchObject(refusedFor('later'))
+  await undo({ clients, later: 'keep' })
+  expect(await state()).toEqual({ before: 'shop', alone: 'shop', after: 'shop' })
+})
+
+test.each([false, true])('moved and swapped unique values return (groups: %s)', async (hasGroups) => {
+  const { testLog, operator, log, state, mistake, mail } = await started({ isUnique: true })
+  await mail('abcdefgh')
+  const before = await state()
+  if (hasGroups) {
+    await operator.enableGroups()
+    await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(1, 128)))
+    await testLog.groups[0]!.record()
+  }
+  const undo = await mistake(() => mail('xybedghfa'))
+  await undo()
+  expect(await state()).toEqual(before)
+  expect(await log.kv('orders').findOne('mail', 'a')).toMatchObject({ name: '0' })
+})
+
+test('a unique value that another record has taken since refuses the whole undo', async () => {
+  const { orders, state, mistake, mail } = await started({ isUnique: true })
+  await mail('ab')
+  const undo = await mistake(() => mail('xy'))
+  await orders.put('new', { mail: 'b' })
+  const bad = await state()
+  await expect(undo()).rejects.toThrow('"1" would have the value of "new" in the unique index mail')
+  expect(await state()).toEqual(bad)
+})
+
+test('a long shift continues after an interruption, and a circle that fits no transaction changes nothing', async () => {
+  const { orders, state, mistake } = await started({ isUnique: true })
+  // Each name needs 31 commands, so a transaction takes four of them, and at most eight.
+  const put = (name: number, first: number) =>
+    orders.put(String(name), { mail: Array.from({ length: 30 }, (_, i) => `${first} ${i}`) })
+  const shift = async () => {
+    for (let name = 8; name >= 0; name--) await put(name, name + 1)
+  }
+  for (let name = 0; name < 9; name++) await put(name, name)
+  const [before, undo, stop] = [await state(), await mistake(shift), new AbortController()]
+  const onProgress: UndoOptions['onProgress'] = ({ step }) => void (step === 'write' && stop.abort())
+  await expect(undo({ signal: stop.signal, onProgress })).rejects.toMatchObject({ code: 'ERR_ABORTED' })
+  expect(await undo()).toMatchObject({ unchanged: 4 })
+  expect(await state()).toEqual(before)
+
+  const undoCircle = await mistake(() => shift().then(() => put(8, 0)))
+  await expect(undoCircle()).rejects.toThrow('one of 9 names that have exchanged unique values')
+})
+
+test('a missing grant and a namespace without deletion change nothing', async () => {
+  const { operator, keyset, identity, log, orders, clock, state, mistake } = await started()
+  await operator.createNamespace({ name: 'final', machine: 'kv', suite: suites.hpkeXwing, keyset, noDelete: true })
+  await orders.put('old', 1)
+  const since = clock.now() + 1
+  const undo = await mistake(() =>
+    Promise.all([orders.put('old', 0), orders.put('added', 0), log.kv('final').put('a', 0)]),
+  )
+  await expect(log.undo('final', { since, until: clock.now() + 1 })).rejects.toMatchObject(refusedFor('no-delete'))
+  await operator.setGrants(identity.client, [{ ...everything, operations: ['envelope', 'put'] }])
+  await expect(undo()).rejects.toMatchObject({ code: 'ERR_POLICY_GRANT' })
+  expect(await state()).toEqual({ old: 0, added: 0 })
+})
