@@ -3,9 +3,9 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { Cipherlog } from '@cipherlog/client'
+import { Cipherlog, inMemory, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { errorCode, fromHex } from '@cipherlog/core'
+import { errorCode } from '@cipherlog/core'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
@@ -190,16 +190,6 @@ test('a rekey fails if it leaves a sum under an older version', async () => {
   expect([code, err]).toEqual([69, expect.stringContaining('busy')])
 })
 
-test('a scheduled rotation fails if it has to leave a due key to another reader', async () => {
-  await cipherlog('keys rotate-due')
-  const { keysets } = JSON.parse((await cipherlog('keys list --json')).out) as { keysets: { keyset: string }[] }
-  const result = { rotated: [], left: [{ keyset: fromHex(keysets[0]!.keyset) }], warnings: [] }
-  const rotate = vi.spyOn(Operator.prototype, 'rotateDueKeys').mockResolvedValue(result as never)
-  onTestFinished(() => rotate.mockRestore())
-  const { code, err } = await attempt('keys rotate-due')
-  expect([code, err]).toEqual([78, expect.stringContaining('not one of its readers')])
-})
-
 test('the erasure of a list warns of later writes before it asks', async () => {
   const list = join(folder, 'erasures.txt')
   await cipherlog(`erase --export ${list}`)
@@ -316,4 +306,15 @@ test('a list of writers of an indexed namespace is warned of before it is sent',
   const { code, err } = await attempt(`clients import ${list} --label-field n --grant *:delete --out ${list}`)
   expect([code, err]).toEqual([2, expect.stringContaining('cannot write to mail')])
   expect(await readFile(list, 'utf8')).toBe('{"n":"sorter-1"}\n')
+})
+
+test('a scheduled rotation fails if it has to leave a due key to another reader', async () => {
+  await cipherlog('keys rotate-due')
+  await using log = await Cipherlog.open(join(folder, 'olga'), { passphrase, memory: inMemory() })
+  const { keyset } = await new Operator(log, { onWarning() {} }).createKeyset({ suite: 1, readers: [new Keyring()] })
+  const result = { rotated: [], left: [{ keyset }], warnings: [] }
+  const rotate = vi.spyOn(Operator.prototype, 'rotateDueKeys').mockResolvedValue(result as never)
+  onTestFinished(() => rotate.mockRestore())
+  const { code, err } = await attempt('keys rotate-due')
+  expect([code, err]).toEqual([78, expect.stringContaining('not one of its readers')])
 })
