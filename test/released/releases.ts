@@ -33,7 +33,7 @@ export const releases: readonly Release[] = [
   { name: 'a354453f', version: '0.3.0', checksMin: 44 },
   { name: '153edda4', version: '0.4.0', checksMin: 42 },
   { name: '88f56cd7', version: '0.5.0', checksMin: 31 },
-  { name: 'd2e87c84', version: '0.6.0', checksMin: 55, commit: 'd2e87c84d8e7f945346c900991d12e155bfd710c' },
+  { name: 'd2e87c84', version: '0.6.0', checksMin: 62, commit: 'd2e87c84d8e7f945346c900991d12e155bfd710c' },
 ].map((release) => ({ ...release, directory: join(import.meta.dirname, release.name) }))
 
 /** Programs that follow its manual must keep working, and its nodes run beside those of this checkout. */

@@ -2,11 +2,12 @@
 import { createReadStream } from 'node:fs'
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { Cipherlog } from 'cipherlog'
+import { Cipherlog, Keyring } from 'cipherlog'
 import { checkData } from 'cipherlog/app'
 import { auditExport } from 'cipherlog/audit'
 import { readProfile } from 'cipherlog/cluster'
 import { createCopy, set, type MergingSet } from 'cipherlog/merging'
+import { Operator } from 'cipherlog/operator'
 import { decodeTrustPolicy, matchExportedEvents } from 'cipherlog/verify'
 import { all, codeOf, finish, Folder, has, movePorts, part, same, type Json } from '../../harness/kit.ts'
 import { addJanuary, mailer, openNotes, openShop, patience, schema, type Shop } from './application.ts'
@@ -155,6 +156,41 @@ async function readAfterRestore(): Promise<void> {
   await restored.stopAndAudit('--older', join(restored.path, 'nodes/1/data/trail-0'))
 }
 
+/** That release kept the secret of a sole reader's key version off the log. */
+async function changeKeys(): Promise<void> {
+  await using app = await openNotes(restored.path)
+  const notes = app.kv('notes')
+  const sharesOf = ({ view }: Cipherlog) => {
+    const { registry } = view.current
+    const { versions } = registry.keyset(registry.namespace('notes')!.keyset)!
+    return [...versions.values()].map(({ version }) => version.shares?.length ?? 0)
+  }
+  await restored.use(async (log) => {
+    const { keyset } = (await log.view.refresh()).registry.namespace('notes')!
+    same('the shares of the old version', sharesOf(log), [0])
+    const temporary = new Keyring(log.keyring.entries)
+    const { warnings } = await new Operator(log).rotateKey({ keyset, readers: [temporary], graceMs: 0 })
+    same('a rotation with a temporary keyring', [warnings, sharesOf(log)], [[], [0, 1]])
+  })
+  await notes.put('rotated', 2)
+  const { secret } = await restored.cli('clients', 'add', 'guest', '--read', '--grant', 'notes', '--secret')
+  const valuesOf = (log: Cipherlog, names: readonly string[]) =>
+    Promise.all(names.map(async (name) => (await log.kv('notes').get(name))?.value))
+  await using guest = await Cipherlog.fromSecret(secret, patience)
+  same('the values of a new reader', await valuesOf(guest, ['kept', 'rotated']), ['kept', 2])
+  has('its revocation', await restored.cli('clients', 'revoke', 'guest', '--reason', 'left'), {
+    rotated: [{ keyEpoch: 3 }],
+  })
+  await notes.put('revoked', 3)
+  await using former = await Cipherlog.fromSecret(secret, patience)
+  same('a later value for that reader', await codeOf(former.kv('notes').get('revoked')), 'ERR_KEY_MISSING')
+  same('the values of the owner', await restored.use((log) => valuesOf(log, ['kept', 'rotated', 'revoked'])), [
+    'kept',
+    2,
+    3,
+  ])
+}
+
 for (const { path } of [me, damaged, unaccepted, restored]) await movePorts(path)
 await part('a self-contained export', checkExportOffline)
 await part('the plan', async () =>
@@ -186,4 +222,5 @@ await part('restore', async () => {
 await part('a loss that nobody has accepted', acceptLoss)
 await part('an accepted loss', readAroundLoss)
 await part('a restore with many erasures', readAfterRestore)
+await part('a key version that is not on the log', () => changeKeys().finally(() => restored.cli('down')))
 finish()
