@@ -141,6 +141,7 @@ describe.each([
       await groups('move', returning!, '--to', '1')
     }
     await cipherlog('put', 'visits', 'mistake', '1')
+    await cipherlog('cluster', 'delete-former', '--yes')
     await cipherlog('erase', 'visits', 'mistake', '--yes')
     await cipherlog('backup', at('regular'), '--keep', '2')
     await untilLeft(merged!)

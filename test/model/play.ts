@@ -58,6 +58,7 @@ const clockJumps = new Set(['wait', 'openPoll', 'mistake', 'keepMachine', 'quiet
 const needWholeHistory = new Set([
   'replaceNode',
   'removeNode',
+  'deleteFormer',
   'restoreGroup',
   'rescue',
   'rotTrails',

@@ -58,6 +58,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'rotateNames',
     'backup',
     'restore',
+    'deleteFormer',
   ],
   access: [
     'regrant',

@@ -83,6 +83,7 @@ export const tour: readonly Step[] = [
   { op: 'eraseSubject', by, subject: 'bob' },
   { op: 'followBackup' },
   { op: 'restore', fast: true },
+  { op: 'deleteFormer', killedAfter: 3 },
   { op: 'backup' },
   { op: 'mergeGroups', group: 0 },
   { op: 'eraseSubject', by, subject: 'ada' },

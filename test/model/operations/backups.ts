@@ -178,6 +178,6 @@ export async function eraseAgain(scene: Scene, erasures: Scene['model']['erasure
 
 export function loseAllNodes({ cluster: { directory } }: Scene): void {
   for (const name of readdirSync(directory)) {
-    if (/^nodes(\.\d+)?$/.test(name)) rmSync(join(directory, name), { recursive: true })
+    if (/^(nodes(\.\d+)?|former-erasures\.\d+)$/.test(name)) rmSync(join(directory, name), { recursive: true })
   }
 }

@@ -83,6 +83,16 @@ export const nodes = {
     await checkTolerance(scene, membersMin, step.fails)
   }),
 
+  /** Later restores must still repeat the erasures and revocations that only these files had. */
+  deleteFormer: operation('alone', 3, { killedAfter }, async (scene, step) => {
+    const { cluster } = scene
+    const former = () => globSync('nodes.*', { cwd: cluster.directory })
+    if (former().length === 0) return skipped
+    await cluster.run(step, 'cluster', 'delete-former', '--yes')
+    assert.deepEqual(former(), [], 'the files of former nodes')
+    await checkValues(scene, await scene.handle('fresh'))
+  }),
+
   /** A node loses its disk, and with it a group loses its majority. An erasure may fall between the backup and the loss. */
   restoreGroup: operation(
     'alone',

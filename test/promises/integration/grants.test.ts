@@ -190,13 +190,6 @@ test('a rekey fails if it leaves a sum under an older version', async () => {
   expect([code, err]).toEqual([69, expect.stringContaining('busy')])
 })
 
-test('the erasure of a list warns of later writes before it asks', async () => {
-  const list = join(folder, 'erasures.txt')
-  await cipherlog(`erase --export ${list}`)
-  const { code, err } = await attempt(`erase --list ${list}`)
-  expect([code, err]).toEqual([2, expect.stringContaining('since their first erasure')])
-})
-
 test('a new reader of a counter is told to rekey, and then reads the sum', async () => {
   const { log } = await service('chart', '--read --grant stock:read')
   await cipherlog('namespaces create visits --machine counter')

@@ -170,6 +170,45 @@ test('a restore repeats an erasure that an earlier restore did not know, and onl
   expect(await withLog(valuesOf('ada', 'bob'))).toEqual([undefined, 'again'])
 })
 
+test('`erase --list` repeats what a restore did not know, and only once', async () => {
+  const { cluster, cipherlog, stop, withLog, restore } = await start({ nodes: 1 })
+  for (const name of ['ada', 'bob']) await cipherlog(`put people ${name} 1`)
+  await cipherlog('erase people bob --yes --timeout 0s')
+  await cipherlog('put people bob 2')
+  await cipherlog('backup @first')
+  await cipherlog('erase people ada --yes --timeout 0s')
+  await cipherlog('erase --export @list')
+  await stop()
+  await rm(join(cluster.directory, 'nodes'), { recursive: true })
+  await restore('@first')
+  await cipherlog('erase --list @list --yes --timeout 0s')
+  expect(await withLog(valuesOf('ada', 'bob'))).toEqual([undefined, 2])
+  await cipherlog('put people ada 3')
+  expect(JSON.parse(await cipherlog('--json erase --list @list'))).toMatchObject({ isDone: true, skipped: 2 })
+  expect(await withLog(valuesOf('ada', 'bob'))).toEqual([3, 2])
+})
+
+test('an erasure is unfinished until the former nodes are deleted, and a later restore still finds their erasures', async () => {
+  const { cluster, cipherlog, withLog, restore } = await start({ nodes: 1 })
+  const former = join(cluster.directory, 'nodes.0')
+  for (const name of ['ada', 'bob']) await cipherlog(`put people ${name} 1`)
+  await cipherlog('backup @first')
+  await cipherlog('erase people ada --yes')
+  await restore('@first')
+  await expect(cipherlog('erase people bob --yes')).rejects.toThrow('cluster delete-former')
+  await expect(cipherlog('cluster delete-former')).rejects.toThrow('add --yes')
+  expect(JSON.parse(await cipherlog('--json cluster delete-former --yes'))).toMatchObject({ deleted: [former] })
+  await cipherlog('erase people bob --yes')
+  await cipherlog('erase --export @list --from @first')
+  await cipherlog('erase --list @list')
+
+  await cipherlog('down')
+  for await (const path of glob(join(cluster.directory, '{nodes,repeated-erasures.*}')))
+    await rm(path, { recursive: true })
+  await restore('@first')
+  expect(await withLog(valuesOf('ada', 'bob'))).toEqual([undefined, 1])
+})
+
 test.each([
   ['a list', 0],
   ['settle leaves', 200],
@@ -197,6 +236,33 @@ test.each([
     for await (const path of glob(join(cluster.directory, 'repeated-erasures.*'))) await rm(path)
     await stopRunning(cluster.nodes[2]!)
     await eventually(() => cipherlog(`cluster groups restore ${group} --backup @second --to 1 --erasures @list --yes`))
+    await cipherlog('erase --list @list --yes --timeout 0s')
     expect(await withLog(valuesOf('ada'))).toEqual([2])
   },
 )
+
+test('`erase --list` repeats once what the restore of a group has left: an erasure in only some namespaces', async () => {
+  const { cluster, cipherlog, withLog } = await start({ nodes: 3 })
+  const lastGroup = () =>
+    withLog(async (log) => toHex((await log.view.logs.servingGroups()).find(({ to }) => to === undefined)!.group))
+  await cipherlog('namespaces create orders --machine kv')
+  await cipherlog('cluster groups on --members-min 1 --yes')
+  await cipherlog(`cluster groups split ${await lastGroup()} --at people`)
+  for (const namespace of ['people', 'orders']) await cipherlog(`put ${namespace} ada 1 --subject ada`)
+  const group = await lastGroup()
+  for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
+  await cipherlog('backup @first')
+  await cipherlog('erase --subject ada --namespaces people --yes')
+  await cipherlog('erase --export @list')
+  await stopRunning(cluster.nodes[2]!)
+  const restore = `cluster groups restore ${group} --backup @first --to 1 --erasures @list --yes`
+  await eventually(() => expect(cipherlog(restore)).rejects.toThrow('erase --list'))
+  expect(await withLog(valuesOf('ada'))).toEqual([1])
+
+  await cipherlog('erase --list @list --yes --timeout 0s')
+  expect(await withLog(valuesOf('ada'))).toEqual([undefined])
+  await cipherlog('put people ada 2 --subject ada')
+  await cipherlog('erase --list @list --yes --timeout 0s')
+  expect(await withLog(valuesOf('ada'))).toEqual([2])
+  expect(await withLog((log) => log.kv('orders').get('ada'))).toMatchObject({ value: 1 })
+})

@@ -1,5 +1,5 @@
 /** A command that leaves something out, or acts on another target than it was given, says so also with `--json`. */
-import { stat, writeFile } from 'node:fs/promises'
+import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -92,6 +92,11 @@ test('a subject is erased only in the named namespaces, also by a list that repe
   expect([JSON.parse(io.out()), await left()]).toMatchObject([{ namespaces: ['members'] }, [false, true]])
   const list = join(cluster.directory, 'erasures.txt')
   await warningsOf(`erase --export ${list}`)
+  await put('members')
+  await warningsOf(`erase --list ${list} --yes --timeout 0s`)
+  expect(await left(), 'the log has this erasure').toEqual([true, true])
+  // As if a restore had left out the generation of the erasure.
+  await writeFile(list, (await readFile(list, 'utf8')).replaceAll('/0#', '/9#'))
   await warningsOf(`erase --list ${list} --yes --timeout 0s`)
   expect(await left()).toEqual([false, true])
 })

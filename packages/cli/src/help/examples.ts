@@ -98,6 +98,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog cluster replace': ['cipherlog cluster replace 2'],
   'cipherlog cluster remove': ['cipherlog cluster remove 4'],
   'cipherlog cluster losses': ['cipherlog cluster losses'],
+  'cipherlog cluster delete-former': ['cipherlog cluster delete-former'],
   'cipherlog cluster accept-loss': ['cipherlog cluster accept-loss 5f0c93a1be27'],
   'cipherlog cluster transfer': ['cipherlog cluster transfer 2'],
   'cipherlog cluster rules': ['cipherlog cluster rules', 'cipherlog cluster rules 7'],

@@ -170,7 +170,7 @@ export async function changesInSource(source: string, endOf: EndOf): Promise<Cha
 }
 
 /** An erasure is not younger than the earliest search that has passed it. */
-function withTimeLimits({ erasures, events, ends }: Changes): Changes {
+export function withTimeLimits({ erasures, events, ends }: Changes): Changes {
   const byLog = Map.groupBy(
     ends.filter(({ logTime }) => logTime > 0).toSorted((a, b) => a.logTime - b.logTime),
     ({ origin }) => origin,

@@ -57,4 +57,4 @@ export function blindedWithinScope(found: readonly Erasure[], registry: Registry
 }
 
 export const partlyErasedWarning = (subject: string): string =>
-  `A subject was erased in only some keysets. The restore of a group cannot repeat that, so its data is back. Write a list with \`cipherlog erase --export\`, and give \`cipherlog erase --list\` a file with its lines that contain ${subject}`
+  `The subject ${subject} was erased in only some keysets. The restore of a group cannot repeat that, so its data is back. Write a list with \`cipherlog erase --export\`, and give it to \`cipherlog erase --list\`.`

@@ -5,6 +5,7 @@ import { splitOrigin } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
+import { readFormerChanges } from './delete-former.ts'
 import { checkGroups, joinChanges, type Changes } from './erasure-list.ts'
 import { readRepeated } from './repeated-erasures.ts'
 
@@ -78,6 +79,7 @@ export async function lostChanges(
     const changes = await changesInSource(backup, endOfOwn)
     if (changes !== undefined) found.push(changes)
   }
+  found.push(...(await readFormerChanges(directory, registry.generation)))
   const local = await changesOnNodes(directory, endOf, registry)
   const { erasures, events, ends } = joinChanges([...found, local].map((each) => checkGroups(each).changes))
   const { prefix, group } = splitOrigin(origin)

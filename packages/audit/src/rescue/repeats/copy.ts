@@ -1,7 +1,6 @@
 /** Describes the logs that a restore continues, as far as they decide which erasures it repeats. */
-import { decode, emptyBytes, toHex } from '@cipherlog/core'
+import { decode, emptyBytes, equalBytes, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry, type ListedErasures, type SuccessorStart } from '@cipherlog/format'
-import { restoredSuccessor, type Ledger } from '@cipherlog/machine'
 import {
   decodeKeyEvent,
   originOfGroup,
@@ -35,6 +34,8 @@ export interface Copy {
   readonly serving: readonly string[]
   /** Erasures that the copy has. Evidence from below `held` adds to them. */
   readonly erasures: readonly Erasure[]
+  /** The copy is the running cluster itself, whose serving logs have lost nothing since they began. */
+  readonly isRunning?: boolean
 }
 
 export type CopiedGroup = Pick<GroupEntry, 'group' | 'generation' | 'from' | 'to' | 'successors' | 'recorded'>
@@ -45,14 +46,19 @@ export const wholeRange: KeyRange = { from: emptyBytes }
  * @param root - the root log of the copy.
  * @param options.ends - where the copy ends the root log and the groups that have not ended, by origin.
  * @param options.groups - default: those in the directory of the root log.
+ * @param options.events - the signed key events after the genesis, which a client's registry does not keep.
  */
 export function describeCopy(
-  { registry, directory }: Pick<Ledger, 'registry' | 'directory'>,
+  {
+    registry,
+    directory,
+  }: { readonly registry: Registry; readonly directory?: { readonly entries: readonly GroupEntry[] } | undefined },
   policy: Pick<PolicyView, 'groupStarts' | 'originOf'>,
   options: {
     readonly ends: ReadonlyMap<string, Pick<CopiedLog, 'held' | 'logTime'>>
     readonly serving: readonly string[]
     readonly groups?: readonly CopiedGroup[] | undefined
+    readonly events?: readonly Uint8Array[]
   },
 ): Copy {
   const { ends, serving, groups = directory?.entries.slice(1) ?? [] } = options
@@ -73,16 +79,19 @@ export function describeCopy(
     }
     lists.push([policy.originOf(generation), startedAt, erasures])
   }
-  const restoredGroups = restoredGroupsOf(registry)
+  const restoredGroups = restoredGroupsOf(
+    options.events ?? Array.from({ length: registry.head.number }, (_, at) => registry.event(at + 1)!.signed),
+  )
   const predecessors = new Map(groups.map(({ group }) => [toHex(group), new Array<string>()]))
   for (const entry of groups) {
     const { successors = [], recorded } = entry
     const origin = originOfGroup(registry, entry)
     for (const id of successors) predecessors.get(toHex(id))?.push(origin)
-    const start = successors[0] && restoredGroups.get(toHex(successors[0]))
-    if (start === undefined) continue
+    const restored = successors[0] && restoredGroups.get(toHex(successors[0]))
+    if (restored === undefined) continue
+    const { start, listed } = restored
     abandon(origin, recorded!.treeSize, start.startedAt)
-    lists.push([originOfGroup(registry, start), start.startedAt, restoredSuccessor(registry, start.group)!.erasures])
+    for (const list of listed) lists.push([originOfGroup(registry, start), start.startedAt, list])
   }
   const endOf = (origin: string, hasEnded: boolean) =>
     hasEnded ? { held: abandoned.get(origin)?.held ?? Infinity } : (ends.get(origin) ?? { held: 0 })
@@ -110,13 +119,17 @@ export function describeCopy(
   return { logs: [...roots, ...others], serving, erasures }
 }
 
-/** The first leaves of the groups that key events have restored, by their ids in hex. */
-function restoredGroupsOf(registry: Registry): Map<string, SuccessorStart> {
-  const starts = new Map<string, SuccessorStart>()
-  for (let number = 1; number <= registry.head.number; number++) {
-    const { operation } = decodeKeyEvent(registry.event(number)!.signed).event
-    const start = operation.type === 'restoreGroup' ? decode(successorStart, operation.start) : undefined
-    if (start !== undefined) starts.set(toHex(start.group), start)
+/** The first leaves of the groups that key events have restored, and their listed erasures, by their ids in hex. */
+function restoredGroupsOf(events: readonly Uint8Array[]) {
+  const restored = new Map<string, { start: SuccessorStart; listed: (ListedErasures | undefined)[] }>()
+  const lists: { readonly group: Uint8Array; readonly erasures: ListedErasures }[] = []
+  for (const signed of events) {
+    const { operation } = decodeKeyEvent(signed).event
+    if (operation.type === 'listErasures') lists.push(operation)
+    if (operation.type !== 'restoreGroup') continue
+    const start = decode(successorStart, operation.start)
+    const earlier = lists.flatMap(({ group, erasures }) => (equalBytes(group, start.group) ? erasures : []))
+    restored.set(toHex(start.group), { start, listed: [...earlier, operation.erasures] })
   }
-  return starts
+  return restored
 }

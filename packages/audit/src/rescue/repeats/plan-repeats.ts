@@ -54,7 +54,7 @@ export function planRepeats(copy: Copy, evidence: Evidence): PlannedRepeats {
     for (const log of serving) {
       if (routingKey !== undefined && !rangeContains(log.range, routingKey)) continue
       const peersOf = peersIn(log, known, lineage)
-      const verdicts = known.map((erasure) => judge(erasure, log, peersOf(erasure), lineage))
+      const verdicts = known.map((erasure) => judge(erasure, log, peersOf(erasure), lineage, copy.isRunning === true))
       for (const [i, verdict] of verdicts.entries()) if (verdict !== 'has') lacking.get(known[i]!)!.push(log.origin)
       // A repetition may stand for the doubtful erasure, so only another command removes the doubt.
       const isCertain = verdicts.some((verdict, i) => verdict === 'lacks' && !mayBeRepetition(known[i]!, log))
@@ -147,7 +147,7 @@ function peersIn(log: CopiedLog, known: readonly Erasure[], lineage: Lineage): (
   }
 }
 
-function judge(erasure: Erasure, log: CopiedLog, { alike, own }: Peers, lineage: Lineage): Verdict {
+function judge(erasure: Erasure, log: CopiedLog, { alike, own }: Peers, lineage: Lineage, isRunning: boolean): Verdict {
   const { position, subject } = erasure
   if (position === undefined) return 'lacks'
   const other = lineage.log(position.origin)
@@ -164,7 +164,16 @@ function judge(erasure: Erasure, log: CopiedLog, { alike, own }: Peers, lineage:
   }
   // The call has reached this log by a leaf of its own, which the restore of another group has not touched.
   if (subject === undefined || isRepetition(erasure) || abandonedAt !== undefined) return 'has'
-  return judgeCall(erasure, log, { alike, own }, lineage)
+  return (isRunning && isHeld ? judgeRunning : judgeCall)(erasure, log, { alike, own }, lineage)
+}
+
+/** As {@link judgeCall}, for a running cluster. Only the restore of a single group can have lost a part of a call. */
+function judgeRunning(erasure: Erasure, log: CopiedLog, { alike, own }: Peers, lineage: Lineage): Verdict {
+  const restoredAt = lineage.restoredAt(log)
+  if (restoredAt === 0 || lineage.isClusterRestore(restoredAt)) return 'has'
+  if (own.some((each) => lineage.restoredAt(lineage.logOf(each)) >= restoredAt)) return 'has'
+  const commands = (all: readonly Erasure[]) => all.filter((each) => lineage.holds(each) && !isRepetition(each))
+  return lineage.count(commands(own), log) < lineage.count(commands(alike), lineage.logOf(erasure)) ? 'doubt' : 'has'
 }
 
 /**

@@ -1,8 +1,10 @@
-/** `cipherlog cluster losses` and `accept-loss`: values that the log requires, and of which no node has a copy. */
+/** `cipherlog cluster losses`, `accept-loss` and `delete-former`: values that the log requires, and of which no node has a copy. */
 import type { ClusterLosses } from '@cipherlog/cluster/losses'
+import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError } from '@cipherlog/core'
 import { costOfCut } from '@cipherlog/format'
 import { withAnonymousAdmin } from '../../session/admin-session.ts'
+import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 
 const shownMax = 20
@@ -36,6 +38,30 @@ export function addClusterLosses(cluster: CliCommand): void {
         await withAnonymousAdmin(context, (admin) => acceptLosses(admin, names, { force, ...progressOf(context) })),
       )
     })
+
+  cluster
+    .command('delete-former')
+    .description('delete the files of removed, replaced and restored nodes, which no erasure reaches')
+    .option('--yes', 'do not ask for confirmation')
+    .handle(deleteFormer)
+}
+
+async function deleteFormer(context: Context, { yes = false }: { yes?: boolean }): Promise<void> {
+  const { directory, output } = context
+  const { findLosses } = await import('@cipherlog/cluster/losses')
+  const { formerArchiveWarnings } = await import('@cipherlog/cluster/members/former-archives')
+  const { deleteFormerNodes } = await import('@cipherlog/recovery/restore/delete-former')
+  const listOf = (paths: readonly string[]): string => paths.map((path) => shown(path)).join(', ')
+  const done = await deleteFormerNodes(directory, {
+    findLosses: () => withAnonymousAdmin(context, (admin) => findLosses(admin, progressOf(context))),
+    confirm: async (folders) =>
+      yes || confirm(context, `Delete ${listOf(folders)} for good, with any writes that a restore has left out?`),
+  })
+  output.progress(undefined)
+  if (done.deleted.length === 0) return output.result(done, 'This directory has no files of former nodes.')
+  output.result(done, `Deleted ${listOf(done.deleted)}.`)
+  if (done.lists.length > 0) output.note(`A restore finds their erasures and revocations in ${listOf(done.lists)}.`)
+  for (const warning of await formerArchiveWarnings(directory)) output.warn(warning)
 }
 
 const progressOf = ({ output }: Context) => ({

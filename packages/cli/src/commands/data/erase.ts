@@ -1,9 +1,11 @@
 /** `cipherlog erase`: erases a name, a subject or a partition, and waits until every replica has signed that its disk is clear. */
 import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
 import type { HistoryTarget } from '@cipherlog/client/has-history'
+import { findFormerFolders } from '@cipherlog/cluster/members/former-nodes'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { readText } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
+import { shown } from '@cipherlog/common/shown-path'
 import { parseDuration } from '@cipherlog/common/units'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
@@ -58,7 +60,7 @@ export function addErase(program: CliCommand): void {
       'with --subject or --whole-partition: the log and kv namespaces in which it is erased',
     )
     .option('--dry-run', 'with --whole-partition: erase nothing, but count the records')
-    .option('--list <file>', 'erase everything on a list that --export wrote')
+    .option('--list <file>', 'repeat the erasures that the log lacks, from a list that --export wrote')
     .option(
       '--export <file>',
       'erase nothing, but write the list of all erasures and revocations, for a restore from an older backup',
@@ -121,13 +123,23 @@ async function eraseSubject(context: Context, subject: string, options: EraseOpt
 async function eraseList(context: Context, list: string, { yes, timeout }: EraseOptions): Promise<void> {
   const { parseChanges } = await import('@cipherlog/recovery/restore/erasure-list')
   const { blindedWithinScope } = await import('@cipherlog/recovery/restore/erasure-scope')
-  const { erasures } = parseChanges(await readText(list))
-  context.output.warn(aboutLaterWrites)
-  await confirmErasure(context, `everything listed in ${list}`, yes)
+  const { findLackingErasures } = await import('@cipherlog/recovery/restore/lacking-erasures')
+  const changes = parseChanges(await readText(list))
   await withLog(context, async (log) => {
-    const done = await log.lowLevel.eraseBlinded(blindedWithinScope(erasures, log.view.current.registry))
+    const { lacking, skipped, doubts, positions } = await findLackingErasures(log, context.directory, changes)
+    if (lacking.length === 0) {
+      context.output.note(`The log has every erasure of ${list}, so nothing is erased again.`)
+      return waitForErasure(context, log, positions, timeout, { skipped })
+    }
+    const later = doubts === 0 ? '' : `, and any later writes to ${doubts} of them`
+    await confirmErasure(
+      context,
+      `the names, subjects and partitions of ${list} whose erasure the log lacks${later}`,
+      yes,
+    )
+    const done = await log.lowLevel.eraseBlinded(blindedWithinScope(lacking, log.view.current.registry))
     context.output.note(`The data of the list ${list} ${isBeingRemoved}`)
-    await waitForErasure(context, log, positionsOf(done), timeout)
+    await waitForErasure(context, log, [...positions, ...positionsOf(done)], timeout, { skipped })
   })
 }
 
@@ -208,9 +220,9 @@ async function showOtherNamespaces(output: Output, { view }: Cipherlog, named: r
   const { namespacesWithPartitions } = await import('@cipherlog/registry')
   const others = namespacesWithPartitions(view.current.registry).filter((name) => !named.includes(name))
   if (others.length === 0) return
-  const shown = others.slice(0, namespacesShownMax).join(', ')
+  const first = others.slice(0, namespacesShownMax).join(', ')
   const rest = others.length > namespacesShownMax ? ` and ${others.length - namespacesShownMax} more` : ''
-  output.warn(`The partition keeps any records in the namespaces that you have not named: ${shown}${rest}.`)
+  output.warn(`The partition keeps any records in the namespaces that you have not named: ${first}${rest}.`)
 }
 
 export function withErasureOptions(command: CliCommand): CliCommand {
@@ -233,9 +245,6 @@ export async function confirmErasure(context: Context, what: string, yes = false
 }
 
 const isBeingRemoved = 'can no longer be read. The replicas are now removing it from their disks.'
-
-const aboutLaterWrites =
-  'This also erases what has been written to the listed names, subjects and partitions since their first erasure.'
 
 /** Replicas know subjects only as hashes, and accept the erasure of an unknown one. */
 const aboutSpelling =
@@ -281,7 +290,7 @@ async function exportErasures({ directory, output }: Context, file: string, from
 }
 
 export async function waitForErasure(
-  { output }: Context,
+  { output, directory }: Context,
   log: Cipherlog,
   positions: readonly string[],
   timeoutMs: number,
@@ -289,6 +298,7 @@ export async function waitForErasure(
     readonly wasStored?: boolean
     readonly counts?: readonly PartitionCount[] | undefined
     readonly namespaces?: readonly string[]
+    readonly skipped?: number
   } = {},
 ): Promise<void> {
   let status = await log.erasureStatus(positions)
@@ -305,7 +315,9 @@ export async function waitForErasure(
   }
   output.progress(undefined)
   if (status.replicas.some(({ step }) => step === 'earlier logs')) output.note(aboutEarlierLogs(await log.status()))
-  showErased(output, { cluster: log.cluster, positions, ...found, ...status }, timeoutMs > 0)
+  const former = await findFormerFolders(directory)
+  const copies = former.length === 0 ? {} : { former, isDone: false }
+  showErased(output, { cluster: log.cluster, positions, ...found, ...status, ...copies }, timeoutMs > 0)
 }
 
 /** Nodes outside a group may hold its predecessors, so the note names each node that is down. */
@@ -319,10 +331,14 @@ export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): str
     : `The records are also in logs from before this group, which every node has to clear. Start node ${[...new Set(names)].join(', ')}.`
 }
 
-/** @throws CommandEnded with exit code 69 if the command has waited and a replica is still not done. */
+/** @throws CommandEnded with exit code 69 if the command has waited and a replica or a former node may still have the data. */
 export function showErased(
   output: Output,
-  status: ErasureStatus & { readonly cluster?: Uint8Array; readonly positions: readonly string[] },
+  status: ErasureStatus & {
+    readonly cluster?: Uint8Array
+    readonly positions: readonly string[]
+    readonly former?: readonly string[]
+  },
   hasWaited: boolean,
 ): void {
   // A node answers once for each of its groups, and is done when all of them are.
@@ -330,15 +346,19 @@ export function showErased(
     replica.slice(0, 8),
     stateOf(answers.find(({ isDone }) => !isDone) ?? answers[0]!),
   ])
-  output.result(status, table(['replica', 'erased'], rows))
+  const former = (status.former ?? []).map((folder) => [shown(folder), 'may hold a copy'])
+  output.result(status, table(['replica', 'erased'], [...rows, ...former]))
   if (status.isDone) return
+  if (former.length > 0)
+    output.note('No erasure reaches the files of former nodes. Delete them with `cipherlog cluster delete-former`.')
   if (status.replicas.some(({ step }) => step === 'copy'))
     output.note(
       'A node that may hold a copy deletes it when it runs, and one that is joining the group signs when its move has ended. If it is gone for good, destroy its disk and run `cipherlog cluster remove`.',
     )
-  output.note(
-    `Some replicas have not finished. Check again with \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,
-  )
+  if (status.replicas.some(({ isDone }) => !isDone))
+    output.note(
+      `Some replicas have not finished. Check again with \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,
+    )
   if (hasWaited) throw new CommandEnded(exitCodes.unavailable)
 }
 
