@@ -38,7 +38,9 @@ export interface TouchedName {
 
 interface Write extends Omit<EarlierValue, 'value'> {
   readonly op: string
-  readonly isUndone: boolean
+  isUndone: boolean
+  /** Only a part of a transaction across groups has it. */
+  readonly transaction: string | undefined
   readonly problem: string | undefined
   /** Only a write that stays keeps its value, because only such a value can come back. */
   readonly value: Value | undefined
@@ -118,7 +120,7 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
   let done = 0
   for await (const entry of writesSince(log, undo, since, signal)) {
     onProgress?.({ step: 'writes', done: ++done, total: undefined })
-    const { op, name, partition, position, logTime, subjectId, problem } = entry
+    const { op, name, partition, position, logTime, subjectId, problem, transaction } = entry
     const [key, client] = [toHex(entry.key!), toHex(entry.client)]
     const isNamed = name !== undefined && log.reader.names.isKeyOf(entry, name, entry.key!)
     if (isNamed && isPartitionOfFiles(partition ?? '')) keysOfFiles.add(key)
@@ -132,10 +134,13 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
     const expiry = args && argumentsIn(args)?.expiry
     const value = isNamed && !isUndone && logTime < until ? entry.value : undefined
     if (!byKey.has(key)) byKey.set(key, [])
-    byKey
-      .get(key)!
-      .push({ op, position, isUndone, problem, value, subjectId, expiresAt: expiry && expiryTime(expiry, logTime) })
+    const expiresAt = expiry && expiryTime(expiry, logTime)
+    byKey.get(key)!.push({ op, position, isUndone, transaction, problem, value, subjectId, expiresAt })
   }
+  // Groups apply the parts of a transaction at different times, so the end of the period can lie between them.
+  const parts = [...byKey.values()].flat().filter(({ transaction }) => transaction !== undefined)
+  const undone = new Set(parts.flatMap(({ isUndone, transaction }) => (isUndone ? [transaction] : [])))
+  for (const part of parts) part.isUndone = undone.has(part.transaction)
   // The records of a file change only together, through the calls of `files`.
   for (const key of keysOfFiles) byKey.delete(key)
   const writers = [...counts]

@@ -3,6 +3,7 @@ import { toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { expect, onTestFinished, test } from 'vitest'
+import { endLocksBeforeReads } from '../../../../packages/client/src/fixtures/test-bank.fixture.ts'
 import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import type { Value } from '../../../../packages/client/src/model/content.ts'
@@ -34,7 +35,15 @@ async function started({ isUnique = false } = {}) {
   /** Gives the names 0, 1, … these addresses. */
   const mail = (all: Iterable<string>) =>
     log.transaction((tx) => [...all].forEach((each, i) => tx.put(orders, String(i), { mail: each })))
-  return { ...world, log, orders, clock, state, mistake, mail }
+  /** Spreads the names over two groups. @returns the function that lets them apply their parts of transactions. */
+  const split = async () => {
+    const { testLog, operator } = world
+    await operator.enableGroups()
+    await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(1, 128)))
+    await testLog.groups[0]!.record()
+    return endLocksBeforeReads(testLog)
+  }
+  return { ...world, log, orders, clock, state, mistake, mail, split }
 }
 
 const refusedFor = (...reasons: string[]) => ({
@@ -152,18 +161,24 @@ test('the writes of another client in the period stay, and a period without writ
 })
 
 test.each([false, true])('moved and swapped unique values return (groups: %s)', async (hasGroups) => {
-  const { testLog, operator, log, state, mistake, mail } = await started({ isUnique: true })
+  const { log, state, mistake, mail, split } = await started({ isUnique: true })
   await mail('abcdefgh')
   const before = await state()
-  if (hasGroups) {
-    await operator.enableGroups()
-    await testLog.groups[0]!.split(routingKeyOf('orders', Uint8Array.of(1, 128)))
-    await testLog.groups[0]!.record()
-  }
-  const undo = await mistake(() => mail('xybedghfa'))
+  const endLocks = hasGroups ? await split() : undefined
+  const undo = await mistake(() => mail('xybedghfa').then(() => endLocks?.()))
   await undo()
+  await endLocks?.()
   expect(await state()).toEqual(before)
   expect(await log.kv('orders').findOne('mail', 'a')).toMatchObject({ name: '0' })
+})
+
+test('a transaction is undone whole, although a group has applied its part after the period', async () => {
+  const { testLog, state, mistake, mail, split } = await started()
+  const endLocks = await split()
+  const undo = await mistake(() => mail('abcdefghijklmnopqrstuvwx').then(() => endLocks([testLog.groups.at(-1)!])))
+  await endLocks()
+  expect((await undo()).changes).toHaveLength(24)
+  expect(await state()).toEqual({})
 })
 
 test('a unique value that another record has taken since refuses the whole undo', async () => {
