@@ -20,6 +20,7 @@ beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-keys-page-'))
   await as('olga', 'up', '-n', '3', '--base-port', '0', '--detach')
   await as('olga', 'namespaces', 'create', 'orders', '--machine', 'log')
+  await as('olga', 'namespaces', 'create', 'diary', '--machine', 'log')
   const { replicas } = JSON.parse(await as('olga', 'status', '--json')) as { replicas: { endpoint: string }[] }
   address = replicas[0]!.endpoint
   for (const person of ['shop', 'otto', 'rita']) {
@@ -114,7 +115,6 @@ test('each command of docs/operating/keys.md works in its order while programs w
     }
     return operators.keys[0]!
   }
-  let isShopRevoked = false
   for (const { person, words } of lines) {
     // That one would go on until Ctrl-C.
     const args = await Promise.all(words.filter((word) => word !== '--watch').map(filled))
@@ -127,9 +127,10 @@ test('each command of docs/operating/keys.md works in its order while programs w
       const word = out.split(' ').at(-1)!
       if (word.startsWith(prefix)) said.set(name, word)
     }
-    if (words.join(' ').startsWith('clients revoke shop')) isShopRevoked = true
-    await Promise.all((isShopRevoked ? [app] : [shop, app]).map((program) => program.progress(words.join(' '))))
+    await Promise.all([shop, app].map((program) => program.progress(words.join(' '))))
   }
+  await as('olga', 'clients', 'revoke', 'shop', '--reason', 'closed')
+  await app.progress('the revocation')
 
   expect(await shop.end(), 'it was revoked').toMatchObject({ code: expect.stringMatching(/REVOKED$/) as string })
   expect(await app.end()).toBeUndefined()

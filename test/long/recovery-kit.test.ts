@@ -42,13 +42,15 @@ async function kitFindings(): Promise<string[]> {
   return findings.filter(({ code }) => code.includes('kit')).map(({ code, says }) => `${code}: ${says}`)
 }
 
-test('without a kit, commands name the only copy of a secret, and an old keyring warns and fails the test of a backup', async () => {
+test('without a kit, commands name the only copy of a destroyable secret, and an old keyring warns and fails the test of a backup', async () => {
   const keyring = join(file('olga'), 'me.keyring')
-  const warns = async (...args: string[]) =>
-    expect(JSON.parse(await as('olga', '--json', ...args))).toMatchObject({
-      warnings: [expect.stringContaining('only copy')],
-    })
-  await warns('namespaces', 'create', 'notes', '--machine', 'kv')
+  const warns = async (...args: string[]) => {
+    const result = JSON.parse(await as('olga', '--json', ...args)) as { keyset: string }
+    expect(result).toMatchObject({ warnings: [expect.stringContaining('only copy')] })
+    return result
+  }
+  const { keyset } = await warns('keys', 'create', '--suite', 'hpke-xwing', '--destroyable')
+  await as('olga', 'namespaces', 'create', 'notes', '--machine', 'kv', '--keyset', keyset)
   await warns('keys', 'rotation-policy', 'notes', '--rotate-after', '30d')
   await warns('keys', 'rotate', 'notes', '--request', file('abandoned'))
   await copyFile(keyring, file('old'))

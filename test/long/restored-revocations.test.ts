@@ -78,7 +78,8 @@ test('a revocation, a removed grant, new keys and new operators survive restores
     const clerk = registry.clients().find(({ label }) => label === 'clerk')!
     await operator.setGrants(clerk.id, [{ namespaces: 'plans', operations: ['read'] }])
     await operator.replaceNameKey()
-    await operator.rotateKey({ keyset: registry.namespace('own')!.keyset, readers: [log.keyring], graceMs: 0 })
+    const { keyset } = registry.namespace('own')!
+    await operator.rotateKey({ keyset, readers: [log.keyring], graceMs: 0, recoverable: false })
     const line = requestToOperate(log.keyring, log.cluster)
     await log.keyring.save()
     await operator.setOperators({ add: [line], remove: registry.operators.keys })

@@ -49,7 +49,7 @@ describe('cipherlog', () => {
     expect(stdout).toMatch(/^Usage: cipherlog/)
     // These files choose a folder, read its settings, lock it, find fields, state an age, and show names. They need no other part of their packages.
     const shared =
-      /\/packages\/(?:client\/src\/(?:node\/(?:profile|lock|choose-cluster)|fields\/[\w-]+|model\/realm)|audit\/src\/checkpoint-age|registry\/src\/model\/statistics-names)\.ts/g
+      /\/packages\/(?:client\/src\/(?:node\/(?:profile|lock|choose-cluster)|fields\/[\w-]+|model\/realm)|audit\/src\/checkpoint-age|registry\/src\/model\/(?:statistics-names|grants))\.ts/g
     const packages = [...stderr.replace(shared, '').matchAll(/\/packages\/([a-z]+)\//g)].map(([, name]) => name)
     expect(new Set(packages)).toEqual(new Set(['cli', 'common', 'cluster', 'recovery', 'core', 'crypto', 'format']))
   })

@@ -32,8 +32,6 @@ export interface Revocations {
 
 export interface Outcome {
   readonly revocations: Revocations
-  /** Names of the keysets that got a version that the lost log did not have. */
-  readonly rotated: readonly string[]
   /** Where the keys of the restored cluster differ from its grants, or may need a rewrap, each with the command that mends it. */
   readonly accessWarnings: readonly string[]
 }
@@ -79,7 +77,6 @@ function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
   ]
   return {
     revocations: { repeated: [], notRepeated },
-    rotated: [],
     accessWarnings: warningsOf(registry, Date.now()),
   }
 }
@@ -144,14 +141,13 @@ async function repeatOnNodes(
 }
 
 async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<Outcome> {
-  // The report of the restore names the new keys, and the differences that are left at the end.
+  // The report of the restore names the only copies of new keys, and the differences that are left at the end.
   const onlyCopies: string[] = []
   const operator = new Operator(log, {
     onWarning: ({ code, message }) => void (code === 'only-copy' && onlyCopies.push(message)),
   })
   const repeated: Revocation[] = []
   const notRepeated = [...plan.notRepeated]
-  const rotated: string[] = []
   for (const { operation, revocation } of plan.steps) {
     await operator.submit(operation, { inGroups: false })
     if (revocation !== undefined) repeated.push(revocation)
@@ -164,7 +160,6 @@ async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<
     if (stale === undefined && !(isRepeated && (await lacksSecret(log, entry)))) continue
     const revocation = rotationOf(registry, entry.id)
     const failure = await failureOf(() => rotate(log, operator, entry, stale?.readers))
-    if (failure === undefined) rotated.push(keysetName(registry, entry.id))
     const advice = `Have a reader run \`cipherlog keys rotate ${toHex(entry.id)} --grace 0s\` before anyone writes.`
     if (failure !== undefined) notRepeated.push(withReason(revocation, `${failure} ${advice}`))
     else if (stale !== undefined) repeated.push(revocation)
@@ -179,7 +174,7 @@ async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<
   }
   await requireOnReplicas(log)
   const warnings = warningsOf(log.view.current.registry, logTimeOf(log))
-  return { revocations: { repeated, notRepeated }, rotated, accessWarnings: [...onlyCopies, ...warnings] }
+  return { revocations: { repeated, notRepeated }, accessWarnings: [...onlyCopies, ...warnings] }
 }
 
 /** Whether this keyring is a reader that cannot open the active version, whose only secret may have been lost too. */
