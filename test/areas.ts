@@ -20,7 +20,7 @@ export const areas: Readonly<Record<string, RegExp>> = {
   disks: /storage|disk|bits|flip|crash|damage|database|synced|processes|repair|formats|parsers/,
   deploy:
     /install|helm|container|image|guest|hosts|addresses|alerts|service|proxies|runtimes|browser|operations|local-node|reload|traces|bad-start|tables|cluster\/|\/up\./,
-  command: /\bcli\b|argument|pipes|slips|tutorial|readme|guide|example|docs|first-client|promise-counts/,
+  command: /\bcli\b|argument|questions|pipes|slips|tutorial|readme|guide|example|docs|first-client|promise-counts/,
   upgrade: /upgrade|release|older|mixed|rules/,
 }
 

@@ -55,6 +55,7 @@ export const atNight: readonly string[] = [
   'test/promises/integration/many-envelopes.test.ts',
   'test/promises/integration/past-values.test.ts',
   'test/promises/integration/proven-streams.test.ts',
+  'test/promises/integration/questions.test.ts',
   'test/promises/integration/reads-without-keys.test.ts',
   'test/promises/integration/repeated-erasures.test.ts',
   'test/promises/integration/repeated-partition-erasure.test.ts',
