@@ -23,7 +23,7 @@ import { checkMachines } from './operations/replicated.ts'
 import { checkRights } from './operations/rights.ts'
 import { checkStatistics } from './operations/statistics.ts'
 import { checkTenants } from './operations/tenants.ts'
-import { answerOwnTheft } from './operations/thefts.ts'
+import { answerOwnThefts } from './operations/thefts.ts'
 import { checkViews } from './operations/views.ts'
 import { writeEverywhere } from './operations/writes.ts'
 import type { Scene } from './scene.ts'
@@ -115,6 +115,8 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
       await scene.cluster.command('backup', 'test', scene.kept.backups.at(-1)!.path, ...acceptLossOptions(scene))
   },
 
+  theft: answerOwnThefts,
+
   /** The namespace with the most values is exported, and imported into a new one. */
   async export(scene) {
     const { cluster, model } = scene
@@ -145,8 +147,6 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
       assert.equal(isThere, command.subject !== 'ada', 'whether an imported value outlives the erasure of a subject')
     }
   },
-
-  theft: answerOwnTheft,
 
   /** Every machine is lost. The kit and the newest backup give every value that the backup has. */
   async kit(scene) {

@@ -101,8 +101,8 @@ export class Scene {
     service: undefined as Service | undefined,
     /** The secrets of all services by their names, also of those that a restore has lost. */
     secrets: new Map<string, string>(),
-    /** Set once a secret was stolen. The operator's own keyring is then stolen at the end. */
-    ownTheft: undefined as Interruption | undefined,
+    /** One for each stolen secret. The operator's own keyring is stolen as often at the end. */
+    ownThefts: [] as Interruption[],
     /** The secrets that `keys destroy` has removed. */
     destroyed: [] as Uint8Array[],
   }

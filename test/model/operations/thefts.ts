@@ -5,13 +5,20 @@ import { join } from 'node:path'
 import { Keyring } from '@cipherlog/client'
 import { decodeSecret } from '@cipherlog/client/client-secret'
 import { encodeSecret } from '@cipherlog/client/operator'
+import fc from 'fast-check'
 import type { Scene } from '../scene.ts'
+import type { Interruption } from '../world/cluster.ts'
 import { access, checkAccess, grantsFor } from './access.ts'
 import { endWatches } from './following.ts'
 import { checkLookups } from './indexes.ts'
-import { codeOf, killedAfter, operation } from './operation.ts'
+import { codeOf, operation } from './operation.ts'
 import { checkSums, checkValues } from './reads.ts'
 import { writeEverywhere } from './writes.ts'
+
+/** About as many changes of files and requests as the replacement of the operator's keyring has. That of a secret has fewer. */
+export const effectsMax = 420
+
+const killedAfter = fc.option(fc.noBias(fc.integer({ min: 1, max: effectsMax })), { nil: undefined, freq: 3 })
 
 export const thefts = {
   /** The service's secret is stolen. At the end of such a run, the operator's own keyring is stolen too. */
@@ -37,7 +44,7 @@ export const thefts = {
     await scene.close([name])
     kept.secrets.set(`${name} (stolen ${scene.next()})`, stolen).set(name, secret)
     kept.service = { name, secret, reads }
-    kept.ownTheft = step
+    kept.ownThefts.push(step)
     // A restore from an older backup has the stolen client, but not its successor, so the manual demands a new one.
     kept.backups.length = 0
     await checkAccess(scene)
@@ -52,29 +59,38 @@ export const thefts = {
   }),
 }
 
-/** The thief has added a reader. Neither it nor the stolen keyring signs or opens anything afterwards. */
-export async function answerOwnTheft(scene: Scene): Promise<void> {
-  const { cluster, copies, kept } = scene
-  if (kept.ownTheft === undefined) return
-  await cluster.start()
+export async function answerOwnThefts(scene: Scene): Promise<void> {
+  if (scene.kept.ownThefts.length === 0) return
+  await scene.cluster.start()
   await endWatches(scene)
+  for (const step of scene.kept.ownThefts) await answerOwnTheft(scene, step)
+  const log = await scene.handle('veteran')
+  await checkValues(scene, log)
+  await checkSums(scene, log)
+  await checkLookups(scene, log)
+}
+
+/** The thief has added a reader. Neither it nor the stolen keyring signs or opens anything afterwards. */
+async function answerOwnTheft(scene: Scene, step: Interruption): Promise<void> {
+  const { cluster, copies, kept } = scene
   await scene.close()
-  const laptop = join(scene.folder, 'laptop')
+  const [thief, mole] = [`laptop-${scene.next()}`, `mole-${scene.next()}`]
+  const laptop = join(scene.folder, thief)
   cpSync(cluster.directory, laptop, { recursive: true, filter: (path) => !/\/(nodes|data)[.\d]*$/.test(path) })
   const since = new Date(Date.now()).toISOString()
   const asThief = ['--dir', laptop, 'clients', 'add']
   const { secret } = await cluster.command<{ secret: string }>(
     ...asThief,
-    'mole',
+    mole,
     '--read',
     '--grant',
     'people:put',
     '--secret',
     '--yes',
   )
-  kept.secrets.set('mole', secret)
-  await cluster.run(kept.ownTheft, 'clients', 'replace', 'me', '--stolen', '--since', since, '--yes')
-  for (const client of ['mole', 'laptop']) await copies.taken(client)
+  kept.secrets.set(mole, secret)
+  await cluster.run(step, 'clients', 'replace', 'me', '--stolen', '--since', since, '--yes')
+  for (const client of [mole, thief]) await copies.taken(client)
   // The command has asked for a backup of the keyring, which has a new reader.
   copies.replaced('me')
   scene.safe.renewFirst()
@@ -86,10 +102,7 @@ export async function answerOwnTheft(scene: Scene): Promise<void> {
     (await stolen.kv('people').put('bob', 1).catch(codeOf)) as string,
     /^ERR_.*(REVOKED|CLIENT|KEY_MISSING)$/,
   )
-  const log = await scene.handle('veteran')
-  await checkValues(scene, log)
-  await checkSums(scene, log)
-  await checkLookups(scene, log)
+  await stolen.close()
   await checkNoIndexExposed(scene)
 }
 
