@@ -45,7 +45,9 @@ test('amounts and vectors are rekeyed by their readers; restarts, replays and au
     await verifier.close()
   }
   await replica!.start()
-  const newer = keyring.entries.filter((entry) => entry.type !== 'keyVersion' || entry.keyEpoch === 2)
+  const newer = keyring.entries.filter((entry) =>
+    entry.type === 'keyVersion' ? entry.keyEpoch === 2 : entry.type !== 'reader',
+  )
   const reader = await world.connect({ keyring: new Keyring(newer) })
   expect(await reader.counter('revenue').read({ cell: 'north' })).toMatchObject({ value: 2000n, count: 2 })
   expect(await reader.vector('latency').read({ cell: 'north' })).toMatchObject({ values: [3, -4], count: 1 })

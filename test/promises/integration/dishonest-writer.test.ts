@@ -131,8 +131,9 @@ test('a reader that lacks the key of definitions with a random id does not take 
   const { keyEpoch } = await operator.rotateKey({ keyset, readers: [log.keyring], graceMs: 0 })
   await replace(namespace, { value: encodedDefinitions(own) })
   const keyring = new Keyring()
-  for (const entry of log.keyring.entries) {
-    if (entry.type !== 'contentKey' && (entry.type !== 'keyVersion' || entry.keyEpoch === keyEpoch)) keyring.add(entry)
+  // The reader's own key would open the share of the older version on the log.
+  for (const entry of log.keyring.entries.filter(({ type }) => type !== 'contentKey' && type !== 'reader')) {
+    if (entry.type !== 'keyVersion' || entry.keyEpoch === keyEpoch) keyring.add(entry)
   }
   await using newcomer = await connect(keyring)
   expect(await newcomer.kv(namespace).put('bob', { salary: 62 }).catch(errorCode)).toBe('ERR_KEY_MISSING')

@@ -15,8 +15,8 @@ const passphrase = 'only for this test'
 const passphrases = { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase }
 
 async function attempt(line: string, person = 'olga', env: Record<string, string> = passphrases) {
-  const io = testIo(env)
-  const code = await run(['--dir', join(folder, person), ...line.split(' ')], io)
+  const io = testIo({ ...env, CIPHERLOG_DIR: join(folder, person) })
+  const code = await run(line.split(' '), io)
   return { code, out: io.out().trim(), err: io.err() }
 }
 

@@ -125,7 +125,6 @@ const ofOperator: Calls = {
   replaceNameKey: [[odd]],
   retireKeyVersion: [[bytes, 1, 'retired', odd]],
   retireNode: [[bytes, odd]],
-  revokeClient: [[bytes, 'why', odd]],
   rotateDueKeys: [[odd]],
   rotateKey: [[odd]],
   setGrants: [

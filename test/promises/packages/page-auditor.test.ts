@@ -220,7 +220,6 @@ describe('a trail on a web server', () => {
   ])('%s: the same result as from a copy', async (_, change) => {
     const files = edited(change)
     const plain = await auditor({ fetch: serve(files) }).audit({ ...request, url: 'https://node.test/trail' })
-    expect(plain.report!.problems).toMatchObject([{ code: 'ERR_AUDIT_STALE' }])
     const { report } = await auditor({ fetch: serve(files) }).audit({
       ...request,
       acceptedGaps: ['ERR_AUDIT_STALE'],
@@ -228,6 +227,7 @@ describe('a trail on a web server', () => {
     })
     // A web server lists no files, so an audit sees none that it does not need.
     expect(comparable(report!)).toEqual(comparable(await audit(files)))
+    expect(plain.report!.problems).toMatchObject([...report!.problems, { code: 'ERR_AUDIT_STALE' }])
   })
 
   test('a static host that answers every request with a page can still be audited', async () => {

@@ -4,8 +4,9 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { createKeyringFile, openKeyringFile } from '@cipherlog/client'
-import { openWithPassphrase } from '@cipherlog/crypto/seal'
+import { createKeyringFile, Keyring, openKeyringFile } from '@cipherlog/client'
+import { systemRandom } from '@cipherlog/core'
+import { openWithPassphrase, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { readPassphrase, type PassphraseSource } from '../../../../packages/cli/src/terminal/passphrase.ts'
 import { testIo } from '../../../../packages/cli/src/streams.fixture.ts'
@@ -152,7 +153,12 @@ test.each([
 ] as const)('a keyring that 0.2.0 has sealed from a %s opens, and keeps its passphrase', async (kind, inputs) => {
   for (const bytes of inputs) {
     const [path, earlier] = [newPath(), await earlierReadings[kind](bytes)]
-    await createKeyringFile(path, { passphrase: earlier, logN: 14 })
+    const plaintext = new Keyring().toBytes()
+    await writeFile(
+      path,
+      await sealWithPassphrase({ passphrase: earlier, plaintext, random: systemRandom, logN: 14 }),
+      { mode: 0o600 },
+    )
     const passphrase = await readPassphrase((await sourcesOf(bytes))[kind], once)
     await (await openKeyringFile(path, { passphrase })).save()
     const sealed = new Uint8Array(await readFile(path))

@@ -50,7 +50,9 @@ test('two readers move sums of vectors to the key in use', async () => {
   await expect(log.rekey(keyset, { keySwitches: made })).rejects.toThrow(/has made the key-switching keys itself/)
   expect(await second.rekey(keyset, { keySwitches: made })).toEqual({ keyEpoch: 2, moved: 2, left: [] })
   expect(await log.sumsUnder(keyset, 1)).toEqual([])
-  const newer = new Keyring(ben!.entries.filter((entry) => entry.type !== 'keyVersion' || entry.keyEpoch === 2))
+  const newer = new Keyring(
+    ben!.entries.filter((entry) => (entry.type === 'keyVersion' ? entry.keyEpoch === 2 : entry.type !== 'reader')),
+  )
   const reader = await testLog.connect({ keyring: newer })
   expect([await read('eu', reader), await read('us', reader)]).toEqual([[6, -2, 3], [10, 0, 0]]) // prettier-ignore
   const { entries } = await reader.vector('latency').page()

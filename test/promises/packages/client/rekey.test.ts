@@ -22,10 +22,14 @@ beforeEach(async () => {
   testLog = await TestLog.create(await testGenesis({ replicas: 1, circuits }))
   keyring = new Keyring()
   keyring.addNameKey(testLog.trustPolicy.cluster, systemRandom)
-  operator = new Operator(await testLog.connect({ keyring }), { signers: [testLog.genesis.operator] })
+  operator = new Operator(await testLog.connect({ keyring }), {
+    signers: [testLog.genesis.operator],
+    onWarning: () => undefined,
+  })
   await operator.addClient({ grants: [everything], keyring })
   const suite = suites.elgamalBjj
-  keyset = (await operator.createKeyset({ suite, readers: [keyring] })).keyset
+  // Without shares on the log, a keyring opens only the versions whose secrets it has.
+  keyset = (await operator.createKeyset({ suite, readers: [keyring], recoverable: false })).keyset
   for (const name of ['revenue', 'costs']) {
     await operator.createNamespace({ name, machine: 'counter', suite, keyset, circuit })
   }

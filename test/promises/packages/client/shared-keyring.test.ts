@@ -18,8 +18,9 @@ import { requestToOperate } from '../../../../packages/client/src/operator/opera
 import { signRequest } from '../../../../packages/client/src/operator/signing-requests.ts'
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 
+/** The keyset is destroyable, so that no share on the log replaces a secret that the file has lost. */
 async function sharedFile() {
-  const { keyring, keyset, connect, testLog } = await testWorld()
+  const { keyring, keyset, connect, testLog } = await testWorld(undefined, { recoverable: false })
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-shared-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const [path, options] = [join(folder, 'me.keyring'), { passphrase: 'shared', logN: 14 }]
@@ -82,7 +83,11 @@ test.each(['hpkeXwing', 'elgamalBjj', 'bfv2048'] as const)(
     const { open, operatorOf, operatorKey } = await sharedFile()
     const log = await open()
     const { cluster } = log
-    const { keyset } = await operatorOf(log).createKeyset({ suite: suites[name], readers: [log.keyring] })
+    const { keyset } = await operatorOf(log).createKeyset({
+      suite: suites[name],
+      readers: [log.keyring],
+      recoverable: false,
+    })
     const drafts = []
     for (const each of [log, await open(), log]) {
       const readers = [each.keyring]
@@ -105,7 +110,11 @@ test('a destroyed secret is never saved again by any program, and another secret
   const { open, operatorOf } = await sharedFile()
   const log = await open()
   const { cluster, keyring } = log
-  const { keyset } = await operatorOf(log).createKeyset({ suite: suites.elgamalBjj, readers: [keyring] })
+  const { keyset } = await operatorOf(log).createKeyset({
+    suite: suites.elgamalBjj,
+    readers: [keyring],
+    recoverable: false,
+  })
   const other = new Uint8Array(32).fill(1)
   keyring.add({ type: 'keyVersion', cluster, keyset, keyEpoch: 1, suite: suites.elgamalBjj, secret: other })
   await operatorOf(log).rotateKey({ keyset, readers: [keyring], graceMs: 0 })

@@ -216,7 +216,10 @@ test.each(['missing', 'retired'])('a %s key fails the read of its cells, and of 
   await add(2)
   await add(4, { cell: 'feb' })
   if (how === 'retired') await operator.retireKeyVersion(keyset, 1, 'retired', { force: true })
-  const kept = ada.entries.filter((entry) => how === 'retired' || entry.type !== 'keyVersion' || entry.keyEpoch !== 1)
+  // The reader's own key would open the share of that version on the log.
+  const kept = ada.entries.filter(
+    (entry) => how === 'retired' || (entry.type === 'keyVersion' ? entry.keyEpoch !== 1 : entry.type !== 'reader'),
+  )
   const reader = await connect(new Keyring(kept))
   for (const read of [() => sumOf(reader), () => sumOf(reader, ['jan']), () => flightsOf(reader).cells()])
     await expect(read()).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
