@@ -76,7 +76,7 @@ test("a production cluster enforces an application's rule with keys from finishe
       await copyFile(join(root, 'examples/stock', file), join(folder, machine, file))
     await copyFile(powers, join(folder, machine, 'powersOfTau28_hez_final_12.ptau'))
   }
-  await cipherlog(machines.ana, 'init --mode production --nodes 1 --base-port 0')
+  await cipherlog(machines.ana, 'init --nodes 1 --base-port 0')
   await cipherlog(machines.ana, 'up --detach')
   onTestFinished(async () => void (await cipherlog(machines.ana, 'down')))
   for (const line of lines) {

@@ -34,7 +34,7 @@ const put = (name: string, customer: string) =>
 
 beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-disasters-'))
-  await shell('cipherlog init --mode production --name example.test/disasters --base-port 0')
+  await shell('cipherlog init --name example.test/disasters --base-port 0')
   await quickenKeyring(join(folder, '.cipherlog'), passphrase)
   await shell(`cipherlog up --detach
     cipherlog kit create olga.kit

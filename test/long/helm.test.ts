@@ -77,7 +77,7 @@ describeUnless(noKubernetes())('the Helm chart', () => {
     await setZone('fra-1')
     expect(await follow('Install')).toMatch(/ledger-1\.ledger\.default\.svc:7443 +(leader|follower)/)
     expect((await members()).map(({ zone }) => zone)).toEqual(['fra-1', 'fra-1', 'fra-1'])
-    expect(await shell('find .cipherlog -name "*.keys"')).toBe('')
+    expect(await shell('find .cipherlog -name "*.keys" -o -name "*.keys.pem"')).toBe('')
     expect(await shell('kubectl get secrets,configmaps --output name')).toBe(
       'secret/sh.helm.release.v1.ledger.v1\nconfigmap/kube-root-ca.crt\n',
     )

@@ -35,7 +35,7 @@ test('after the procedure of the manual, neither the keyring nor the kit of a fo
   const operatorKeys = async () =>
     (JSON.parse(await as('olga', 'operators', 'list', '--json')) as { operators: { keys: string[] } }).operators.keys
   for (const person of ['olga', 'otto', 'home']) await mkdir(join(folder, person))
-  await as('olga', 'init', '--mode', 'production', '--name', 'example.test/leaving', '--nodes', '1', '--base-port', '0')
+  await as('olga', 'init', '--name', 'example.test/leaving', '--nodes', '1', '--base-port', '0')
   onTestFinished(async () => {
     await as('olga', 'down')
     await rm(folder, { recursive: true, force: true })

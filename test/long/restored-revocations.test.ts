@@ -123,9 +123,9 @@ test('a revocation, a removed grant, new keys and new operators survive restores
   const listed = await cipherlog<Restored>('restore', backup, '--nodes', '1', '--erasures', list)
   expect([kindsOf(listed.revocations.repeated), listed.mayHaveReturned]).toEqual([kinds, ['revocations', 'erasures']])
   expect(listed.warnings).toEqual([
-    expect.stringContaining('only copy'),
     expect.stringContaining('may have returned'),
     expect.stringContaining('default settings'),
+    expect.stringContaining('only copy of version 3 of the key of own'),
     expect.stringContaining('keys rewrap'),
   ])
   expect(await rights()).toEqual([false, false, true, false])

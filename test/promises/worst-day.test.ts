@@ -25,7 +25,7 @@ test('a kit and a backup bring back all data, and a revoked client stays out', a
     ({ code }) => code,
   )
 
-  await before.cipherlog('init', '--mode', 'production', '--name', 'example.test/worst-day', '--base-port', '0')
+  await before.cipherlog('init', '--name', 'example.test/worst-day', '--base-port', '0')
   await quickenKeyring(before.directory, 'forgotten')
   await before.cipherlog('up', '--detach')
   await before.cipherlog('namespaces', 'create', 'orders', '--machine', 'kv')

@@ -129,7 +129,9 @@ test('the restore of a group names an unpublished erasure, and values whose key 
   const startWith = () => ['env', `CIPHERLOG_TUNING_IDLE_MARK_MS=${idleMarkMs}`]
   const { cluster, cipherlog, beside } = await start({ nodes: 3, startWith })
   const names = ['gone', 'resting', 'safe']
-  for (const name of names) await cipherlog(`namespaces create ${name} --machine kv`)
+  const { keyset } = JSON.parse(await cipherlog('--json keys create --suite hpke-xwing --destroyable'))
+  await cipherlog(`namespaces create gone --machine kv --keyset ${keyset}`)
+  for (const name of ['resting', 'safe']) await cipherlog(`namespaces create ${name} --machine kv`)
   await cipherlog('cluster groups on --members-min 1 --yes')
   await using log = await open(cluster)
   const group = toHex((await log.view.logs.servingGroups())[0]!.group)
@@ -148,8 +150,10 @@ test('the restore of a group names an unpublished erasure, and values whose key 
   await cluster.start(3)
   await log.kv('safe').erase('ada')
   await cluster.kill(3)
+  // Placement may have begun to move the group to one of the two, which then cannot take it.
+  let attempts = 0
   const result = await eventually(() =>
-    cipherlog(`--json cluster groups restore ${group} --backup ${beside('saved')} --to 1 --yes`),
+    cipherlog(`--json cluster groups restore ${group} --backup ${beside('saved')} --to ${1 + (attempts++ % 2)} --yes`),
   )
   expect(result.match(/version 1 of the key of \w+, which is \w+/g)?.toSorted()).toEqual([
     'version 1 of the key of gone, which is destroyed',
