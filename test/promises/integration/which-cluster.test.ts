@@ -135,7 +135,7 @@ test('plans, erasures and questions name their cluster', async () => {
   for (const line of [
     'apply cards.mjs --plan',
     'apply cards.mjs',
-    'erase cards a --yes --timeout 0s',
+    'erase cards a --yes --timeout 0s --allow-empty',
     'erase --whole-partition x --namespaces cards --dry-run',
     'files erase scans a --yes --timeout 0s --allow-empty',
   ]) {
