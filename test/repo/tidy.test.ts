@@ -110,6 +110,7 @@ const arrows: Readonly<Record<string, readonly Arrow[]>> = {
   common: ['core', 'format', 'registry', 'client', { dynamic: 'storage' }],
   cluster: [
     'core',
+    'crypto/hash',
     'crypto/signature',
     'format',
     'merkle/verify',

@@ -1,7 +1,6 @@
 /** `open` without a secret: applies the schema as the owner of a local cluster, and connects as the chosen client. */
 import { Cipherlog, type OpenOptions, type SecretOptions, type Warning } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
-import { ClientKeyrings } from '@cipherlog/cluster/client-keyrings'
 import { openLocalCluster, withSetupLock, type LocalCluster } from './local-cluster.ts'
 import { applySchema } from './plan/apply.ts'
 import { planTasks } from './plan/plan.ts'
@@ -46,6 +45,7 @@ async function setUp(
   { owner, directory }: LocalCluster,
   { schema, checked, as, ofOwner: { signal }, warn }: Opening,
 ): Promise<string | undefined> {
+  const { ClientKeyrings } = await import('@cipherlog/cluster/client-keyrings')
   const stored = new ClientKeyrings(directory, owner)
   let keyring = as === undefined ? undefined : await stored.find(as)
   const keyrings = () => keyring && { [as!]: keyring }

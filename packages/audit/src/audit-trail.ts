@@ -199,10 +199,12 @@ export async function rebuildInto(
   options: Parameters<typeof rebuildState>[1] & Unsigned & OnBatch & { readonly checksOnly?: boolean | undefined },
 ): Promise<RebuiltState> {
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
-  const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, {
-    allowMissingGroups: true,
-    ...options,
-  })
+  const { report, replayed, trusted, groups, wrapDigests } = await audit(
+    store,
+    source,
+    options,
+    options.allowMissingGroups ?? true,
+  )
   const { only } = options
   const isRestorable = only === undefined ? store.isRestorable : groups?.get(toHex(only))?.result?.isRestorable
   if (!isRestorable || replayed?.state === undefined || trusted === undefined) {
@@ -266,6 +268,7 @@ async function audit(
   store: ReplayStore,
   source: TrailSource,
   options: AuditOptions & Watchers & Unsigned & HeadsOnly & OnBatch,
+  allowMissingGroups = options.allowMissingGroups,
 ): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures, headsOnly, onBatch } = options
@@ -345,7 +348,7 @@ async function audit(
       remarks.finding('not replayed', 'leaf 0', message)
     }
     ofLogs.reportLeft(remarks)
-    if (options.replay !== false && options.allowMissingGroups !== true) requireGroups(groups, tally, remarks)
+    if (options.replay !== false && allowMissingGroups !== true) requireGroups(groups, tally, remarks)
     if (options.ageMsMax !== undefined) {
       const now = options.now?.() ?? systemClock.now()
       checkAge(checkpointAge(trusted.checkpoint.cosignedAtSeconds, now), options.ageMsMax, remarks)

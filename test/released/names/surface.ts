@@ -8,6 +8,7 @@ import { request } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import type { Command } from 'commander'
 import { execute, Folder } from '../harness/kit.ts'
 import { checkExports, listExports, type Line } from './exports.ts'
 
@@ -77,6 +78,16 @@ async function commands(): Promise<void> {
     walk('cipherlog', [], (words) => nowhere.outcome(words)),
     walk('cipherlog-node', [], (words) => execute('cipherlog-node', words)),
   ])
+  // An option that has become the default leaves the help, and is still accepted.
+  function sayHidden(command: Command, name: string): void {
+    for (const { hidden, long, flags } of command.options) if (hidden) say('option', `${name} ${long}`, flags)
+    for (const inner of command.commands) sayHidden(inner, `${name} ${inner.name()}`)
+  }
+  if (then !== undefined) {
+    const { createProgram } = await import('../../../packages/cli/src/program.ts')
+    const { testIo } = await import('../../../packages/cli/src/streams.fixture.ts')
+    sayHidden(createProgram(testIo()), 'cipherlog')
+  }
   for (const [name, code] of Object.entries((await import('@cipherlog/cli')).exitCodes))
     say('exit code', name, String(code))
 }

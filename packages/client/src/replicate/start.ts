@@ -42,42 +42,46 @@ export function startMachine(
     throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
   }
   const waitsFor = () => `the machine to load its snapshot and the commands of ${namespace}`
-  return withDeadline(log.clock, { ...options, waitsFor }, async (deadline) => {
-    const { signal } = deadline ?? new AbortController()
-    const { retention } = await retryTransient(log.replicas, { timeoutMs: options.timeoutMs, signal }, async () => {
-      await log.view.refresh()
-      await requireRulesForWrites(log.view, 'replicated machines')
-      await findNamespace(log.view, namespace, 'log')
-      return log.view.current.registry.namespace(namespace)!
-    })
-    const mayReplay = retention?.keepMs === undefined
-    if (!mayReplay && options.snapshots === undefined) throw cannotReplay(namespace, 'pass the option snapshots')
-    const scope = { namespaces: [namespace], selection: writer.names.selectionOf(records, undefined) }
-    const partition = partitionOfSnapshots(namespace, scope.selection.partition)
-    const snapshots =
-      options.snapshots === undefined
-        ? undefined
-        : new Snapshots(files(options.snapshots, partition), log.view, namespace)
-    const context = { log, writer, records, machine, scope, snapshots, every: options.every }
-    for (;;) {
-      const found = await findBeginning(context, mayReplay, signal)
-      if (await isErasedByRestore(context, found.held, signal))
-        throw partitionErased(found.held.start!.position, partition)
-      try {
-        return await run(context, found, options, signal)
-      } catch (error) {
-        if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') {
-          if ((await timeOfErasure(log, records, signal)) !== undefined)
-            throw partitionErased(error.details['position'] as string, partition)
-          // The snapshot that cannot be opened may include the command that is gone, so `skip` would be the wrong advice.
-          throw found.problem ?? error
+  return withDeadline(
+    log.clock,
+    { timeoutMs: options.timeoutMs, signal: options.signal, waitsFor },
+    async (deadline) => {
+      const { signal } = deadline ?? new AbortController()
+      const { retention } = await retryTransient(log.replicas, { timeoutMs: options.timeoutMs, signal }, async () => {
+        await log.view.refresh()
+        await requireRulesForWrites(log.view, 'replicated machines')
+        await findNamespace(log.view, namespace, 'log')
+        return log.view.current.registry.namespace(namespace)!
+      })
+      const mayReplay = retention?.keepMs === undefined
+      if (!mayReplay && options.snapshots === undefined) throw cannotReplay(namespace, 'pass the option snapshots')
+      const scope = { namespaces: [namespace], selection: writer.names.selectionOf(records, undefined) }
+      const partition = partitionOfSnapshots(namespace, scope.selection.partition)
+      const snapshots =
+        options.snapshots === undefined
+          ? undefined
+          : new Snapshots(files(options.snapshots, partition), log.view, namespace)
+      const context = { log, writer, records, machine, scope, snapshots, every: options.every }
+      for (;;) {
+        const found = await findBeginning(context, mayReplay, signal)
+        if (await isErasedByRestore(context, found.held, signal))
+          throw partitionErased(found.held.start!.position, partition)
+        try {
+          return await run(context, found, options, signal)
+        } catch (error) {
+          if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') {
+            if ((await timeOfErasure(log, records, signal)) !== undefined)
+              throw partitionErased(error.details['position'] as string, partition)
+            // The snapshot that cannot be opened may include the command that is gone, so `skip` would be the wrong advice.
+            throw found.problem ?? error
+          }
+          // After a restore of one group, a snapshot in another group can include commands that are lost.
+          if (found.file === undefined || !provesLoss(error, found.after!)) throw error
+          snapshots!.lost.push(found.file)
         }
-        // After a restore of one group, a snapshot in another group can include commands that are lost.
-        if (found.file === undefined || !provesLoss(error, found.after!)) throw error
-        snapshots!.lost.push(found.file)
       }
-    }
-  })
+    },
+  )
 }
 
 /** Whether a restore has erased the commands of a snapshot. The replay would not notice, because the log has no command for that. */

@@ -60,7 +60,8 @@ export class Transactions {
     const { timeoutMs = done.proposeMsMax } = options
     const end = clock.monotonic() + timeoutMs
     let awaited = ''
-    return withDeadline(clock, { ...options, waitsFor: () => awaited }, async (deadline) => {
+    const limits = { timeoutMs: options.timeoutMs, signal: options.signal, waitsFor: () => awaited }
+    return withDeadline(clock, limits, async (deadline) => {
       let contended = new Set<string>()
       for (let attempts = 1; ; attempts++) {
         const attempt = new Attempt(this.#writer, this.#earlyReads, {

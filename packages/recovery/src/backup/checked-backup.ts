@@ -21,7 +21,7 @@ import { openBackup, readNamedFile, type BackupContents, type ClusterClient } fr
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'
 import { withReplayStore, type StoreOptions } from '../replay/kept-store.ts'
 import { unlessRejected } from '../follow/nodes.ts'
-import { ledgerOptions } from '../restore/ledger-options.ts'
+import { ledgerOptions } from '../replay/ledger-options.ts'
 import { SingleBases, type SingleBasesOptions } from './bases/single-bases.ts'
 import { addNamedFiles } from './named-files.ts'
 import { encryptBackup } from './encrypted-backup.ts'
