@@ -85,6 +85,8 @@ function makerOf(code: ts.StringLiteralLike): string | undefined {
   // An error on its way over a wire or between threads.
   if (ts.isPropertyAssignment(parent) && parent.name.getText() === 'code') return 'CipherlogError'
   if (value !== code) return 'CipherlogError'
+  // The `problem` of an entry names an error that is made elsewhere.
+  if (ts.isPropertyAssignment(parent) && parent.name.getText() === 'problem') return undefined
   if (ts.isVariableDeclaration(parent) || ts.isBinaryExpression(parent) || ts.isLiteralTypeNode(parent)) {
     return ts.isBinaryExpression(parent) && parent.operatorToken.kind === ts.SyntaxKind.PlusToken ? '' : undefined
   }
