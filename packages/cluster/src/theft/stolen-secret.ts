@@ -29,7 +29,6 @@ export async function replaceStolenSecret(
 ): Promise<ReplacedClient & { readonly client: Uint8Array }> {
   const stored = new ClientKeyrings(directory, log)
   const client = (await predecessorOf(stored, log, named)) ?? named
-  const options = { stolen: true, reason, onProgress } as const
   const isPending = (await labelsIn(directory)).includes(successorOf(client))
   const prepared = await (async () => {
     if (out === undefined && isPending) throw new CipherlogError('ERR_USAGE', 'Give --out again, for the new secret.')
@@ -38,7 +37,7 @@ export async function replaceStolenSecret(
     return stored.findOrCreate(successorOf(client))
   })().catch(async (error: unknown) => {
     // No trouble with a file may keep the thief in.
-    await operator.replaceClient(client, options)
+    await operator.replaceClient(client, { stolen: true, reason, onProgress })
     throw error
   })
   const onSuccessor = async (): Promise<void> => {
@@ -50,7 +49,13 @@ export async function replaceStolenSecret(
     for (const entry of prepared!.entries) kept.add(entry)
     await kept.save()
   }
-  const replaced = await operator.replaceClient(client, { ...options, successor: prepared, onSuccessor })
+  const replaced = await operator.replaceClient(client, {
+    stolen: true,
+    reason,
+    onProgress,
+    successor: prepared,
+    onSuccessor,
+  })
   if (!replaced.needsSignatures) await stored.remove(successorOf(client))
   return { client, ...replaced }
 }
