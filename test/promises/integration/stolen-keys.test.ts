@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
@@ -158,6 +158,25 @@ test('with several operators, each run writes the next request until the thief i
   expect(await open(secretIn('shop-3.secret'))).toEqual([true])
   const { out } = await attempt('log --namespace orders --json', 'tablet')
   expect(JSON.parse(out.split('\n').at(-1)!)).not.toHaveProperty('value')
+})
+
+test('a directory from a kit shuts out the keyring that has made the kit', async () => {
+  await cipherlog('init --nodes 1 --base-port 0', 'kim')
+  await quickenKeyring(at('kim'), first)
+  await cipherlog('up --detach', 'kim')
+  onTestFinished(async () => void (await attempt('down', 'kim')))
+  await cipherlog('namespaces create orders --machine kv', 'kim')
+  await cipherlog('put orders old 1', 'kim')
+  await cipherlog('kit create ~kim.kit', 'kim')
+  const since = new Date().toISOString()
+  await cipherlog('kit recover ~kim.kit', 'spare')
+  await cipherlog(`clients replace me --stolen --since ${since}`, 'spare', { CIPHERLOG_NEW_PASSPHRASE: first })
+  for (const line of ['clients add mole --grant orders --secret', 'put orders old 2'])
+    expect([line, (await attempt(line, 'kim')).code]).not.toEqual([line, 0])
+  await cipherlog('put orders new 3', 'spare')
+  const { out } = await attempt('log --namespace orders --json', 'kim')
+  expect(JSON.parse(out.split('\n').at(-1)!)).not.toHaveProperty('value')
+  expect(await cipherlog('get orders old', 'spare')).toBe('1')
 })
 
 test('a thief who has replaced the operator first is named, and the keyring stays as it is', async () => {

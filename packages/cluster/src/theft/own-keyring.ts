@@ -8,7 +8,7 @@ import { changeKeyringPassphrase, openKeyringFile, type Cipherlog } from '@ciphe
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
 import { operatorKeysOf, requireOperator, type Theft } from '@cipherlog/client/theft'
 import { readText, readTrustPolicy, replaceContent, exists } from '@cipherlog/common/files'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { z } from 'zod'
 import { ClientKeyrings, keyringFileOf, labelsIn } from '../client-keyrings.ts'
 import { clusterFiles } from '../layout.ts'
@@ -28,17 +28,21 @@ export async function pendingTheft(directory: string): Promise<Theft | undefined
   }
 }
 
-/** Records what a copy of the directory holds. @throws as {@link requireOperator}. */
-export async function recordTheft(directory: string, log: Cipherlog): Promise<Theft> {
+/**
+ * Records what a copy of the directory holds.
+ * @param stolen - the client of the stolen keyring. In a directory from a kit, it is not the directory's own.
+ * @throws as {@link requireOperator}.
+ */
+export async function recordTheft(directory: string, log: Cipherlog, stolen: Uint8Array): Promise<Theft> {
   requireOperator(log)
   const { cluster, keyring, identity, view } = log
   const stored = new ClientKeyrings(directory, log)
-  const otherClients: string[] = []
+  const otherClients = equalBytes(stolen, identity!.client) ? [] : [toHex(identity!.client)]
   for (const label of await labelsIn(directory)) {
     const client = (await stored.find(label))?.identity(cluster)?.client
     if (client !== undefined && view.current.registry.client(client) !== undefined) otherClients.push(toHex(client))
   }
-  const theft = { client: toHex(identity!.client), otherClients, operatorKeys: operatorKeysOf(keyring, cluster) }
+  const theft = { client: toHex(stolen), otherClients, operatorKeys: operatorKeysOf(keyring, cluster) }
   await replaceContent(join(directory, clusterFiles.theft), `${JSON.stringify(theft)}\n`)
   return theft
 }
@@ -57,7 +61,8 @@ export async function renewKeyring(
   const { cluster } = await readTrustPolicy(trustPolicyFile)
   let passphrase = present
   let keyring = await openKeyringFile(keyringFile, { passphrase, token })
-  const successor = () => keyring.of('client', cluster).find(({ client }) => toHex(client) !== theft.client)?.client
+  const former = [theft.client, ...theft.otherClients]
+  const successor = () => keyring.of('client', cluster).find(({ client }) => !former.includes(toHex(client)))?.client
   if (successor() === undefined) {
     passphrase = (await newPassphrase()) ?? present
     if (passphrase !== present) {

@@ -5,12 +5,12 @@ import { listNodes } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseMoment } from '@cipherlog/common/units'
-import { counted, errorCode, toHex } from '@cipherlog/core'
+import { counted, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { collect } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { clientNamed } from '../../session/lookups.ts'
-import { changeAccess, liveProfile, lockFile, withLog } from '../../session/session.ts'
+import { changeAccess, liveProfile, lockFile, withAnonymousClient, withLog } from '../../session/session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 
 interface ReplaceOptions {
@@ -62,8 +62,23 @@ export function addReplaceClient(clients: CliCommand): void {
       const client = await clientNamed(context, name, true)
       const { pendingTheft } = await import('@cipherlog/cluster/theft/own-keyring')
       const own = [toHex((await liveProfile(context)).client), (await pendingTheft(context.directory))?.client]
-      await (own.includes(toHex(client)) ? replaceKeyring(context, options) : replaceSecret(context, client, options))
+      const isOwn = own.includes(toHex(client)) || (await hasMadeKit(context, client, options))
+      await (isOwn ? replaceKeyring : replaceSecret)(context, client, options)
     })
+}
+
+/** Whether this directory is from a kit, and the client is that of the keyring whose operator key the kit has copied. */
+async function hasMadeKit(context: Context, client: Uint8Array, { since, out }: ReplaceOptions): Promise<boolean> {
+  const { isFromKit } = await import('@cipherlog/client/theft')
+  const own = (await liveProfile(context)).client
+  const registry = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry))
+  const named = registry.client(client)
+  // The log ties no operator key to a client, but `init` gives the first operator's client this label.
+  return (
+    named !== undefined &&
+    isFromKit(registry, own) &&
+    (named.label === 'me' || (since !== undefined && out === undefined))
+  )
 }
 
 async function replaceSecret(context: Context, client: Uint8Array, options: ReplaceOptions): Promise<void> {
@@ -88,14 +103,14 @@ async function replaceSecret(context: Context, client: Uint8Array, options: Repl
   })
 }
 
-async function replaceKeyring(outer: Context, options: ReplaceOptions): Promise<void> {
+async function replaceKeyring(outer: Context, client: Uint8Array, options: ReplaceOptions): Promise<void> {
   const { directory, output } = outer
   const { reason, keep, yes = false } = options
   const since = options.since === undefined ? undefined : parseMoment(options.since, Date.now())
   if (since !== undefined && since > Date.now()) throw new UsageError('--since must be a time before the theft.')
   if (options.out !== undefined) output.warn('--out has no effect, because your own keyring is renewed in place.')
-  const { context, theft } = await renewed(outer, options)
-  const { describeAddition, replaceOwnKeyring, Replacement } = await import('@cipherlog/client/theft')
+  const { context, theft } = await renewed(outer, client, options)
+  const { describeAddition, isFromKit, replaceOwnKeyring, Replacement } = await import('@cipherlog/client/theft')
   const { Operator } = await import('@cipherlog/client/operator')
   const { keyEventInWords } = await import('@cipherlog/audit/key-event-words')
   await changeAccess(context, async (outside, { view }) => {
@@ -120,6 +135,11 @@ async function replaceKeyring(outer: Context, options: ReplaceOptions): Promise<
     const removed = done.removed.length === 0 ? '' : ` Removed ${done.removed.map(describeAddition).join(', ')}.`
     report(context, { client: theft.client, ...done }, `${removed} This keyring has new keys.`, [
       'Back up this keyring, and run `cipherlog kit create FILE` for each kit, because older copies lack its new keys. Restart the programs that use this folder.',
+      ...(theft.otherClients.some((id) => isFromKit(view.current.registry, fromHex(id)))
+        ? [
+            'Replace each client whose secret or `client-NAME.keyring` was stolen too, because a kit does not list them.',
+          ]
+        : []),
       ...(nodes
         ? ['If the thief has the folder `nodes` too, give each node new keys: `cipherlog cluster replace N`.']
         : []),
@@ -128,7 +148,7 @@ async function replaceKeyring(outer: Context, options: ReplaceOptions): Promise<
 }
 
 /** Gives the keyring its new keys, unless an earlier run has. @returns a context with its passphrase from now on. */
-async function renewed(context: Context, { newPassphraseFile: file }: ReplaceOptions) {
+async function renewed(context: Context, client: Uint8Array, { newPassphraseFile: file }: ReplaceOptions) {
   const { openKeyringFile } = await import('@cipherlog/client')
   const { generatedPassphraseOf } = await import('@cipherlog/client/cluster-folder')
   const { pendingTheft, recordTheft, renewKeyring } = await import('@cipherlog/cluster/theft/own-keyring')
@@ -153,7 +173,8 @@ async function renewed(context: Context, { newPassphraseFile: file }: ReplaceOpt
       return opening(await ask())
     })
   const under = (passphrase: string): Context => ({ ...context, passphrase: () => Promise.resolve(passphrase) })
-  const theft = (await pendingTheft(directory)) ?? (await withLog(under(present), (log) => recordTheft(directory, log)))
+  const theft =
+    (await pendingTheft(directory)) ?? (await withLog(under(present), (log) => recordTheft(directory, log, client)))
   const chosen = async () => (isGiven || (await generatedPassphraseOf(keyringFile)) === undefined ? ask() : undefined)
   const passphrase = await withLock(lockFile(context), () => renewKeyring(profile, theft, present, chosen))
   return { context: under(passphrase), theft }

@@ -2,6 +2,7 @@
 export { operatorKeysOf } from '../kit/coverage.ts'
 export { describeAddition } from './additions.ts'
 export {
+  isFromKit,
   replaceOwnKeyring,
   requireOperator,
   type OwnReplacementOptions,

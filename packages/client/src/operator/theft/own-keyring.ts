@@ -8,7 +8,7 @@ import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation, type KeysetMember } from '@cipherlog/format'
 import { possessionOf, type ClientEntry, type Registry, type SigningRole } from '@cipherlog/registry'
-import { kitGrant } from '@cipherlog/registry/access'
+import { isMarkedAsKit, kitGrant } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { openRequest, requestToJoin } from '../invitation.ts'
 import { canReplace } from '../key-life.ts'
@@ -28,7 +28,7 @@ import type { Renewed, Replacement } from './replacement.ts'
 /** What the thief has. Ids and public keys are in hex. */
 export interface Theft {
   readonly client: string
-  /** The clients whose keyrings lay beside the stolen one. */
+  /** The clients whose keyrings lay beside the stolen one, and the kit from which this keyring was recovered. */
   readonly otherClients: readonly string[]
   /** They include keys of the recovery set. */
   readonly operatorKeys: readonly string[]
@@ -58,6 +58,13 @@ export function requireOperator({ keyring, cluster, view }: Cipherlog): void {
   const message =
     'This keyring has no key of a present operator, so have an operator run this command for your client. If the thief has replaced the operators, only a recovery set or a new cluster helps: see docs/operating/disasters.md.'
   throw new CipherlogError('ERR_KEY_MISSING', message)
+}
+
+/** Whether a client began as a recovery kit. Its operator keys are then copies from the keyring of another client. */
+export function isFromKit(registry: Registry, id: Uint8Array): boolean {
+  const client = registry.client(id)
+  const added = client && operationAt(registry, client.eventNumber)
+  return added?.type === 'addClient' && (isMarkedAsKit(client!) || isMarkedAsKit({ ...client!, grants: added.grants }))
 }
 
 export async function replaceOwnKeyring(
