@@ -5,7 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
-import { errorCode } from '@cipherlog/core'
+import { Operator } from '@cipherlog/client/operator'
+import { equalBytes, errorCode, systemRandom } from '@cipherlog/core'
+import { generateReaderKey } from '@cipherlog/crypto/seal'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
@@ -130,6 +132,33 @@ test("after the theft of the operator's keyring, what the thief has added goes o
     false,
   ])
   await cipherlog('kit create ~olga.kit')
+})
+
+test('a thief hides neither behind the signing key of a reader, nor behind an old client or its label', async () => {
+  const since = steal('phone')
+  const log = await Cipherlog.open(at('phone'), { passphrase: 'new one' })
+  onTestFinished(() => log.close())
+  const { keyring, cluster, view } = log
+  const thief = new Operator(log, { signers: keyring.operators(cluster), onWarning: () => undefined })
+  const readerOf = (name: string) => view.current.registry.clients().findLast(({ label }) => label === name)!.reader!
+  const [shop, till] = [readerOf('shop'), readerOf('till')]
+  const forged = { ...shop, kemKey: (await generateReaderKey(systemRandom)).publicKey }
+  const rotate = (name: string, members: (staying: readonly (typeof shop)[]) => (typeof shop)[]) =>
+    thief.rotateKey({ keyset: view.current.registry.namespace(name)!.keyset, readers: [keyring], members, graceMs: 0 })
+  await rotate('orders', (all) => all.map((each) => (equalBytes(each.signingKey, shop.signingKey) ? forged : each)))
+  await rotate('stock', (all) => [...all, till])
+  await cipherlog('clients revoke mine --reason x --keep-keys', 'phone')
+  await cipherlog('clients add mine --grant orders:put --secret', 'phone')
+  const replace = (more: string) =>
+    attempt(`clients replace me --stolen --since ${since} ${more}`, 'olga', { CIPHERLOG_NEW_PASSPHRASE: 'new one' })
+
+  const refused = await replace('--keep mine --yes')
+  expect(refused).toMatchObject({ code: 1, err: expect.stringMatching(/mine does not name.*the client till/) })
+  expect(await replace('--yes')).toMatchObject({ code: 0 })
+  const readers = (await view.refresh()).registry.keysets().flatMap((keyset) => [...keyset.readers.values()])
+  expect(readers.some(({ kemKey }) => equalBytes(kemKey, forged.kemKey))).toBe(false)
+  expect(await open(secretIn('shop.secret'))).toEqual([true])
+  expect(await labels()).not.toContain('till')
 })
 
 test('with several operators, each run writes the next request until the thief is out', async () => {

@@ -241,7 +241,9 @@ function holdingOf(registry: Registry, entry: KeysetEntry, rotation: Rotation) {
     here.length === wanted.length &&
     wanted.every((member) => isAmong(entry.members, member)) &&
     (!registry.readersChange || (rotation.recoverable === false && wanted.length > 1))
-  const isSameList = wanted.length === entry.members.length && wanted.every((member) => isAmong(entry.members, member))
+  const isListed = ({ signingKey, kemKey }: KeysetMember) =>
+    entry.members.some((each) => equalBytes(each.signingKey, signingKey) && equalBytes(each.kemKey, kemKey))
+  const isSameList = wanted.length === entry.members.length && wanted.every(isListed)
   const shared = suite === suites.hpkeXwing ? !hasOwnKeys : !isSameList
   const members = shared ? wanted : entry.members
   return {

@@ -4,7 +4,7 @@
  * The keyring has been renewed already: it has a new client and a new first reader, beside the stolen readers and operator keys. Those
  * still endorse the versions that shut them out, so the revocation need not wait for anything but the new operator key.
  */
-import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, fromHex, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation, type KeysetMember } from '@cipherlog/format'
 import { possessionOf, type ClientEntry, type Registry, type SigningRole } from '@cipherlog/registry'
@@ -19,6 +19,7 @@ import {
   additionsSince,
   describeAddition,
   firstEventSince,
+  genuineReaders,
   operationAt,
   stateBefore,
   type Addition,
@@ -161,7 +162,9 @@ async function removeAdditions(
     const numbers = Array.from({ length: registry.head.number + 1 - shown }, (_, i) => shown + i)
     const own = [toHex(identity!.client), ...operatorKeysOf(keyring, cluster), ...removed.map(({ id }) => id)]
     const all = additionsSince(events.registry, first).filter(({ id }) => !own.includes(id))
-    const isNamed = (word: string, { id, name }: Addition) => word === id || word === name
+    // A thief can revoke a client, and add another with its label.
+    const isReused = (word: string) => registry.clients().filter(({ label }) => label === word).length > 1
+    const isNamed = (word: string, { id, name }: Addition) => word === id || (word === name && !isReused(word))
     const others = all.filter((each) => !keep.some((word) => isNamed(word, each)))
     if (shown === first || others.length > 0)
       onEvents?.(numbers.map((number) => [number, operationAt(registry, number)]))
@@ -184,7 +187,7 @@ async function removeAdditions(
   }
 }
 
-/** Rotates each key that a stolen, revoked or removed reader has, or whose secret the thief may have made. */
+/** Rotates each key that a stolen, revoked, removed or forged reader has, or whose secret the thief may have made. */
 async function rotateAll(job: Replacement, removed: readonly Addition[], first: number): Promise<void> {
   const { operator, events } = job
   const { keyring, cluster, random } = events.log
@@ -194,14 +197,17 @@ async function rotateAll(job: Replacement, removed: readonly Addition[], first: 
   const revoked = events.registry.clients().flatMap(({ reader, revoked: end }) => (end && reader ? [reader] : []))
   const goes = (reader: KeysetMember) =>
     isStolen(reader) || isAmong(revoked, reader) || removed.some(({ id }) => id === toHex(reader.signingKey))
+  const genuine = genuineReaders(events.registry)
+  const isForged = (reader: KeysetMember) => !equalBytes(reader.kemKey, genuine(reader).kemKey)
   const members = (staying: readonly KeysetMember[]) => [
     own,
-    ...staying.filter((reader) => !goes(reader) && !isAmong([own], reader)),
+    ...staying.filter((reader) => !goes(reader) && !isAmong([own], reader)).map(genuine),
   ]
   for (const entry of events.registry.keysets()) {
     const { id: keyset, current, readers } = entry
     const isSuspect = current.addedBy >= first && current.addedBy < events.registry.operatorSet.version
-    if (current.version.trustees !== undefined || (!isSuspect && ![...readers.values()].some(goes))) continue
+    const hasThief = [...readers.values()].some((reader) => goes(reader) || isForged(reader))
+    if (current.version.trustees !== undefined || (!isSuspect && !hasThief)) continue
     if (canReplace(entry, [keyring], cluster)) {
       await job.attempt(async () => {
         const { keyEpoch } = await operator.rotateKey({ keyset, readers: [keyring], members, graceMs: 0 })
