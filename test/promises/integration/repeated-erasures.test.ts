@@ -1,6 +1,6 @@
 /** A restore repeats each later erasure once, however many there are, and later receipts stay small. */
 import { randomBytes } from 'node:crypto'
-import { glob, readFile, rm, writeFile } from 'node:fs/promises'
+import { cp, glob, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
@@ -170,7 +170,7 @@ test('a restore repeats an erasure that an earlier restore did not know, and onl
   expect(await withLog(valuesOf('ada', 'bob'))).toEqual([undefined, 'again'])
 })
 
-test('`erase --list` repeats what a restore did not know, and only once', async () => {
+test('`erase --list` repeats what a restore did not know, and only once, also from a directory without nodes', async () => {
   const { cluster, cipherlog, stop, withLog, restore } = await start({ nodes: 1 })
   for (const name of ['ada', 'bob']) await cipherlog(`put people ${name} 1`)
   await cipherlog('erase people bob --yes --timeout 0s')
@@ -185,6 +185,11 @@ test('`erase --list` repeats what a restore did not know, and only once', async 
   expect(await withLog(valuesOf('ada', 'bob'))).toEqual([undefined, 2])
   await cipherlog('put people ada 3')
   expect(JSON.parse(await cipherlog('--json erase --list @list'))).toMatchObject({ isDone: true, skipped: 2 })
+  expect(await withLog(valuesOf('ada', 'bob'))).toEqual([3, 2])
+  const remote = `${cluster.directory}-remote`
+  await cp(cluster.directory, remote, { recursive: true, filter: (path) => !path.endsWith('nodes') })
+  const again = `--json erase --list ${join(remote, '..', 'list')} --yes`
+  expect(JSON.parse(await command({ ...cluster, directory: remote }, again))).toMatchObject({ skipped: 2 })
   expect(await withLog(valuesOf('ada', 'bob'))).toEqual([3, 2])
 })
 

@@ -1,7 +1,8 @@
 /** Decides which erasures of a list a running cluster lacks, by the rule of a restore (docs/internals/repeated-erasures.md). */
 import { existsSync } from 'node:fs'
-import { describeCopy, planRepeats, targetOf, type Erasure } from '@cipherlog/audit/rescue'
-import type { Cipherlog } from '@cipherlog/client'
+import { describeCopy, planRepeats, targetOf, type Copy, type Erasure } from '@cipherlog/audit/rescue'
+import { Cipherlog } from '@cipherlog/client'
+import { erasuresSince } from '@cipherlog/client/past-erasures'
 import { listNodes } from '@cipherlog/cluster/layout'
 import { originOfGroup } from '@cipherlog/registry'
 import { changesInSource, withTimeLimits } from './changes-since.ts'
@@ -19,12 +20,9 @@ export interface LackingErasures {
   readonly positions: readonly string[]
 }
 
-/** @param directory - the cluster directory. Its records and its nodes show which erasures were repeated before. */
-export async function findLackingErasures(
-  { view }: Cipherlog,
-  directory: string,
-  list: Changes,
-): Promise<LackingErasures> {
+/** @param directory - the cluster directory. Its records, its nodes and the log show which erasures were repeated before. */
+export async function findLackingErasures(log: Cipherlog, directory: string, list: Changes): Promise<LackingErasures> {
+  const { view } = log
   const listed = withTimeLimits(list).erasures
   const { registry, policy } = await view.refresh()
   const entries = registry.groups === undefined ? [] : (await view.logs.renew()).entries
@@ -41,8 +39,9 @@ export async function findLackingErasures(
   const isListed = (erasure: Erasure): boolean => targets.has(targetOf(erasure))
   let found = listed
   let plan = planRepeats(copy, { found, repeated })
-  if (plan.doubts.length > 0) {
-    found = [...listed, ...(await erasuresOnNodes(directory)).filter(isListed)]
+  for (const search of [() => erasuresOnNodes(directory), () => erasuresSinceRestore(log, copy)]) {
+    if (!plan.doubts.some(isListed)) break
+    found = [...found, ...(await search()).filter(isListed)]
     plan = planRepeats(copy, { found, repeated })
   }
   const positions = serving.flatMap((origin) => {
@@ -57,7 +56,24 @@ export async function findLackingErasures(
   return { lacking, skipped, positions, doubts: plan.doubts.filter(isListed).length }
 }
 
-/** This reads all leaves. An erasure that it misses only leaves its doubt. */
+/** The commands by which an earlier call has repeated what a restore had lost. Their nodes may be on other hosts. */
+async function erasuresSinceRestore(log: Cipherlog, { logs }: Copy): Promise<Erasure[]> {
+  const restores = logs.flatMap(({ restoredAt }) => restoredAt ?? [])
+  if (restores.length === 0) return []
+  const bundles = await erasuresSince(Cipherlog.contextOf(log), Math.min(...restores))
+  return bundles.flatMap(({ names, partitions, subjects, client, position, logTime }) =>
+    [
+      ...names.map(({ namespace, key }) => ({ name: { namespace, key } })),
+      ...partitions.map(({ namespace, key }) => ({ partition: { namespace, partition: key } })),
+      ...subjects.map(({ subject, namespace, keyset }) => ({
+        subject,
+        scope: { namespace: namespace!, keyset: keyset!, client },
+      })),
+    ].map((target) => ({ ...target, position, logTime })),
+  )
+}
+
+/** This reads all leaves, also those in which a restore has repeated erasures. An erasure that it misses only leaves its doubt. */
 async function erasuresOnNodes(directory: string): Promise<Erasure[]> {
   const nodes = (await listNodes(directory)).filter(({ trailDirectory }) => existsSync(trailDirectory))
   await untilPublished(nodes.map(({ configFile }) => configFile))
