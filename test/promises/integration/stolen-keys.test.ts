@@ -94,6 +94,15 @@ test('a file that cannot take the secret does not delay the revocation, and is l
   writeFileSync(at('notes.txt'), 'notes')
   expect(await attempt('clients replace till --stolen --out ~notes.txt')).toMatchObject({ code: 78 })
   expect([await open(stolen), secretIn('notes.txt')]).toEqual([[false], 'notes'])
+  for (const [out, problem] of [
+    ['olga/me.keyring', 'has other content'],
+    ['nowhere/till.secret', 'cannot be written'],
+  ]) {
+    expect(await attempt(`clients replace till --stolen --out ~${out}`)).toMatchObject({
+      code: 78,
+      err: expect.stringMatching(`${problem}.* is revoked, but has no new secret.* another --out`),
+    })
+  }
   await cipherlog('clients replace till --stolen --out ~till.secret')
   expect(await open(stolen, secretIn('till.secret'))).toEqual([false, true])
 })

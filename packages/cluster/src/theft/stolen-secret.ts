@@ -7,7 +7,7 @@
 import type { Cipherlog } from '@cipherlog/client'
 import { decodeSecret } from '@cipherlog/client/client-secret'
 import type { Operator, ReplaceClientOptions, ReplacedClient } from '@cipherlog/client/operator'
-import { exists, readText, replaceContent, requireWritable } from '@cipherlog/common/files'
+import { exists, readBytes, replaceContent, requireWritable, textOf } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { ClientKeyrings, labelsIn } from '../client-keyrings.ts'
 
@@ -37,8 +37,11 @@ export async function replaceStolenSecret(
     return stored.findOrCreate(successorOf(client))
   })().catch(async (error: unknown) => {
     // No trouble with a file may keep the thief in.
-    await operator.replaceClient(client, { stolen: true, reason, onProgress })
-    throw error
+    const { needsSignatures } = await operator.replaceClient(client, { stolen: true, reason, onProgress })
+    if (!(error instanceof CipherlogError) || error.code !== 'ERR_FILE') throw error
+    const state = needsSignatures ? 'Submit the request' : 'The client is revoked, but has no new secret'
+    const message = `${error.message} ${state}. Repeat the command with another --out.`
+    throw new CipherlogError('ERR_FILE', message, { cause: error, details: error.details })
   })
   const onSuccessor = async (): Promise<void> => {
     await replaceContent(out!, `${await stored.secretOf(prepared!)}\n`, 0o600)
@@ -77,17 +80,17 @@ async function predecessorOf(
 async function requireNoOtherContent(file: string, { view, cluster }: Cipherlog, client: Uint8Array): Promise<void> {
   if (!(await exists(file))) return requireWritable(file)
   const { registry } = view.current
+  const bytes = await readBytes(file)
   let cause: unknown
   try {
-    const holder = decodeSecret(await readText(file)).keyring.identity(cluster)?.client
+    const holder = decodeSecret(textOf(bytes, file)).keyring.identity(cluster)?.client
     const { label, revoked, eventNumber = 0 } = (holder && registry.client(holder)) ?? {}
     const stolen = registry.client(client)
     const isOfLine = revoked !== undefined || eventNumber > (stolen?.revoked?.number ?? Infinity)
     if (holder !== undefined && (equalBytes(holder, client) || (label === stolen?.label && isOfLine))) return
   } catch (error) {
-    if (errorCode(error) !== 'ERR_SECRET') throw error
+    if (errorCode(error) !== 'ERR_SECRET' && errorCode(error) !== 'ERR_FILE') throw error
     cause = error
   }
-  const message = `The client is revoked, but has no new secret, because ${file} has other content. Repeat the command with another --out.`
-  throw new CipherlogError('ERR_FILE', message, { cause, details: { path: file } })
+  throw new CipherlogError('ERR_FILE', `${file} has other content.`, { cause, details: { path: file } })
 }
