@@ -79,7 +79,7 @@ function formerKit(registry: Registry, kit: ClientEntry, access: Sharing): Diffe
       client: kit.id,
       namespaces,
       says: `the recovery kit ${nameOfClient(kit)} ${holds}, and opens new values of ${listed(shown(registry, namespaces)) || 'later namespaces'}`,
-      action: `if its owner has left, run \`${command}\``,
+      action: `${hasOperator ? '' : 'if its owner has a new key, have them run `cipherlog kit create FILE`; '}if its owner has left, run \`${command}\``,
       command,
     },
   ]
@@ -138,7 +138,14 @@ function adviceOn({ client, reader, why, graceUntilMax }: Opener, names: readonl
       command,
     }
   }
-  if (!isNeeded) return rotate('reader-without-grant', says, toHex(client.id))
+  if (!isNeeded) {
+    const advice = rotate('reader-without-grant', says, toHex(client.id))
+    if (client.grants.length > 0) return advice
+    // A restore brings later readers back like this, among them the successor of the operator's own client.
+    const grant = `cipherlog clients grant ${toHex(client.id)} --grant PATTERN`
+    const action = `if it has lost its grants in a restore, give them again with \`${grant}\`; otherwise, ${advice.action}`
+    return { ...advice, action }
+  }
   const action = `it is their only reader, so add another one first, or allow it with \`${command}\``
   return { code: 'reader-without-grant', severity: 'info', says, action, command }
 }

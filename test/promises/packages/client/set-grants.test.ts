@@ -71,6 +71,8 @@ test('setGrants() takes a key for which the client never had a grant only with t
   await operator.rotateKey({ keyset: pay, readers: [keyring], members: (staying) => [...staying, reader], graceMs: 0 })
   expect(codesOf(await operator.setGrants(client, []))).toContain('reader-without-grant')
   expect(await opened()).toEqual(['pay'])
+  // A restore leaves the successor of a stolen client in this state.
+  expect(JSON.stringify(await operator.checkAccess())).toMatch(/clients grant \w+ --grant PATTERN.*keys rotate pay/)
   await operator.setGrants(client, [], { takeKeys: true })
   expect(await opened()).toEqual([])
 })
