@@ -4,10 +4,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { Cipherlog } from '@cipherlog/client'
+import { Cipherlog, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { equalBytes, errorCode, systemRandom } from '@cipherlog/core'
-import { generateReaderKey } from '@cipherlog/crypto/seal'
+import { equalBytes, errorCode, systemRandom, toHex } from '@cipherlog/core'
+import { generateReaderKey, readerKeyId } from '@cipherlog/crypto/seal'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
@@ -168,6 +168,25 @@ test('a thief hides neither behind the signing key of a reader, nor behind an ol
   expect(readers.some(({ kemKey }) => equalBytes(kemKey, forged.kemKey))).toBe(false)
   expect(await open(secretIn('shop.secret'))).toEqual([true])
   expect(await labels()).not.toContain('till')
+})
+
+test('a keyset that only the thief reads takes no write, and brings no name key', async () => {
+  const since = steal('watch')
+  await using log = await Cipherlog.open(at('watch'), { passphrase: 'new one' })
+  const thief = new Operator(log, { signers: log.keyring.operators(log.cluster), onWarning: () => undefined })
+  const hidden = new Keyring()
+  const { keyset } = await thief.createKeyset({ suite: 1, readers: [hidden] })
+  await thief.createNamespace({ name: 'payroll', machine: 'kv', suite: 1, keyset })
+  const { code, err } = await attempt(`clients replace me --stolen --since ${since} --yes`, 'olga', {
+    CIPHERLOG_NEW_PASSPHRASE: 'new one',
+  })
+  expect([code, err]).toEqual([0, expect.stringContaining('Revoked the key of payroll')])
+  expect((await attempt('put payroll ada 1')).code).not.toBe(0)
+  const { registry } = await log.view.refresh()
+  const sealed = registry.nameKeys.at(-1)!.shares.map(({ reader }) => toHex(reader))
+  const idOf = ({ kemKey }: { kemKey: Uint8Array }) => toHex(readerKeyId(kemKey))
+  expect(sealed).toContain(idOf(registry.clients().findLast(({ label }) => label === 'shop')!.reader!))
+  expect(sealed).not.toContain(idOf(registry.keyset(keyset)!.members[0]!))
 })
 
 test('with several operators, each run writes the next request until the thief is out', async () => {

@@ -73,7 +73,11 @@ function kemKeysOf(registry: Registry): Uint8Array[] {
       .filter(({ revoked }) => (revoked !== undefined) === isRevoked)
       .flatMap((client) => kemKeyOf(client) ?? [])
   const gone = new Set(keysOf(true).map(toHex))
-  const readers = registry.keysets().flatMap((keyset) => [...keyset.readers.values()].map(({ kemKey }) => kemKey))
+  // Nobody else can remove the readers of a keyset that a thief has made, so its revocation ends their right to names.
+  const readers = registry
+    .keysets()
+    .filter(({ id }) => registry.activeEpoch(id) !== undefined)
+    .flatMap((keyset) => [...keyset.readers.values()].map(({ kemKey }) => kemKey))
   // Kits come first, because the event has room for a limited number of shares, and nobody can invite a kit.
   const kits = kitsOf(registry).map(({ reader }) => reader.kemKey)
   return [...kits, ...readers, ...keysOf(false)].filter((kemKey) => !gone.has(toHex(kemKey)))

@@ -110,7 +110,8 @@ async function replaceKeyring(outer: Context, client: Uint8Array, options: Repla
   if (since !== undefined && since > Date.now()) throw new UsageError('--since must be a time before the theft.')
   if (options.out !== undefined) output.warn('--out has no effect, because your own keyring is renewed in place.')
   const { context, theft } = await renewed(outer, client, options)
-  const { describeAddition, isFromKit, replaceOwnKeyring, Replacement } = await import('@cipherlog/client/theft')
+  const { describeAddition, describeKeyset, isFromKit, replaceOwnKeyring, Replacement } =
+    await import('@cipherlog/client/theft')
   const { Operator } = await import('@cipherlog/client/operator')
   const { keyEventInWords } = await import('@cipherlog/audit/key-event-words')
   await changeAccess(context, async (outside, { view }) => {
@@ -134,6 +135,10 @@ async function replaceKeyring(outer: Context, client: Uint8Array, options: Repla
     await (await import('@cipherlog/cluster/theft/own-keyring')).forgetTheft(directory)
     const removed = done.removed.length === 0 ? '' : ` Removed ${done.removed.map(describeAddition).join(', ')}.`
     report(context, { client: theft.client, ...done }, `${removed} This keyring has new keys.`, [
+      ...done.closed.map(
+        (keyset) =>
+          `Revoked ${describeKeyset(view.current.registry, keyset)}, which was made after the theft. Nobody can write under it until one of its readers rotates it.`,
+      ),
       'Back up this keyring, and run `cipherlog kit create FILE` for each kit, because older copies lack its new keys. Restart the programs that use this folder.',
       ...(theft.otherClients.some((id) => isFromKit(view.current.registry, fromHex(id)))
         ? [

@@ -1,5 +1,5 @@
 /** The answer to the theft of an operator's own keyring, for the code that keeps it in a cluster directory. */
-export { operatorKeysOf } from '../kit/coverage.ts'
+export { describeKeyset, operatorKeysOf } from '../kit/coverage.ts'
 export { describeAddition } from './additions.ts'
 export {
   isFromKit,

@@ -10,6 +10,7 @@ import { roles, type KeyOperation, type KeysetMember } from '@cipherlog/format'
 import { possessionOf, type ClientEntry, type Registry, type SigningRole } from '@cipherlog/registry'
 import { isMarkedAsKit, kitGrant } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
+import { logTimeOf } from '../access/findings.ts'
 import { openRequest, requestToJoin } from '../invitation.ts'
 import { canReplace } from '../key-life.ts'
 import { describeKeyset, operatorKeysOf } from '../kit/coverage.ts'
@@ -50,6 +51,8 @@ export interface ReplacedKeyring extends Renewed {
   /** The id of the new client, 16 bytes. */
   readonly successor: Uint8Array
   readonly removed: readonly Addition[]
+  /** The keysets of the thief that this keyring cannot rotate. Their versions are revoked, so nobody writes under them. */
+  readonly closed: readonly Uint8Array[]
 }
 
 /** @throws CipherlogError `ERR_KEY_MISSING` unless the keyring has the key of a present operator. */
@@ -87,11 +90,11 @@ export async function replaceOwnKeyring(
   const first = options.since === undefined ? Infinity : await firstEventSince(log, options.since)
   if (first === Infinity) job.left.push('Give --since with a time before the theft, to find what the thief has added.')
   const removed = first === Infinity ? [] : await removeAdditions(job, theft, first, options)
-  await rotateAll(job, removed, first)
+  const closed = await rotateAll(job, removed, first, reason)
   if (events.isDraft) await replaceSigners(job, theft, removed, first)
   await job.renewNameKey()
   await job.rebuildIndexes()
-  return { successor: log.identity!.client, removed, ...job.finish(stolen) }
+  return { successor: log.identity!.client, removed, closed, ...job.finish(stolen) }
 }
 
 /**
@@ -187,8 +190,16 @@ async function removeAdditions(
   }
 }
 
-/** Rotates each key that a stolen, revoked, removed or forged reader has, or whose secret the thief may have made. */
-async function rotateAll(job: Replacement, removed: readonly Addition[], first: number): Promise<void> {
+/**
+ * Rotates each key that a stolen, revoked, removed or forged reader has, or whose secret the thief may have made.
+ * @returns the keysets that it has closed instead.
+ */
+async function rotateAll(
+  job: Replacement,
+  removed: readonly Addition[],
+  first: number,
+  reason: string,
+): Promise<Uint8Array[]> {
   const { operator, events } = job
   const { keyring, cluster, random } = events.log
   const own = await memberOf(keyring, cluster, random)
@@ -203,8 +214,9 @@ async function rotateAll(job: Replacement, removed: readonly Addition[], first: 
     own,
     ...staying.filter((reader) => !goes(reader) && !isAmong([own], reader)).map(genuine),
   ]
+  const closed: Uint8Array[] = []
   for (const entry of events.registry.keysets()) {
-    const { id: keyset, current, readers } = entry
+    const { id: keyset, current, readers, versions } = entry
     const isSuspect = current.addedBy >= first && current.addedBy < events.registry.operatorSet.version
     const hasThief = [...readers.values()].some((reader) => goes(reader) || isForged(reader))
     if (current.version.trustees !== undefined || (!isSuspect && !hasThief)) continue
@@ -213,10 +225,24 @@ async function rotateAll(job: Replacement, removed: readonly Addition[], first: 
         const { keyEpoch } = await operator.rotateKey({ keyset, readers: [keyring], members, graceMs: 0 })
         job.rotated.push({ keyset, keyEpoch })
       })
+      continue
+    }
+    const open = [...versions.values()].filter(
+      (held) =>
+        held.activatedBy !== undefined &&
+        (held.compromised ?? held.end) === undefined &&
+        (held === current || events.registry.graceUntilMax(entry, held) > logTimeOf(events.log)),
+    )
+    if (open.length === 0) continue
+    // The readers that the thief has chosen for a new keyset may never rotate it.
+    if (hasThief && versions.get(1)!.addedBy >= first) {
+      for (const { keyEpoch } of open) await operator.compromiseKeyVersion(keyset, keyEpoch, reason)
+      closed.push(keyset)
     } else {
       job.left.push(
-        `The thief may know ${describeKeyset(events.registry, keyset)}, and only one of its readers can rotate it. If there is none that you trust, move its data to a new namespace.`,
+        `The thief may know ${describeKeyset(events.registry, keyset)}, and only one of its readers can rotate it. If there is none that you trust, stop its writes with \`cipherlog keys revoke ${toHex(keyset)} ${open.at(-1)!.keyEpoch} --reason stolen\`.`,
       )
     }
   }
+  return closed
 }
