@@ -9,7 +9,7 @@ import { bindSchema } from '../../../packages/app/src/handle.ts'
 import type { DataReport, Plan } from '../../../packages/app/src/index.ts'
 import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'
 import type { Write } from '../model.ts'
-import { checkAccess, grantsFor } from './access.ts'
+import { checkAccess, grantsFor, noteChange } from './access.ts'
 import { killedAfter, kvNamespace, kvOf, oneOf, operation, target } from './operation.ts'
 import { putOf, record, send } from './writes.ts'
 import { parseGrants } from '../entrances.ts'
@@ -31,7 +31,11 @@ export const schema = {
       const file = join(scene.folder, `schema-${scene.next()}.mjs`)
       writeFileSync(file, `export default ${JSON.stringify({ namespaces, clients })}`)
       await scene.cluster.run(step, 'apply', file, '--yes')
-      if (service !== undefined) service.reads = step.reads
+      if (service !== undefined) {
+        const before = service.reads
+        service.reads = step.reads
+        await noteChange(scene, service, before)
+      }
       const { registry } = await (await scene.handle('fresh')).view.refresh()
       assert.equal(registry.namespace('declared')?.retention?.keepMs, step.days * 86_400_000)
       assert.deepEqual((await scene.cluster.command<Plan>('apply', file)).steps, [], 'the steps of a second run')
