@@ -234,6 +234,8 @@ test('a directory from a kit shuts out the keyring that has made the kit', async
   const { out } = await attempt('log --namespace orders --json', 'kim')
   expect(JSON.parse(out.split('\n').at(-1)!)).not.toHaveProperty('value')
   expect(await cipherlog('get orders old', 'spare')).toBe('1')
+  // This directory has no node, so the replicas know it only by the new operator key.
+  await cipherlog('backup ~after-theft', 'spare')
 })
 
 test('a thief who has replaced the operator first is named, and the keyring stays as it is', async () => {

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
 import { renameDurably, replaceContent } from '@cipherlog/common/files'
-import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, fromHex, toHex } from '@cipherlog/core'
 import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import { cosignersMax, roles, type CosignerMember, type NodeKeys } from '@cipherlog/format'
 import { possessionOf, type Registry } from '@cipherlog/registry'
@@ -122,6 +122,8 @@ export async function openAdmin(directory: string, log: Cipherlog): Promise<Clus
     // TLS cannot use a key in a token.
     ...operators
       .filter(({ secretKey }) => !isExternalKey(secretKey))
+      // A keyring keeps replaced keys, which the replicas refuse.
+      .filter(({ secretKey }) => registry.operators.keys.some((key) => equalBytes(key, publicKeyOf(secretKey))))
       .map(({ secretKey }) => ({ peerId: publicKeyOf(secretKey).slice(0, 16), tls: secretKey })),
   ]
   if (keys.length === 0) {

@@ -61,7 +61,7 @@ export async function addRecoveryKit(
   const isBare = known?.reader !== undefined && known.revoked === undefined && known.grants.length === 0
   if (known !== undefined && !isKit(known) && !isBare) {
     throw new RangeError(
-      'these keys belong to a client that is revoked or is no recovery kit; make a kit with new keys',
+      'these keys belong to a client that is revoked or is no recovery kit; make a kit with new keys, in a new file',
     )
   }
   copyOperatorKeys(kit, cluster, events.signers)
