@@ -41,7 +41,9 @@ test('a kit and a backup restore a value whose key is newer than the kit, and th
   await before.cipherlog('down')
   await rm(lost, { recursive: true })
 
-  const [, client] = /Its client is (\w+)/.exec(await after.shell(recover!.replace(' --erasures erasures.txt', '')))!
+  const [, client] = /Its client is (\w+)/.exec(
+    await after.shell(recover!.replace(' --erasures erasures.txt', ' --yes')),
+  )!
   expect(await after.cipherlog('get', 'orders', 'older')).toBe('1')
   expect(await after.cipherlog('get', 'orders', 'newer')).toBe('2')
   await after.cipherlog('clients', 'grant', client!, '--grant', '*')

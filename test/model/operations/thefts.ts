@@ -9,6 +9,7 @@ import fc from 'fast-check'
 import type { Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { access, checkAccess, grantsFor } from './access.ts'
+import { backUp } from './backups.ts'
 import { endWatches } from './following.ts'
 import { checkLookups } from './indexes.ts'
 import { codeOf, operation } from './operation.ts'
@@ -64,6 +65,9 @@ export async function answerOwnThefts(scene: Scene): Promise<void> {
   await scene.cluster.start()
   await endWatches(scene)
   for (const step of scene.kept.ownThefts) await answerOwnTheft(scene, step)
+  // The command has asked for both.
+  if (scene.safe.kit !== undefined) await scene.entrance.makeKit(scene.safe.kit, {})
+  await backUp(scene)
   const log = await scene.handle('veteran')
   await checkValues(scene, log)
   await checkSums(scene, log)
