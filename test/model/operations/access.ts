@@ -89,7 +89,11 @@ async function regrant(
   }
 }
 
-export async function noteChange({ copies }: Scene, { name, reads }: Service, before: readonly string[]): Promise<void> {
+export async function noteChange(
+  { copies }: Scene,
+  { name, reads }: Service,
+  before: readonly string[],
+): Promise<void> {
   for (const namespace of probed.filter((each) => before.includes(each) !== reads.includes(each))) {
     if (reads.includes(namespace)) copies.given(name, sameKeyset[namespace])
     else await copies.taken(name, sameKeyset[namespace])
