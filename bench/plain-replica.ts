@@ -39,7 +39,7 @@ let frames: Buffer[] = []
 let wake = (): void => undefined
 let ended = false
 const split = frameSplitter()
-socket.on('data', (chunk) => {
+socket.on('data', (chunk: Buffer) => {
   frames.push(...split(chunk))
   wake()
 })
@@ -74,7 +74,7 @@ await writing
 await database.close()
 fs.closeSync(log)
 socket.end()
-process.disconnect()
+process.disconnect!()
 
 async function putAll(group: readonly Buffer[]): Promise<void> {
   const batch = database.batch()

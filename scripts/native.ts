@@ -9,7 +9,6 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -22,9 +21,8 @@ const root = join(import.meta.dirname, '..')
 const products = ['packages/*/native/*.node', 'packages/crypto/src/*/*-program.ts', 'packages/api/src/gen/**/*.ts']
 const clang = spawnSync('clang-14', ['--version']).error === undefined ? 'clang-14' : 'clang'
 const folder = join(root, 'packages/crypto/native')
-// Node's own headers, which the package `node` brings along.
-const fromNode = createRequire(createRequire(import.meta.url).resolve('node/package.json'))
-const node = dirname(fromNode.resolve(`node-${process.platform}-${process.arch}/package.json`))
+// Node's headers are installed beside it.
+const node = dirname(dirname(process.execPath))
 const hashOf = (...files: string[]): string =>
   createHash('sha256')
     .update(Buffer.concat(files.map((file) => readFileSync(file))))

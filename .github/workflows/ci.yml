@@ -9,7 +9,7 @@ jobs:
   test:
     runs-on: ubuntu-latest
     # The script installs Debian's packages as root.
-    container: node:24-bookworm
+    container: node:26-bookworm
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
@@ -33,6 +33,6 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm run test:first-hour

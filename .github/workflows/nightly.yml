@@ -9,7 +9,7 @@ jobs:
   test:
     runs-on: ubuntu-latest
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # Tests of faults mount disks and make network namespaces.
       options: --privileged
     timeout-minutes: 120
@@ -49,7 +49,7 @@ jobs:
   # It asks the registry, whose answer changes without a commit, so it is no part of .ci/nightly.
   advisories:
     runs-on: ubuntu-latest
-    container: node:24-bookworm
+    container: node:26-bookworm
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { freePorts } from '@cipherlog/server'
-import { jetstreamManager } from '@nats-io/jetstream'
+import { jetstream, jetstreamManager } from '@nats-io/jetstream'
 import { Objm } from '@nats-io/obj'
 import { connect } from '@nats-io/transport-node'
 
@@ -80,7 +80,7 @@ async function createStores(address: string, name: string): Promise<number> {
   try {
     const { streams } = await jetstreamManager(connection)
     await streams.add({ name: 'small', subjects: ['small'], num_replicas: replicas })
-    const store = await new Objm(connection).create(name, { replicas, storage: 'file' })
+    const store = await new Objm(jetstream(connection)).create(name, { replicas, storage: 'file' })
     const leader = (await store.status()).streamInfo.cluster?.leader
     if (leader === undefined) throw new Error('the object store of NATS has no leader')
     return Number(leader.slice(1))

@@ -2,7 +2,7 @@
 // An import of `node:process` would open the standard streams, which slows the start.
 const { process } = globalThis
 
-const [major, minor] = process.versions.node.split('.').map(Number)
-if (major < 22 || (major === 22 && minor < 19)) {
-  throw new Error(`cipherlog needs Node 22.19 or newer, this is ${process.version}; run it with a newer Node.`)
+// Bun and Deno report a version of Node that says little about them.
+if (parseInt(process.versions.node) < 26 && !process.versions.bun && !process.versions.deno) {
+  throw new Error(`cipherlog needs Node 26 or newer, this is ${process.version}; run it with a newer Node.`)
 }

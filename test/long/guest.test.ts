@@ -14,7 +14,7 @@ const programs = {
     await log.close()
     console.log('passed')`,
   'hook.js': `import { register } from 'node:module'
-    if (process.version !== 'v22.19.0') throw new Error(process.version)
+    if (process.version !== 'v26.0.0') throw new Error(process.version)
     register('data:text/javascript,export const resolve = (name, context, next) => next(name, context)')`,
   'hono.js': `import { getRequestListener } from '@hono/node-server'
     const original = Response
@@ -44,8 +44,8 @@ beforeAll(async () => {
   await cp(join(root, 'test/support/guest'), app, { recursive: true })
   for (const [name, code] of Object.entries(programs)) await writeFile(join(app, name), code)
   await shell(`npm install --no-audit --no-fund ../cipherlog/cipherlog-[0-9]*.tgz \\
-      bun@1 hono@4 @hono/node-server@2 vitest@5 @types/node@22
-    npm install --no-audit --no-fund --prefix ../oldest node@22.19.0
+      bun@1 hono@4 @hono/node-server@2 vitest@5 @types/node@26
+    npm install --no-audit --no-fund --prefix ../oldest node@26.0.0
     npx cipherlog init --nodes 1 --base-port 0
     npx cipherlog up --detach
     npx cipherlog namespaces create scans --machine kv`)
@@ -54,7 +54,7 @@ beforeAll(async () => {
 }, 900_000)
 
 test.each([
-  ['on Node 22.19 with a loader hook', '../oldest/node_modules/.bin/node --import ./hook.js plain.js'],
+  ['on Node 26.0 with a loader hook', '../oldest/node_modules/.bin/node --import ./hook.js plain.js'],
   ['in Bun', 'npx bun plain.js'],
   ["under Hono's globals", 'node --import ./hono.js plain.js'],
   ["with Vitest's fake timers", 'npx vitest run --globals --maxWorkers 1 --testTimeout 60000'],

@@ -24,9 +24,9 @@ test('the report of pairs names each operation that never came after another', (
   ])
 })
 
-test('a seed always gives the same steps, and seeds differ', () => {
-  expect(scenarioOf(7)).toEqual(scenarioOf(7))
-  expect(scenarioOf(7)).not.toEqual(scenarioOf(8))
+test('a seed always gives the same steps, and seeds differ', async () => {
+  expect(await scenarioOf(7)).toEqual(await scenarioOf(7))
+  expect(await scenarioOf(7)).not.toEqual(await scenarioOf(8))
 })
 
 const histories = Array.from({ length: 500 }, (_, i) => historyOf(1_000_000 + i))

@@ -1,5 +1,5 @@
 /** Draws the steps of a run from a seed, and shrinks the steps of a run that has failed. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { operations } from './operations/index.ts'
 import { oneOf } from './operations/operation.ts'
 import type { Shape } from './world/cluster.ts'
@@ -248,7 +248,7 @@ export interface Choice {
  * Each run leaves out a random part of the operations. The others then meet more often than they would among all (Groce et al.,
  * "Swarm Testing", ISSTA 2012).
  */
-export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Scenario {
+export async function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Promise<Scenario> {
   const percentOf = (name: string, subject: string | undefined): number => {
     if (name === 'put' || subjects[subject ?? '']?.includes(name) === true) return 100
     if (subject !== undefined) return name === 'kit' ? 50 : costly.includes(name) ? 4 : 8
@@ -283,7 +283,7 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
       }))
     })
   // As JSON, so that a scenario that was printed runs the same.
-  return JSON.parse(JSON.stringify(fc.sample(fc.noBias(scenario), { seed, numRuns: 1 })[0])) as Scenario
+  return JSON.parse(JSON.stringify((await fc.sample(fc.noBias(scenario), { seed, numRuns: 1 }))[0])) as Scenario
 }
 
 /** An index that comes late meets few other steps, so every second run with indexes begins with two. */

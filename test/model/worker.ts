@@ -54,7 +54,7 @@ process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force
 
 for (const run of job.runs) {
   let scenario =
-    typeof run !== 'number' ? run : job.recovery === true ? historyOf(run, job.except) : scenarioOf(run, job)
+    typeof run !== 'number' ? run : job.recovery === true ? historyOf(run, job.except) : await scenarioOf(run, job)
   const first = await play(host, scratch, scenario, job)
   let { failures, taken } = first
   const aim = failures.find(

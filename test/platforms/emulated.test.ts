@@ -12,8 +12,8 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { root } from '../../scripts/pack/entries.ts'
 import { commitWorkingTree } from '../support/working-tree.ts'
 
-/** The oldest Node that the package supports, and the npm that comes with it. */
-const [nodeVersion, npmVersion] = ['22.19.0', '10.9.3']
+/** The oldest Node that the package supports, and an npm for it. */
+const [nodeVersion, npmVersion] = ['26.0.0', '11.12.1']
 const script = 'test/platforms/first-hour.ts'
 
 let folder: string

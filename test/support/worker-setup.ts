@@ -1,7 +1,7 @@
 /** Runs in each worker of the test runner, before each file. */
 import { readFileSync } from 'node:fs'
 import { seed } from '@cipherlog/testkit/seed'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll } from 'vitest'
 import { useOwnPorts } from './ports.ts'
 

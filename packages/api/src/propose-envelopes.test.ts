@@ -1,6 +1,6 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import { errorCode, RefusedError } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   EnvelopeReader,
@@ -43,8 +43,8 @@ const messagesIn = (reader: EnvelopeReader, piece: Uint8Array) =>
 const only = (envelope: Uint8Array) => messagesIn(new EnvelopeReader(10_000), envelope)[0]!
 
 describe('messages of ProposeStream', () => {
-  it('requests read and write as the generated code does', () => {
-    fc.assert(
+  it('requests read and write as the generated code does', async () => {
+    await fc.assert(
       fc.property(requests, (request) => {
         expect(fromBinary(ProposeRequestSchema, only(writeProposeRequest(request)))).toEqual(request)
         expect(readProposeRequest(toBinary(ProposeRequestSchema, request))).toEqual(request)
@@ -52,8 +52,8 @@ describe('messages of ProposeStream', () => {
     )
   })
 
-  it('responses read and write as the generated code does', () => {
-    fc.assert(
+  it('responses read and write as the generated code does', async () => {
+    await fc.assert(
       fc.property(responses, (response) => {
         expect(fromBinary(ProposeResponseSchema, only(writeProposeResponse(response)))).toEqual(response)
         expect(readProposeResponse(toBinary(ProposeResponseSchema, response))).toEqual(response)
@@ -76,9 +76,9 @@ describe('messages of ProposeStream', () => {
 })
 
 describe('EnvelopeReader', () => {
-  it('finds the same messages however the stream is chunked', () => {
+  it('finds the same messages however the stream is chunked', async () => {
     const cuts = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(requests, { minLength: 1, maxLength: 5 }), cuts, (sent, lengths) => {
         const stream = Buffer.concat(sent.map(writeProposeRequest))
         const reader = new EnvelopeReader(10_000)

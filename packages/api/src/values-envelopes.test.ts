@@ -1,6 +1,6 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import { RefusedError } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   GetValuesStreamRequestSchema,
@@ -19,7 +19,7 @@ const text = fc.string({ unit: 'grapheme' })
 const optional = <T>(arbitrary: fc.Arbitrary<T>) => fc.option(arbitrary, { nil: undefined })
 const withoutEnvelope = (envelope: Uint8Array) => envelope.subarray(5)
 
-test('requests of GetValuesStream read and write as the generated code does', () => {
+test('requests of GetValuesStream read and write as the generated code does', async () => {
   const requests = fc.record({
     query: optional(
       fc.record({
@@ -59,7 +59,7 @@ test('requests of GetValuesStream read and write as the generated code does', ()
     group: optional(text),
     traceparent: optional(text),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(uint64, requests, (tag, request) => {
       const { query, list, leaves, receipt, reader, group, traceparent } = request
       const signed = reader && { ...reader, time: BigInt(reader.time) }
@@ -80,7 +80,7 @@ test('requests of GetValuesStream read and write as the generated code does', ()
   )
 })
 
-test('responses of GetValuesStream read and write as the generated code does', () => {
+test('responses of GetValuesStream read and write as the generated code does', async () => {
   const leaf = {
     generation: uint64,
     leaf: uint64,
@@ -109,7 +109,7 @@ test('responses of GetValuesStream read and write as the generated code does', (
       .map((value) => ({ case: 'receipt' as const, value })),
     text.map((message) => ({ case: 'error' as const, value: toErrorDetail(new RefusedError('ERR_BUSY', message)) })),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.record({ tag: uint64, outcome, followed: optional(uint64) }), (init) => {
       const message = create(GetValuesStreamResponseSchema, init)
       expect(fromBinary(GetValuesStreamResponseSchema, withoutEnvelope(writeValuesResponse(message)))).toEqual(message)

@@ -1,10 +1,10 @@
 import type { Value } from '@cipherlog/client'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseExactJson, syntaxProblem, toExactJson } from './exact-json.ts'
 
-test('parseExactJson() accepts whatever JSON.stringify writes', () => {
-  fc.assert(
+test('parseExactJson() accepts whatever JSON.stringify writes', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), (value) => {
       const text = JSON.stringify(value)
       fc.pre(!/\d{20,}(?![\d.]*[eE.])/.test(text)) // Whole numbers above 2^64-1 come back with an exponent.
@@ -13,9 +13,9 @@ test('parseExactJson() accepts whatever JSON.stringify writes', () => {
   )
 })
 
-test('every finite floating-point number comes back as the same number', () => {
+test('every finite floating-point number comes back as the same number', async () => {
   const edges = fc.constantFrom(2 ** 53, -(2 ** 60), 2 ** 64, 1e20, 1.989e30, Number.MAX_VALUE)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(edges, fc.double({ noNaN: true, noDefaultInfinity: true })), (number) => {
       expect(parseExactJson(toExactJson(number))).toBe(number)
     }),

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BoundedCache } from './bounded-cache.ts'
 
@@ -16,8 +16,8 @@ test('BoundedCache evicts the least recently used entry', () => {
   expect(cache.get('c')).toBe(3)
 })
 
-test('BoundedCache evicts the same entries as a reference LRU list, for any sequence of calls', () => {
-  fc.assert(
+test('BoundedCache evicts the same entries as a reference LRU list, for any sequence of calls', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.record({ key: fc.nat(7), write: fc.boolean() }), { maxLength: 200 }), (calls) => {
       const cache = new BoundedCache<number, number>(4)
       let twin: number[] = []

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { array, bytes, decode, encode, record, text, uint, type Codec } from './codec.ts'
 import { usesBeforeCompiling } from './compiled-record.ts'
@@ -19,7 +19,7 @@ const values = fc.record(fields, { requiredKeys: ['count', 'items'] })
 
 const hot = declare()
 const cold = { ...hot }
-for (const value of fc.sample(values, 4 * usesBeforeCompiling)) encode(hot, value)
+for (const value of await fc.sample(values, { numRuns: 4 * usesBeforeCompiling })) encode(hot, value)
 
 /** A new declaration has not been compiled. */
 function expectSameOutcome(use: (codec: Codec<object>) => unknown): void {
@@ -33,13 +33,15 @@ function expectSameOutcome(use: (codec: Codec<object>) => unknown): void {
   expect(fast).toStrictEqual(slow)
 }
 
-test('a compiled record writes the same bytes as the general one, and names the same missing field', () => {
+test('a compiled record writes the same bytes as the general one, and names the same missing field', async () => {
   expect([hot.read, hot.write].filter((each) => each === cold.read || each === cold.write)).toEqual([])
   const incomplete = fc.record(fields, { requiredKeys: [] })
-  fc.assert(fc.property(fc.oneof(values, incomplete), (value) => expectSameOutcome((codec) => encode(codec, value))))
+  await fc.assert(
+    fc.property(fc.oneof(values, incomplete), (value) => expectSameOutcome((codec) => encode(codec, value))),
+  )
 })
 
-test('a compiled record reads the same values, and refuses damaged bytes with the same error', () => {
+test('a compiled record reads the same values, and refuses damaged bytes with the same error', async () => {
   const byte = fc.oneof(fc.nat(6), fc.nat(255), fc.integer({ min: 0xa0, max: 0xa5 }))
   const edits = fc.array(fc.tuple(fc.nat(), fc.nat(2), fc.array(byte, { maxLength: 2 })), { maxLength: 2 })
   const property = fc.property(values, edits, (value, changes) => {
@@ -47,7 +49,7 @@ test('a compiled record reads the same values, and refuses damaged bytes with th
     for (const [at, removed, added] of changes) input.splice(at % input.length, removed, ...added)
     expectSameOutcome((codec) => decode(codec, Uint8Array.from(input)))
   })
-  fc.assert(property, { numRuns: 3_000 })
+  await fc.assert(property, { numRuns: 3_000 })
 })
 
 test('records work where generated code is forbidden', () => {

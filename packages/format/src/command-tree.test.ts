@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { concatBytes, errorCode, fromHex, toHex, utf8 } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { commandTree, readExcerpt, writeExcerpt } from './command-tree.ts'
 
@@ -40,11 +40,11 @@ test('the example of the format page has these bytes and this root', () => {
   expect(toHex(readExcerpt(vector).root)).toBe('3b7224971818a941dca14f639acb41ddea750192ce0de8035c23031f33a716d1')
 })
 
-test('an excerpt of any commands gives their heads and the root of RFC 6962', () => {
+test('an excerpt of any commands gives their heads and the root of RFC 6962', async () => {
   const choices = fc
     .integer({ min: 1, max: 256 })
     .chain((count) => fc.tuple(fc.constant(count), fc.subarray([...Array(count).keys()], { minLength: 1 })))
-  fc.assert(
+  await fc.assert(
     fc.property(choices, ([count, commands]) => {
       const heads = headsOf(count).with(0, new Uint8Array(300))
       expect(readExcerpt(excerptOf(heads, commands))).toEqual({

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { DecodeError } from '@cipherlog/core'
 import { parseCircuitManifest } from './manifest.ts'
 
@@ -40,8 +40,8 @@ it.each([
   expect(() => parseCircuitManifest(json)).toThrow(expect.objectContaining({ code: 'ERR_PROOF_MANIFEST' }))
 })
 
-it('arbitrary JSON is refused with a DecodeError', () => {
-  fc.assert(
+it('arbitrary JSON is refused with a DecodeError', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (json) => {
       expect(() => parseCircuitManifest(json)).toThrow(DecodeError)
     }),

@@ -3,10 +3,9 @@
 import process from 'node:process'
 import { setFlagsFromString } from 'node:v8'
 
-const [major, minor] = process.versions.node.split('.').map(Number)
-if (major < 22 || (major === 22 && minor < 19)) {
+if (parseInt(process.versions.node) < 26) {
   console.error(
-    `cipherlog-node needs Node 22.19 or newer, this is ${process.version}; run it with a newer Node. \`npm install node@24\` in your project gives npx one.`,
+    `cipherlog-node needs Node 26 or newer, this is ${process.version}; run it with a newer Node. \`npm install node@26\` in your project gives npx one.`,
   )
   process.exit(70)
 }
@@ -17,9 +16,7 @@ if (major < 22 || (major === 22 && minor < 19)) {
 setFlagsFromString('--no-concurrent-array-buffer-sweeping')
 setFlagsFromString('--no-allocation-site-pretenuring')
 // Buffers count like the rest of the heap, which is collected when it has doubled. By default every 64 MB of buffers,
-// a few dozen vectors on their way through a node, start a collection: those took a third of all CPU. Older V8s complain.
-if (major >= 24) {
-  setFlagsFromString('--external-memory-accounted-in-global-limit')
-  setFlagsFromString('--heap-growing-percent=100')
-}
+// a few dozen vectors on their way through a node, start a collection: those took a third of all CPU.
+setFlagsFromString('--external-memory-accounted-in-global-limit')
+setFlagsFromString('--heap-growing-percent=100')
 await import('../src/main.ts')

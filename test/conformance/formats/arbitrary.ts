@@ -1,6 +1,6 @@
 /** Generators (fast-check) made from a codec's shape: every value that the codec accepts may come, bounds often. */
 import { CborWriter, encode, utf8, type Codec } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { itemsOf, layoutOf } from './layout.ts'
 
 /** Where the encoding of an integer or length changes its width, and the neighbours of those places. */

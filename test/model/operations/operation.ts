@@ -2,7 +2,7 @@
  * The form of an operation, and the arguments that several operations take. The pools are small, so that steps often
  * touch the same data.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Cipherlog, Kv } from '@cipherlog/client'
 import type { Target } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Cipherlog, Transaction, Value } from '@cipherlog/client'
 import { transactionsSince } from '@cipherlog/registry'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { isSameName, targetOf, type Target, type Write } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
 import { by, hourMs, kvOf, oneOf, operation, subject, target, skipped, type Taken } from './operation.ts'

@@ -375,7 +375,7 @@ test('on an old Node, every import says which version is needed', async () => {
   for (const { name } of publicEntries) {
     await writeFile(join(app, 'old.mjs'), `import 'cipherlog${name.slice(1)}'\n`)
     await expect(shell(`node --import "${old}" old.mjs`)).rejects.toThrow(
-      /Error: cipherlog needs Node 22\.19 or newer, this is v18\.20\.8/,
+      /Error: cipherlog needs Node 26 or newer, this is v18\.20\.8/,
     )
   }
 })

@@ -2,7 +2,7 @@
 import { Cipherlog, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { applySchema, open, planSchema, type NamespaceSchema, type Schema } from '../../../packages/app/src/index.ts'
 
@@ -79,7 +79,7 @@ test.each(Array.from({ length: pairs }, (_, i) => [i + 1, i >= pairs / 2] as con
   async (seed, hasGroups) => {
     if (hasGroups && !owner.view.logs.areMany) await new Operator(owner).enableGroups()
     const prefix = `s${seed}`
-    const [from, to] = fc.sample(shapes, { seed, numRuns: 2 }) as [Shape, Shape]
+    const [from, to] = (await fc.sample(shapes, { seed, numRuns: 2 })) as [Shape, Shape]
     const [first, second] = [schemaOf(prefix, from), schemaOf(prefix, to)]
     const clients = { ...first.clients, ...second.clients }
     const held = new Map(Object.keys(clients).map((label) => [label, new Keyring()]))

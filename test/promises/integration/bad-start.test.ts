@@ -70,7 +70,7 @@ test.each([bin, fileURLToPath(import.meta.resolve('@cipherlog/cli/bin'))])(
     const preload = join(folder, 'old-node.cjs')
     await writeFile(
       preload,
-      "Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '20.20.2' } })",
+      "Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '24.24.0' } })",
     )
     const child = spawn(process.execPath, ['--require', preload, program, '--version'], {
       stdio: ['ignore', 'ignore', 'pipe'],
@@ -78,7 +78,7 @@ test.each([bin, fileURLToPath(import.meta.resolve('@cipherlog/cli/bin'))])(
     let stderr = ''
     child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
     const code = await new Promise((resolve) => child.on('exit', resolve))
-    expect(stderr).toMatch(/^cipherlog(-node)? needs Node 22\.19 or newer.*\n$/)
+    expect(stderr).toMatch(/^cipherlog(-node)? needs Node 26 or newer.*\n$/)
     expect(code).toBe(70)
   },
 )

@@ -3,7 +3,7 @@
  * bytes, against the slow twin. A failure prints the seed; CIPHERLOG_SEED replays it, CIPHERLOG_RUNS runs longer.
  */
 import { type Codec, decode, DecodeError, encode, toHex } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, describe, expect, it } from 'vitest'
 import { arbitraryOf, itemMutationOf, mutationOf } from '../../conformance/formats/arbitrary.ts'
@@ -72,8 +72,8 @@ describe.each(catalog)('$id', ({ codec }) => {
   // Long strings add time to mutations and nothing to find.
   const handy = values.filter((value) => encode(codec, value).length <= 20_000)
 
-  it('re-encodes decoded values to the same bytes as the reference encoder', () => {
-    fc.assert(
+  it('re-encodes decoded values to the same bytes as the reference encoder', async () => {
+    await fc.assert(
       fc.property(values, (value) => {
         const bytes = encode(codec, value)
         expect(decode(codec, bytes)).toStrictEqual(value)
@@ -84,23 +84,23 @@ describe.each(catalog)('$id', ({ codec }) => {
     )
   })
 
-  it('accepts a mutated encoding only if it is canonical', () => {
+  it('accepts a mutated encoding only if it is canonical', async () => {
     const mutations = mutationOf(handy.map((value) => encode(codec, value)))
-    fc.assert(
+    await fc.assert(
       fc.property(mutations, (bytes) => checkBytes(codec, bytes)),
       { seed, numRuns: numRuns * 2 },
     )
   })
 
-  it('accepts an encoding with one changed item only if it is canonical', () => {
-    fc.assert(
+  it('accepts an encoding with one changed item only if it is canonical', async () => {
+    await fc.assert(
       fc.property(itemMutationOf(codec, handy), (bytes) => checkBytes(codec, bytes)),
       { seed, numRuns: numRuns * 2 },
     )
   })
 
-  it('answers random bytes with a typed error or a value', () => {
-    fc.assert(
+  it('answers random bytes with a typed error or a value', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => checkBytes(codec, bytes)),
       { seed, numRuns },
     )

@@ -1,6 +1,6 @@
 /** Feeds the project's own parsers long and malformed input. A failure prints its seed, and `CIPHERLOG_SEED` repeats it. */
 import { concatBytes } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { outcomeOf, parsers } from '../../support/parsers.ts'
@@ -28,22 +28,25 @@ describe.each(Object.entries(parsers))('the parser of %s', (_name, parser) => {
 
   test('accepts valid input', () => expect(parser.parse(parser.valid)).toBeDefined())
 
-  test('gives a value or a named error for changed input', () => {
+  test('gives a value or a named error for changed input', async () => {
     const changed = fc.array(edit, { minLength: 1, maxLength: 3 }).map((edits) => edits.reduce(edited, parser.valid))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(changed, changed, fc.uint8Array()), (input) => void isValueOrNamed(input)),
       { seed, numRuns: 400 },
     )
   })
 
-  test.each(Object.entries(parser.long))('gives a value or a named error for long input with %s', (_kind, make) => {
-    const long = make(600_000)
-    isValueOrNamed(long)
-    fc.assert(
-      fc.property(edit, (change) => void isValueOrNamed(edited(long, change))),
-      { seed, numRuns: 2 },
-    )
-  })
+  test.each(Object.entries(parser.long))(
+    'gives a value or a named error for long input with %s',
+    async (_kind, make) => {
+      const long = make(600_000)
+      isValueOrNamed(long)
+      await fc.assert(
+        fc.property(edit, (change) => void isValueOrNamed(edited(long, change))),
+        { seed, numRuns: 2 },
+      )
+    },
+  )
 })
 
 test('a message that arrives in very many pieces is reassembled', () => {

@@ -1,16 +1,16 @@
 import { bundlePath, entriesPath, tilePath } from '@cipherlog/merkle/verify'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { TileRuns } from './tile-runs.ts'
 
 const sizeOf = (path: string): Promise<number> => Promise.resolve(path.length)
 const rows = [bundlePath, entriesPath, (index: number) => tilePath(1, index)]
 
-test('runs that were added in any order hold exactly their files, and no two of them touch', () => {
+test('runs that were added in any order hold exactly their files, and no two of them touch', async () => {
   const added = fc.array(
     fc.tuple(fc.constantFrom(...rows), fc.integer({ min: 980, max: 1020 }), fc.integer({ min: 1, max: 6 })),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(added, (parts) => {
       const [runs, naive] = [new TileRuns(), new Set<string>()]
       for (const [row, first, count] of parts) {

@@ -56,7 +56,7 @@ export async function startHostileNode(upstream: string, keys: NodeKeys): Promis
     sessions.add(session)
     session.once('close', () => sessions.delete(session))
   })
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
     const request = real.request(forwarded(headers))
     request.on('error', () => stream.destroy())
     stream.on('error', () => request.destroy())

@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseTimeZone, readDate, type DateRules } from './date-text.ts'
 import { checkTypePlan } from './field-types.ts'
@@ -60,7 +60,7 @@ test.each<[string, string, DecimalMark?]>([
   expect(readNumber(text, mark)).toContain(words)
 })
 
-test('readNumber() reads the amounts of many locales under their decimal mark, and never another number without it', () => {
+test('readNumber() reads the amounts of many locales under their decimal mark, and never another number without it', async () => {
   const locales = fc.constantFrom('en-US', 'en-IN', 'de-DE', 'de-CH', 'fr-FR', 'nl-NL', 'pt-BR', 'sv-SE', 'pl-PL')
   const styles = fc.constantFrom({}, { style: 'currency', currency: 'EUR', currencySign: 'accounting' } as const)
   const reads = (locale: string, style: Intl.NumberFormatOptions, thousandths: number): void => {
@@ -70,7 +70,7 @@ test('readNumber() reads the amounts of many locales under their decimal mark, a
     const unaided = readNumber(format.format(value))
     expect(typeof unaided === 'string' ? unaided.includes('--decimal-mark') : unaided.value === value).toBe(true)
   }
-  fc.assert(fc.property(locales, styles, fc.integer(), reads), { seed: 1, numRuns: 500 })
+  await fc.assert(fc.property(locales, styles, fc.integer(), reads), { seed: 1, numRuns: 500 })
 })
 
 const berlin = { timeZone: 'Europe/Berlin' }

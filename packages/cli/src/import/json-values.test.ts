@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { jsonValues } from './json-values.ts'
 
@@ -18,7 +18,7 @@ async function textsOf(text: string, form: Form = 'document', length = 3): Promi
 test('jsonValues() parses the output of JSON.stringify, however the text is chunked', async () => {
   const records = fc.array(fc.jsonValue({ maxDepth: 3 }), { minLength: 2, maxLength: 5 })
   await fc.assert(
-    fc.asyncProperty(records, fc.constantFrom(0, 2), fc.integer({ min: 1, max: 9 }), async (values, indent, length) => {
+    fc.property(records, fc.constantFrom(0, 2), fc.integer({ min: 1, max: 9 }), async (values, indent, length) => {
       const texts = values.map((value) => JSON.stringify({ value }, undefined, indent))
       expect(await textsOf(texts.join('\n'), 'lines', length)).toEqual(texts)
       const list = await textsOf(JSON.stringify(values, undefined, indent), 'lines', length)

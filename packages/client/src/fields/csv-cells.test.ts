@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { csvCell, withFormulas, withoutFormulas } from './csv-cells.ts'
 
@@ -12,9 +12,9 @@ test.each(['=1+1', '+49 30 1234', '-cmd|x', '@SUM(A1)', '＝1', '\t=1', '\r=1', 
   },
 )
 
-test('any text survives a round trip, including its tabs', () => {
+test('any text survives a round trip, including its tabs', async () => {
   const text = fc.string({ unit: fc.constantFrom('=', '-', '\t', ';', '\n', '\r', '1', 'a', '.') })
-  fc.assert(
+  await fc.assert(
     fc.property(text, (text) => {
       expect(withFormulas(withoutFormulas(text))).toBe(text)
     }),

@@ -1,5 +1,5 @@
 import { seed } from '@cipherlog/testkit/seed'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decimalText, readDecimal } from './numbers.ts'
 
@@ -32,8 +32,8 @@ test('readDecimal() refuses a length or an exponent above 400', () => {
   for (const text of ['1e401', '1e-401', '1e99999999999', '9'.repeat(401)]) expect(readDecimal(text, 0)).toBeUndefined()
 })
 
-test(`readDecimal() reads what decimalText() writes (seed ${seed})`, () => {
-  fc.assert(
+test(`readDecimal() reads what decimalText() writes (seed ${seed})`, async () => {
+  await fc.assert(
     fc.property(fc.bigInt(), fc.nat(18), (units, decimals) => {
       expect(readDecimal(decimalText(units, decimals), decimals)).toBe(units)
     }),

@@ -1,5 +1,5 @@
 /** Lookups against an obvious reference, on generated records. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Value } from '../model/content.ts'
 import { FieldIndex } from './field-index.ts'
@@ -70,7 +70,7 @@ const inner = fc.record({ x: some(scalar), y: scalar }, { requiredKeys: ['x'] })
 const record = fc.record({ a: some(some(fc.record({ b: some(inner), c: scalar }))), d: some(scalar) })
 const paths = fc.uniqueArray(fc.constantFrom('a.b.x', 'a.b.y', 'a.c', 'd'), { minLength: 1, maxLength: 3 })
 
-test('a lookup finds a record exactly if one element of each of its arrays has the values', () => {
+test('a lookup finds a record exactly if one element of each of its arrays has the values', async () => {
   const outcomes = { found: 0, mixed: 0 }
   const lookup = fc.property(record, paths, fc.boolean(), fc.gen(), (given, fields, ignoreCase, generate) => {
     const [value, index] = [given as Value, indexOn(fields, ignoreCase)]
@@ -85,7 +85,7 @@ test('a lookup finds a record exactly if one element of each of its arrays has t
     if (isFound) outcomes.found++
     else if (fields.every((path, i) => referenceFinds(value, [path], ignoreCase, [wanted[i]]))) outcomes.mixed++
   })
-  fc.assert(lookup, { numRuns: 2000 })
+  await fc.assert(lookup, { numRuns: 2000 })
   expect(Math.min(outcomes.found, outcomes.mixed)).toBeGreaterThan(20)
 })
 

@@ -1,5 +1,5 @@
 import { byForm } from '@cipherlog/testkit/long-form'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { decodeContent, encodeContent, type Value } from '../model/content.ts'
 import { balance, tally } from './counters.ts'
@@ -63,8 +63,8 @@ describe.each(types)('%s', (_name, type, change) => {
     return copies
   }
 
-  test('merging is commutative, associative and idempotent, and survives a round trip through the log', () => {
-    fc.assert(
+  test('merging is commutative, associative and idempotent, and survives a round trip through the log', async () => {
+    await fc.assert(
       fc.property(history, (steps) => {
         const [a, b, c] = after(steps)
         expect(merge(a, b)).toEqual(merge(b, a))
@@ -115,13 +115,13 @@ describe('a map keeps changes that are concurrent with a removal', () => {
   const bitOf = (n: number): number => 2 ** (20 - n)
   const hasBit = (sum: number, n: number): boolean => (sum & bitOf(n)) !== 0
 
-  function check<State>(
+  async function check<State>(
     type: Mergeable<State>,
     add: (state: State, writer: string, n: number) => State,
     remove: (state: State, n: number) => State,
     has: (state: State, n: number) => boolean,
-  ): void {
-    fc.assert(
+  ): Promise<void> {
+    await fc.assert(
       fc.property(history, (steps) => {
         const copies = [0, 1, 2].map(() => ({ state: type.empty, seen: new Set<number>() }))
         const removed = new Set<number>()
@@ -224,7 +224,7 @@ describe('reusedWriter()', () => {
     size: 'max',
   })
 
-  test.each(cases)('names nobody for any two states in a correct history of a %s', (_name, type, change) => {
+  test.each(cases)('names nobody for any two states in a correct history of a %s', async (_name, type, change) => {
     const { merge, empty, reusedWriter } = type as unknown as Mergeable<unknown>
     const isCorrect = fc.property(longHistory, (steps) => {
       const copies = [empty, empty, empty]
@@ -241,7 +241,7 @@ describe('reusedWriter()', () => {
       }
       return true
     })
-    fc.assert(isCorrect, { seed: 90, numRuns: byForm(80, 400) })
+    await fc.assert(isCorrect, { seed: 90, numRuns: byForm(80, 400) })
   })
 
   test('names nobody if a writer replaces an entry by a new state', () => {

@@ -1,5 +1,5 @@
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { sealValue } from '@cipherlog/crypto/seal'
 import { describe, expect, test } from 'vitest'
 import { encode as encodeAny, Tag } from 'cbor2'
@@ -25,7 +25,7 @@ const value: fc.Arbitrary<Value> = fc.letrec<{ value: Value }>((tie) => ({
   ),
 })).value
 
-test('decodeContent() reads strings and bytes as the general decoder does, also if they are damaged', () => {
+test('decodeContent() reads strings and bytes as the general decoder does, also if they are damaged', async () => {
   const text = fc.oneof(fc.string({ unit: 'binary', maxLength: 30, size: 'max' }), fc.constant('\uFEFFa'))
   const strings = fc.oneof(text, fc.uint8Array({ maxLength: 300, size: 'max' }))
   const edits = fc.array(fc.tuple(fc.nat(), fc.nat(1), fc.uint8Array({ maxLength: 2 })), { maxLength: 2 })
@@ -38,7 +38,7 @@ test('decodeContent() reads strings and bytes as the general decoder does, also 
   }
   const same = (bytes: Uint8Array) =>
     expect(outcomeOf(decodeContent, bytes)).toStrictEqual(outcomeOf(content.decodeAnyContent, bytes))
-  fc.assert(
+  await fc.assert(
     fc.property(text, strings, fc.option(text, { nil: undefined }), edits, (name, given, partition, changes) => {
       const bytes = [...encodeContent(name, given, partition)]
       for (const [at, removed, added] of changes) bytes.splice(at % (bytes.length + 1), removed, ...added)
@@ -52,8 +52,8 @@ test('decodeContent() reads strings and bytes as the general decoder does, also 
   }
 })
 
-test('decodeContent() returns what encodeContent() was given', () => {
-  fc.assert(
+test('decodeContent() returns what encodeContent() was given', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'grapheme' }), value, fc.string({ unit: 'grapheme' }), (name, given, partition) => {
       expect(decodeContent(encodeContent(name, given))).toEqual({ name, value: given })
       expect(decodeContent(encodeContent(name, given, partition))).toEqual({ name, value: given, partition })
@@ -62,7 +62,7 @@ test('decodeContent() returns what encodeContent() was given', () => {
 })
 
 describe('encodeContent()', () => {
-  test('encodes text and bytes exactly as cbor2 does', () => {
+  test('encodes text and bytes exactly as cbor2 does', async () => {
     const long = fc.integer({ min: 0, max: 70_000 })
     const text = fc.oneof(
       fc.string({ unit: 'grapheme' }),
@@ -72,7 +72,7 @@ describe('encodeContent()', () => {
       fc.uint8Array(),
       long.map((length) => new Uint8Array(length).fill(length)),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(text, fc.oneof(text, bytes), (name, given) => {
         expect(encodeContent(name, given)).toEqual(new Uint8Array(encodeAny([name, given], { cde: true })))
       }),

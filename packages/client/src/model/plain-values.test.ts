@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm'
 import { CborReader, CborWriter, fromHex, toHex } from '@cipherlog/core'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { encode, Tag } from 'cbor2'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeAnyContent, decodeContent, encodeAnyValue, encodeContent, type Value } from './content.ts'
 import { readPlain, writePlain } from './plain-values.ts'
@@ -70,8 +70,8 @@ function expectSameDecoding(bytes: Uint8Array): void {
   if (!isDeepStrictEqual(fast, slow)) expect.fail(`the decoders differ on ${toHex(bytes)}`)
 }
 
-test('the fast path gives the bytes and the refusals of cbor2', () => {
-  fc.assert(fc.property(value, expectSameEncoding), { seed, numRuns: byForm(600, 3000) })
+test('the fast path gives the bytes and the refusals of cbor2', async () => {
+  await fc.assert(fc.property(value, expectSameEncoding), { seed, numRuns: byForm(600, 3000) })
 })
 
 test('neither decoder returns a view of a short content, which the next value overwrites', () => {
@@ -83,9 +83,9 @@ test('neither decoder returns a view of a short content, which the next value ov
   }
 })
 
-test('the fast path reads what cbor2 reads, also from altered encodings', () => {
+test('the fast path reads what cbor2 reads, also from altered encodings', async () => {
   const edit = fc.tuple(fc.nat(), fc.nat(1), fc.uint8Array({ maxLength: 2 }))
-  fc.assert(
+  await fc.assert(
     fc.property(value, fc.array(edit, { minLength: 6, maxLength: 6 }), (given, edits) => {
       const bytes = outcomeOf(() => encodeContent('n', given as Value))
       fc.pre(bytes instanceof Uint8Array)

@@ -1,6 +1,6 @@
 /**
  * Collects V8's young generation during large transfers. They leave many dead buffers and few objects, so that generation does
- * not fill up, and Node 24 collects the whole heap for each 64 MB instead. That takes half of a download's CPU time.
+ * not fill up, and Node collects the whole heap for each 64 MB instead. That takes half of a download's CPU time.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -21,8 +21,8 @@ export function noteLargeMessage(bytes: number): void {
 }
 
 function findCollect(): Collect {
-  const { node, deno, bun } = process.versions
-  if (parseInt(node) < 24 || (deno ?? bun) !== undefined) return () => undefined
+  const { deno, bun } = process.versions
+  if ((deno ?? bun) !== undefined) return () => undefined
   const exposed = (): Collect | undefined => runInNewContext('globalThis.gc') as Collect | undefined
   const ofApplication = exposed()
   if (ofApplication !== undefined) return ofApplication

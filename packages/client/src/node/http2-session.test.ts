@@ -1,5 +1,11 @@
 import { once } from 'node:events'
-import { constants, createSecureServer, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2'
+import {
+  constants,
+  createSecureServer,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+  type IncomingHttpHeaders,
+} from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import { eventually } from '@cipherlog/testkit/eventually'
@@ -12,7 +18,7 @@ test('a connection that refuses a stream with ENHANCE_YOUR_CALM is replaced, and
   const running: ServerHttp2Stream[] = []
   const server = createSecureServer({ cert, key })
   server.on('session', (connection) => connections.push(connection))
-  server.on('stream', (stream, { ':path': path }) => {
+  server.on('stream', (stream: ServerHttp2Stream, { ':path': path }: IncomingHttpHeaders) => {
     stream.on('error', () => undefined)
     if (path === '/refused') return stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM)
     stream.respond()
@@ -41,7 +47,7 @@ test('a connection that refuses a stream with ENHANCE_YOUR_CALM is replaced, and
 async function serve(onSession: (session: ServerHttp2Session) => void) {
   const server = createSecureServer({ cert, key })
   server.on('session', onSession)
-  server.on('stream', (stream) => {
+  server.on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => undefined)
     stream.respond()
   })

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { createSecureServer } from 'node:http2'
+import { createSecureServer, type ServerHttp2Stream } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { promisify } from 'node:util'
 import { eventually } from '@cipherlog/testkit/eventually'
@@ -9,7 +9,7 @@ import { SessionPool } from './session-pool.ts'
 
 test('a pool fills 64 connections, leaves room for a call, refuses a further stream, and reuses a free place', async () => {
   const server = createSecureServer({ cert, key, settings: { maxConcurrentStreams: 2 } })
-  server.on('stream', (stream) => stream.on('error', () => undefined).respond())
+  server.on('stream', (stream: ServerHttp2Stream) => stream.on('error', () => undefined).respond())
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const { port } = server.address() as AddressInfo
   const pool = new SessionPool(`https://127.0.0.1:${port}`, { kind: 'pinned' }, () => undefined)

@@ -1,5 +1,10 @@
 import { once } from 'node:events'
-import { createSecureServer, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2'
+import {
+  createSecureServer,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+  type IncomingHttpHeaders,
+} from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { create, toBinary } from '@bufbuild/protobuf'
 import {
@@ -40,7 +45,7 @@ class Replica {
   readonly sessions: ServerHttp2Session[] = []
   readonly server = createSecureServer({ cert, key })
     .on('session', (session) => this.sessions.push(session))
-    .on('stream', (stream, headers) => {
+    .on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
       stream.on('error', () => undefined)
       if (headers[':path'] === valuesStreamPath) return this.#serve(stream)
       stream.resume().respond({ ':status': 200, 'content-type': 'application/proto' })

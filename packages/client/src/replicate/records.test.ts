@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeContent, encodeContent, type Value } from '../model/content.ts'
 import { keyLifeOf, packProposal, unpackProposal, withKeyLife, type Proposal } from './records.ts'
@@ -12,8 +12,8 @@ function appended(value: unknown): unknown {
   }
 }
 
-test('a proposal arrives, or is refused, as it would with the general encoding', () => {
-  fc.assert(
+test('a proposal arrives, or is refused, as it would with the general encoding', async () => {
+  await fc.assert(
     fc.property(fc.anything({ withBigInt: true, withDate: true, withMap: true }), (command) => {
       const proposal: Proposal = ['propose', 'id', command]
       expect(unpackProposal(appended(packProposal(proposal)))).toEqual(appended(proposal))

@@ -1,12 +1,12 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeState, digestState, encodeState, hashState } from './state-text.ts'
 
 const copyOf = <T>(data: T) => decodeState(encodeState(data, 'state')) as T
 
-test('any plain data comes back as it was', () => {
+test('any plain data comes back as it was', async () => {
   const kinds = { withBigInt: true, withDate: true, withMap: true, withSet: true }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.anything({ ...kinds, withNullPrototype: true, stringUnit: 'binary' }), (data) => {
       expect(copyOf(data)).toEqual(data)
       for (const hash of [hashState, digestState]) expect(hash(copyOf(data), 'state')).toBe(hash(data, 'state'))

@@ -1,7 +1,7 @@
 import { DatabaseSync } from 'node:sqlite'
 import { systemClock, toHex, utf8 } from '@cipherlog/core'
 import { byForm } from '@cipherlog/testkit/long-form'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { FieldFinder } from '../fields/field-finder.ts'
 import type { Value } from '../model/content.ts'
@@ -71,7 +71,7 @@ const samples: Readonly<Record<ColumnType, fc.Arbitrary<Sample>>> = {
 }
 const types = Object.keys(samples) as ColumnType[]
 
-test('queries on declared columns equal those on a plain table with the same types', () => {
+test('queries on declared columns equal those on a plain table with the same types', async () => {
   const fieldOf = (type: ColumnType) =>
     fc.oneof(
       {
@@ -124,7 +124,7 @@ test('queries on declared columns equal those on a plain table with the same typ
       }
     }
   })
-  fc.assert(property, { seed: 63, numRuns: byForm(8, 40) })
+  await fc.assert(property, { seed: 63, numRuns: byForm(8, 40) })
 })
 
 test.each<[ColumnType, Value[]]>([

@@ -1,6 +1,6 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Catalog } from './catalog.ts'
 import type { Reading } from './database.ts'
@@ -130,8 +130,8 @@ test('a query with a partition searches an index, also after the tables were reb
   }
 })
 
-test(`a query with a partition equals that of a view with only this tenant (seed ${seed})`, () => {
-  const draws = fc.sample(fc.noBias(fc.nat(2 ** 20)), { seed, numRuns: 30_000 })
+test(`a query with a partition equals that of a view with only this tenant (seed ${seed})`, async () => {
+  const draws = await fc.sample(fc.noBias(fc.nat(2 ** 20)), { seed, numRuns: 30_000 })
   const below = (count: number): number => draws.pop()! % count
   const any = <T>(...choices: T[]): T => choices[below(choices.length)]!
   const time = (): number => Date.UTC(2027, 0, 14) + below(12) * 6 * hourMs

@@ -1,7 +1,7 @@
 /**
  * Confines a statement to one partition (docs/internals/sql-parameters.md#partitions).
  *
- * Node 22 has no authorizer, and an authorizer could not filter rows. But SQLite looks for a name among the common tables first,
+ * An authorizer could not filter rows. But SQLite looks for a name among the common tables first,
  * unless the name has a schema. So each word of the statement becomes a common table: a namespace has the rows of the partition, and
  * any other word cannot be read.
  *

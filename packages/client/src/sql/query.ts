@@ -1,7 +1,7 @@
 /**
  * Checks a query before SQLite sees it, and converts its parameters and results.
  *
- * Node 22 has no authorizer, and some pragmas take effect while they are compiled. So the first word of a query decides:
+ * Not every runtime has an authorizer, and some pragmas take effect while they are compiled. So the first word of a query decides:
  * SQLite compiles only the first statement of a text, and `query_only` stops the writes that can follow `with`.
  */
 import { BoundedCache, CipherlogError } from '@cipherlog/core'

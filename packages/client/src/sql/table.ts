@@ -274,7 +274,7 @@ export class Table {
       })
     }
     if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags]) + json)) {
-      const message = `${this.#describe(row)} has the character U+0000, at which this runtime cuts the text of a result. ${advise('Use Node.js 24.21 or later')}`
+      const message = `${this.#describe(row)} has the character U+0000, at which this runtime cuts the text of a result. ${advise('Use Node.js')}`
       error = new CipherlogError('ERR_UNSUPPORTED_RUNTIME', message, {
         details: { ...error?.details, position, namespace },
       })

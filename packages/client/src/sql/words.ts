@@ -64,14 +64,12 @@ const setApart = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\p{sc=Lao}
 
 export function writtenForm(text: string): string {
   if (!/[\x80-\uffff]/.test(text)) return text
-  return (
-    text
-      .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
-      // As in termsOf, a long run of marks is never normalized.
-      .replaceAll(/(?<=\p{M}{30})\p{M}{1,4096}/gu, '')
-      .normalize('NFC')
-      .replaceAll(setApart, '|$&|')
-  )
+  return text
+    .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
+    // As in termsOf, a long run of marks is never normalized.
+    .replaceAll(/(?<=\p{M}{30})\p{M}{1,4096}/gu, '')
+    .normalize('NFC')
+    .replaceAll(setApart, '|$&|')
 }
 
 /** SQLite's tokenizer drops most emoji. So each is followed by its bytes as variation selectors, which are invisible, and form a token. */

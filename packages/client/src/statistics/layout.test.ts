@@ -4,7 +4,7 @@ import { suites } from '@cipherlog/format'
 import { checkVector } from '@cipherlog/registry'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { drawnStatistics } from '../fixtures/drawn-statistics.fixture.ts'
 import type { StatisticsDeclaration } from './declaration.ts'
@@ -47,9 +47,9 @@ async function expectFits(declaration: StatisticsDeclaration): Promise<void> {
   }
 }
 
-test(`the registry accepts a generated layout, whose digits hold a million rows at the ends of all ranges (seed ${seed})`, () =>
-  fc.assert(
-    fc.asyncProperty(drawnStatistics, ({ declaration }) => expectFits(declaration)),
+test(`the registry accepts a generated layout, whose digits hold a million rows at the ends of all ranges (seed ${seed})`, async () =>
+  await fc.assert(
+    fc.property(drawnStatistics, ({ declaration }) => expectFits(declaration)),
     { numRuns: byForm(25, 500) },
   ))
 

@@ -1,6 +1,6 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { drawnStatistics, summarize, type Row } from '../fixtures/drawn-statistics.fixture.ts'
 import * as exact from '../fixtures/exact-statistics.fixture.ts'
@@ -71,7 +71,7 @@ test(`generated declarations and rows agree with exact fractions, for all rows a
     }
   }
   await fc.assert(
-    fc.asyncProperty(drawnStatistics, async ({ declaration, parts }) =>
+    fc.property(drawnStatistics, async ({ declaration, parts }) =>
       expectAll(declaration, await summarize(declaration, ...parts), parts.flat(2), Object.keys(declaration.groups!)),
     ),
     { numRuns: byForm(100, 1000) },

@@ -94,7 +94,7 @@ async function load(importPackage: () => Promise<ProverPackage>): Promise<Amount
   if (createProver !== undefined) return createProver()
   throw new CipherlogError(
     'ERR_PROVER_MISSING',
-    'Another package is installed as @cipherlog/prover: npm 10, and npm 11 without a full commit hash, install the ' +
+    'Another package is installed as @cipherlog/prover: without a full commit hash, npm installs the ' +
       'wrong folder of a git URL. Uninstall it, and install it as docs/coding/install.md describes.',
   )
 }

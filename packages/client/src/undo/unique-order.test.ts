@@ -1,8 +1,8 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { circlesInOrder } from './unique-order.ts'
 
-test('circlesInOrder() joins exactly the nodes that need each other, after all others that they need', () => {
+test('circlesInOrder() joins exactly the nodes that need each other, after all others that they need', async () => {
   const graphs = fc.array(fc.array(fc.nat(7), { maxLength: 2 }), { minLength: 8, maxLength: 8 })
   const property = fc.property(graphs, (edges) => {
     const circles = circlesInOrder(new Map(edges.entries()))
@@ -16,7 +16,7 @@ test('circlesInOrder() joins exactly the nodes that need each other, after all o
     for (const [a, ofA] of reached.entries())
       for (const b of ofA) expect(Math.sign(placeOf(a) - placeOf(b))).toBe(reached[b]!.has(a) ? 0 : 1)
   })
-  fc.assert(property, { seed: 1, numRuns: 300 })
+  await fc.assert(property, { seed: 1, numRuns: 300 })
 })
 
 test('circlesInOrder() takes a path that is longer than the stack', () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { isBefore, RecentKeys, type KeyPosition, type Position } from './recent-keys.ts'
 
@@ -38,8 +38,8 @@ const use = fc.record({
   position: fc.record({ leaf: fc.oneof(fc.nat(5), fc.maxSafeNat()), command: fc.nat(255) }),
 })
 
-test('RecentKeys keeps the same keys as an LRU cache built on a Map', () => {
-  fc.assert(
+test('RecentKeys keeps the same keys as an LRU cache built on a Map', async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(1, 3, 64, 100, 200), fc.array(use, { maxLength: 600, size: 'max' }), (max, uses) => {
       const [keys, twin] = [new RecentKeys(max), new Twin(max)]
       for (const { namespace, key, position } of uses) {

@@ -1,6 +1,6 @@
 import { concatBytes, encode, type Random } from '@cipherlog/core'
 import { commandHead, joinBodies } from '@cipherlog/format'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { HeadTemplate } from './head-template.ts'
 import { sealTogether, sizeOf, type Command } from './seal-bundle.ts'
@@ -39,8 +39,8 @@ const commands = fc.array(
   { minLength: 1, maxLength: 6 },
 )
 
-test('sealTogether() gives the same heads and bodies as sealing and encoding each command separately', () => {
-  fc.assert(
+test('sealTogether() gives the same heads and bodies as sealing and encoding each command separately', async () => {
+  await fc.assert(
     fc.property(commands, (all) => {
       const together: Command[] = []
       let open = 0

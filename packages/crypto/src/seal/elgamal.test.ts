@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, errorCode, type Random, systemRandom } from '@cipherlog/core'
 import { byForm } from '@cipherlog/testkit/long-form'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import {
@@ -110,7 +110,7 @@ describe('openElgamal()', () => {
   })
 
   test('finds large and negative sums in ranges of all sizes', async () => {
-    const sums = fc.sample(fc.bigInt({ min: -(2n ** 37n), max: 2n ** 37n }), { seed, numRuns: byForm(2, 10) })
+    const sums = await fc.sample(fc.bigInt({ min: -(2n ** 37n), max: 2n ** 37n }), { seed, numRuns: byForm(2, 10) })
     for (const sum of sums) {
       const opened = openElgamal({ secretKey, ciphertext: encryptSum(sum), from: -(2n ** 37n), max: 2n ** 37n })
       expect(await opened, `CIPHERLOG_SEED=${seed}`).toBe(sum)

@@ -1,7 +1,7 @@
 import { createHash, createHmac } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { equalBytes, type Random, systemRandom, toHex } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { describe, expect, test } from 'vitest'
 import { labelledHash, labels, sha256 } from '../hash/index.ts'
@@ -76,8 +76,8 @@ describe.each<[string, Seal | undefined]>([
   ['the native one', native?.sealValues],
   ['the one in JavaScript', sealValuesInJavaScript],
 ])('sealing many values, %s', (_name, seal = sealValuesInJavaScript) => {
-  test('gives the same bytes as sealValue() for each value, with its digest, and leaves the bytes between values unchanged', () => {
-    fc.assert(
+  test('gives the same bytes as sealValue() for each value, with its digest, and leaves the bytes between values unchanged', async () => {
+    await fc.assert(
       fc.property(values, fc.nat(255), (all, seed) => {
         const entropy = Uint8Array.from({ length: 32 * all.length }, (_, i) => (i * 7 + seed) & 255)
         const { body, digests, keys, places } = sealedBy(seal, all, entropy)
@@ -150,9 +150,9 @@ test('sealValues() draws new randomness for each value, and matches both referen
 
 testUnless(needs('the native addon', native !== undefined))(
   'the native openValue() agrees with the TypeScript one, for sealed values and for those with a changed byte',
-  () => {
+  async () => {
     const arrays = fc.tuple(bytesOf(fc.constant(32)), bytesOf(fc.constant(32)), bytesOf(contentBytes), format)
-    fc.assert(
+    await fc.assert(
       fc.property(
         arrays,
         fc.option(fc.tuple(fc.nat(2), fc.nat()), { freq: 2 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import * as nodeTwin from './symmetric-node.ts'
 import * as nobleTwin from './symmetric-noble.ts'
@@ -30,9 +30,9 @@ describe('AES-256-GCM and scrypt', () => {
     expect(nodeTwin.aesGcmOpen(zeros(32), zeros(12), none, zeros(15))).toBeUndefined()
   })
 
-  test('the browser implementation produces the same bytes, also in place, and opens the same ciphertexts', () => {
+  test('the browser implementation produces the same bytes, also in place, and opens the same ciphertexts', async () => {
     const bytes = (minLength: number, maxLength = minLength) => fc.uint8Array({ minLength, maxLength, size: 'max' })
-    fc.assert(
+    await fc.assert(
       fc.property(bytes(32), bytes(12), bytes(0, 70), bytes(0, 600), fc.nat(), (key, nonce, aad, text, at) => {
         const sealed = nodeTwin.aesGcmSeal(key, nonce, aad, text)
         expect(nobleTwin.aesGcmSeal(key, nonce, aad, text)).toEqual(sealed)

@@ -14,7 +14,7 @@ const mlKemCiphertextBytes = 1088
 const mlKemPrefix = fromHex('3054020100300b060960864801650304040204428040')
 const x25519Prefix = fromHex('302e020100300506032b656e04220420')
 
-/** Node 22 lacks this function. */
+/** Other runtimes with `node:crypto` may lack this function. */
 const { decapsulate } = crypto as { decapsulate?: (key: KeyObject, ciphertext: Uint8Array) => Uint8Array }
 
 interface ExpandedKey {

@@ -1,6 +1,6 @@
 import { babyjubjub } from '@noble/curves/misc.js'
 import { byForm } from '@cipherlog/testkit/long-form'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { babyJubjub, babyJubjubOnNoble as noble } from './baby-jubjub.ts'
 import type { Point, SecretTerm, Term } from './group.ts'
@@ -28,7 +28,7 @@ function oneByOne(terms: readonly Term[]): Point {
   return terms.reduce((sum, [factor, point]) => sum.add(point.multiplyUnsafe(Fn.create(factor))), ZERO)
 }
 
-test('public and secret sums in WebAssembly match noble', () => {
+test('public and secret sums in WebAssembly match noble', async () => {
   const agrees = (terms: readonly Term[]): void => {
     const secret = terms.map(([factor, point]): SecretTerm => [secrets.of(factor), point])
     const sums = [fast.sum(terms), fast.secretSum(secret), noble.secretSum(secret)]
@@ -37,7 +37,7 @@ test('public and secret sums in WebAssembly match noble', () => {
   agrees([])
   for (const factor of factors) agrees(termsOf([[factor, 0], [factor, 7]])) // prettier-ignore
   const property = fc.property(fc.array(term, { maxLength: 6 }), (drawn) => agrees(termsOf(drawn)))
-  fc.assert(property, { numRuns: byForm(10, 300) })
+  await fc.assert(property, { numRuns: byForm(10, 300) })
 })
 
 test('a scalar that is marked as a single bit gives the same sum', () => {

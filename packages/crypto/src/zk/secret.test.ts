@@ -1,5 +1,5 @@
 import { bigintToBytes, bytesToBigint } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { babyJubjubOrder } from '../evaluate/elgamal/index.ts'
 import { SecretField } from './secret.ts'
@@ -15,7 +15,7 @@ describe.each([
   const number = fc.oneof(fc.constantFrom(...edges), fc.bigInt(0n, 2n ** 256n - 1n))
   const secretOf = (n: bigint) => field.fromBytes(bigintToBytes(n, 32))
 
-  test('match bigint in addition, subtraction, multiplication and bit decomposition', () => {
+  test('match bigint in addition, subtraction, multiplication and bit decomposition', async () => {
     const agrees = (a: bigint, b: bigint): void => {
       const [x, y] = [secretOf(a), secretOf(b)]
       const results = [x.plus(y), x.minus(y), x.times(y), x.minus(y).isZero(), field.of(-a * b)]
@@ -25,15 +25,15 @@ describe.each([
       expect(x.bits(33).reduceRight((n, bit) => 2n * n + bit.reveal(), 0n)).toBe(mod(a) % 2n ** 33n)
     }
     for (const a of edges) for (const b of edges) agrees(a, b)
-    fc.assert(fc.property(number, number, agrees))
+    await fc.assert(fc.property(number, number, agrees))
   })
 
-  test('are drawn by reducing 512 random bits', () => {
+  test('are drawn by reducing 512 random bits', async () => {
     const draws = (bytes: Uint8Array): void => {
       expect(field.random({ bytes: () => bytes }).reveal()).toBe(mod(bytesToBigint(bytes)))
     }
     draws(new Uint8Array(64).fill(255))
-    fc.assert(fc.property(fc.uint8Array({ minLength: 64, maxLength: 64 }), draws))
+    await fc.assert(fc.property(fc.uint8Array({ minLength: 64, maxLength: 64 }), draws))
   })
 
   test('accept numbers up to 2^32 - 1, and byte strings of one fixed length', () => {

@@ -1,6 +1,6 @@
 /** Parsers of outside data return a value that formats back to the same bytes, or throw a typed error. */
 import { CipherlogError, utf8 } from '@cipherlog/core'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { buildLog, keys, logKey, signedNote } from '../log.fixture.ts'
 import { CompactRange } from '../tree/compact-range.ts'
@@ -75,38 +75,41 @@ function formatNoteOf(text: string): string {
 }
 
 describe('fuzzed', () => {
-  test.each(texts)('%s() accepts only the canonical encoding, or throws a typed error', (_name, valid, roundTrip) => {
-    expect(roundTrip(valid)).toBe(valid)
-    fc.assert(
-      fc.property(edited(valid), (text) => roundTrips(text, roundTrip)),
-      { numRuns: 1500 },
-    )
-    fc.assert(
-      fc.property(fc.string({ unit: 'binary' }), (text) => roundTrips(text, roundTrip)),
-      { numRuns: 500 },
-    )
-  })
+  test.each(texts)(
+    '%s() accepts only the canonical encoding, or throws a typed error',
+    async (_name, valid, roundTrip) => {
+      expect(roundTrip(valid)).toBe(valid)
+      await fc.assert(
+        fc.property(edited(valid), (text) => roundTrips(text, roundTrip)),
+        { numRuns: 1500 },
+      )
+      await fc.assert(
+        fc.property(fc.string({ unit: 'binary' }), (text) => roundTrips(text, roundTrip)),
+        { numRuns: 500 },
+      )
+    },
+  )
 
-  test('parseEntryBundle() and CompactRange.fromBytes() accept only the canonical encoding, or throw a typed error', () => {
+  test('parseEntryBundle() and CompactRange.fromBytes() accept only the canonical encoding, or throw a typed error', async () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 80 }),
       fc.array(fc.constantFrom(0, 1, 2), { maxLength: 80 }).map((a) => Uint8Array.from(a)),
     )
     const bundle = (input: Uint8Array) => formatEntryBundle(parseEntryBundle(input))
     const range = (input: Uint8Array) => CompactRange.fromBytes(input).toBytes()
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (input) => roundTrips(input, bundle)),
       { numRuns: 1000 },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (input) => roundTrips(input, range)),
       { numRuns: 1000 },
     )
   })
 
-  test('openCheckpoint() never opens an edited note as another checkpoint', () => {
+  test('openCheckpoint() never opens an edited note as another checkpoint', async () => {
     const opened = openCheckpoint(note, keys)
-    fc.assert(
+    await fc.assert(
       fc.property(edited(note), (text) => {
         try {
           expect(openCheckpoint(text, keys).checkpoint).toEqual(opened.checkpoint)

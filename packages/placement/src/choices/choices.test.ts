@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { fnv1a64, splitMix64 } from './hash.ts'
 import { chooser, hashRing, jumpBucket, jumpHash, rendezvousHash, type Choice, type ChosenNode } from './index.ts'
@@ -46,8 +46,8 @@ describe('published vectors', () => {
 })
 
 describe.each(choices)('%s', (name, choice) => {
-  test('gives the same nodes in whichever order they are listed', () => {
-    fc.assert(
+  test('gives the same nodes in whichever order they are listed', async () => {
+    await fc.assert(
       fc.property(someNodes, fc.string(), fc.nat(8), (nodes, key, count) => {
         const chosen = idsOf(chooser(nodes, choice)(key, count))
         expect(idsOf(chooser(nodes.toReversed(), choice)(key, count))).toEqual(chosen)
@@ -56,8 +56,8 @@ describe.each(choices)('%s', (name, choice) => {
     )
   })
 
-  test('no zone gets two more nodes than another zone that still has unused nodes', () => {
-    fc.assert(
+  test('no zone gets two more nodes than another zone that still has unused nodes', async () => {
+    await fc.assert(
       fc.property(someNodes, fc.string(), fc.integer({ min: 1, max: 8 }), (nodes, key, count) => {
         const chosen = chooser(nodes, choice)(key, count)
         const taken = (zone: string): number => chosen.filter((node) => node.zone === zone).length
@@ -91,8 +91,8 @@ describe.each(choices)('%s', (name, choice) => {
 })
 
 describe.each(choices.filter(([name]) => name !== 'jump hash'))('%s', (_, choice) => {
-  test('the nodes of a key change by at most one when a node joins or leaves, with or without zones', () => {
-    fc.assert(
+  test('the nodes of a key change by at most one when a node joins or leaves, with or without zones', async () => {
+    await fc.assert(
       fc.property(someNodes, fc.nat(), fc.string(), fc.integer({ min: 1, max: 7 }), (nodes, at, key, count) => {
         const goes = nodes[at % nodes.length]!
         const before = idsOf(chooser(nodes, choice)(key, count))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { plan } from './plan.ts'
 import type { ClusterView, GroupView, NodeView } from './view.ts'
@@ -43,8 +43,8 @@ const view = fc
     return { nowMs, nodes: nodes as NodeView[], groups: all, ...(isSettled ? { memory } : {}) }
   })
 
-test('for any reports, a plan has one order per group, names only existing members, and has readable numbers', () => {
-  fc.assert(
+test('for any reports, a plan has one order per group, names only existing members, and has readable numbers', async () => {
+  await fc.assert(
     fc.property(view, (view) => {
       const { orders, transfers, reasons } = plan(view)
       expect(new Set(orders.map(({ group }) => group)).size).toBe(orders.length)

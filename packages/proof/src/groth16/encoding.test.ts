@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { bigintToBytes, DecodeError, errorCode, toHex } from '@cipherlog/core'
 import { bn254 } from '@noble/curves/bn254.js'
 import {
@@ -47,9 +47,9 @@ describe('the compressed form of gnark-crypto', () => {
     expect(key.verificationKey.length).toBe(288)
   })
 
-  it('any bytes that decode are encoded back to the same bytes', () => {
+  it('any bytes that decode are encoded back to the same bytes', async () => {
     let decodedCount = 0
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ minLength: 32, maxLength: 32 }),
         fc.uint8Array({ minLength: 32, maxLength: 32 }),
@@ -137,8 +137,8 @@ describe('the JSON of snarkjs', () => {
     expect(refusal(() => verificationKeyFromSnarkjs({ ...keyJson, IC: [] }))).toBe('ERR_PROOF_JSON')
   })
 
-  it('arbitrary JSON is always refused with a DecodeError', () => {
-    fc.assert(
+  it('arbitrary JSON is always refused with a DecodeError', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), fc.constantFrom('pi_a', 'pi_b', 'pi_c'), (value, field) => {
         expect(refusal(() => proofFromSnarkjs(value))).toMatch(/^ERR_PROOF_/)
         expect(refusal(() => proofFromSnarkjs({ ...json, [field]: value }))).toMatch(/^ERR_PROOF_/)

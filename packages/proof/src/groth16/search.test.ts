@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { bigintToBytes, DecodeError, InvariantViolation, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { confirmFailureWithNoble } from './confirm.ts'
@@ -39,8 +39,8 @@ const run = (proofs: readonly number[], stopAtFirstFailure = false) => {
 describe('checkEach()', () => {
   const proofs = fc.array(fc.constantFrom(1, 1, 1, 1, 0, 2), { maxLength: 40 })
 
-  it('gives each proof the same result as a single check, and confirms each failure once', () => {
-    fc.assert(
+  it('gives each proof the same result as a single check, and confirms each failure once', async () => {
+    await fc.assert(
       fc.property(proofs, (list) => {
         const { answers, confirmed } = run(list)
         expect(answers).toEqual(list.map((proof) => proof === 1))
@@ -49,8 +49,8 @@ describe('checkEach()', () => {
     )
   })
 
-  it('with stopAtFirstFailure, answers end with the first failure', () => {
-    fc.assert(
+  it('with stopAtFirstFailure, answers end with the first failure', async () => {
+    await fc.assert(
       fc.property(proofs, (list) => {
         const failure = list.findIndex((proof) => proof !== 1)
         const expected = failure < 0 ? list : list.slice(0, failure + 1)

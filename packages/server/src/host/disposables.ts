@@ -1,6 +1,6 @@
 /**
- * The resources that a node has opened, which are closed in reverse order. `AsyncDisposableStack` does the same, but
- * Node 22 lacks it.
+ * The resources that a node has opened, which are closed in reverse order. With an `AsyncDisposableStack`, a second
+ * caller would not wait for the end.
  */
 export class Disposables {
   readonly #closers: (() => Promise<void>)[] = []

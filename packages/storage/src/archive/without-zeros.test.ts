@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Archive } from './archive.ts'
 import { withoutZeros } from './without-zeros.ts'
@@ -36,7 +36,7 @@ const files = fc
   )
 
 test('any range of any file is read back unchanged', async () => {
-  const property = fc.asyncProperty(
+  const property = fc.property(
     files,
     fc.integer({ min: 3, max: 9_000 }),
     fc.nat(),

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { emptyBytes, utf8 } from '@cipherlog/core'
 import { createMemoryState } from '@cipherlog/machine'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { LevelTables } from './level-tables.ts'
 import { withScratchTables } from './scratch-tables.ts'
@@ -29,7 +29,7 @@ test('tables behave like in-memory states, before and after they spill to disk',
     prefix: bytes(0),
     after: bytes(0),
   })
-  const property = fc.asyncProperty(fc.nat(4000), fc.array(step, { minLength: 40 }), async (budget, steps) => {
+  const property = fc.property(fc.nat(4000), fc.array(step, { minLength: 40 }), async (budget, steps) => {
     const tables = new LevelTables(() => mkdtemp(join(folder, 'run-')), budget)
     const twins = [0, 1].map(() => [tables.create(), createMemoryState()] as const)
     for (const { table, key, value, prefix, after } of steps) {

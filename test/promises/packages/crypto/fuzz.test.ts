@@ -1,6 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
-import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -36,8 +35,7 @@ async function build(name: string, ...input: readonly string[]): Promise<string>
 
 /** Builds `source` as an addon, and fuzzes it in a Node of its own, which must load the sanitizer before anything else. */
 async function fuzzValues(source: string): Promise<Counts> {
-  const fromNode = createRequire(createRequire(import.meta.url).resolve('node/package.json'))
-  const headers = join(dirname(fromNode.resolve(`node-linux-${process.arch}/package.json`)), 'include/node')
+  const headers = join(dirname(process.execPath), '../include/node')
   const includes = ['-I', headers, '-include', join(import.meta.dirname, 'checked-openssl.h')]
   const addon = await build('seal-values.node', '-fPIC', '-shared', '-DSOURCE_SHA256=""', ...includes, source)
   const sanitizer = (await run('gcc', ['-print-file-name=libasan.so'])).stdout.trim()

@@ -1,6 +1,6 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { beforeAll, describe, expect, it } from 'vitest'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { bigintToBytes, concatBytes, DecodeError, errorCode, InvariantViolation } from '@cipherlog/core'
 import { bn254 } from '@noble/curves/bn254.js'
 import mcl from 'mcl-wasm'
@@ -156,8 +156,8 @@ describe('mcl and noble give the same, right answer', () => {
     }
   })
 
-  it('for a valid proof with one bit flipped', () => {
-    fc.assert(
+  it('for a valid proof with one bit flipped', async () => {
+    await fc.assert(
       fc.property(fc.nat(8 * proofBytes - 1), (bit) => {
         const item = withProof((p) => void (p[bit >> 3]! ^= 0x80 >> (bit & 7)))
         const answer = mclHolds([item])
@@ -168,7 +168,7 @@ describe('mcl and noble give the same, right answer', () => {
     )
   })
 
-  it('for arbitrary proof bytes, which both decode or refuse with the same code', () => {
+  it('for arbitrary proof bytes, which both decode or refuse with the same code', async () => {
     const bytes = fc
       .tuple(
         fc.uint8Array({ minLength: 0, maxLength: 2 * proofBytes }),
@@ -181,7 +181,7 @@ describe('mcl and noble give the same, right answer', () => {
         whole[64]! &= 0x1f
         return whole
       })
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (proof) => {
         expect(nobleHolds([{ ...good, proof }])).toBe(mclHolds([{ ...good, proof }]))
       }),
@@ -189,8 +189,8 @@ describe('mcl and noble give the same, right answer', () => {
     )
   })
 
-  it('for arbitrary bytes as a key', () => {
-    fc.assert(
+  it('for arbitrary bytes as a key', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 250, maxLength: 330 }), (bytes) => {
         for (let at = 0; at < bytes.length; at += 32) bytes[at] = (bytes[at]! & 0x1f) | 0x80
         expect(nobleHolds([good], bytes)).toBe(mclHolds([good], bytes))

@@ -119,7 +119,7 @@ async function startListener(options: Partial<PeerTransportOptions & PeerHandler
     socket.on('error', () => socket.destroy())
     const answers: PeerFrame[] = []
     const reader = new PeerFrameReader()
-    socket.on('data', (chunk) => answers.push(...reader.push(chunk)))
+    socket.on('data', (chunk: Buffer) => answers.push(...reader.push(chunk)))
     const closed = once(socket, 'close')
     await once(socket, 'secureConnect')
     return { socket, answers, closed }
@@ -470,7 +470,7 @@ describe('peer transport, dialled', () => {
 describe('peer transport, dialling', () => {
   it('sends nothing to a server whose key is not the listed one', async () => {
     const data: Uint8Array[] = []
-    const raw = await startRaw(stranger, (socket) => socket.on('data', (chunk) => data.push(chunk)))
+    const raw = await startRaw(stranger, (socket) => socket.on('data', (chunk: Buffer) => data.push(chunk)))
     const left = await start(a, () => [memberOf(b, raw.address)])
     await eventually(() => expect(raw.dials()).toBeGreaterThan(2))
     expect([data, left.states]).toEqual([[], []])
@@ -497,7 +497,7 @@ describe('peer transport, dialling', () => {
     const raw = await startRaw(b, (socket) => {
       socket.pause()
       socket.write(frame(helloOf(cluster, fromHex(b.peerId))))
-      socket.on('data', (chunk) => delivered.push(...reader.push(chunk)))
+      socket.on('data', (chunk: Buffer) => delivered.push(...reader.push(chunk)))
       socket.pause()
     })
     const queueBytesMax = 1_000_000
@@ -535,7 +535,7 @@ describe('peer transport, dialling', () => {
   it('waits longer for an answer while a slow link carries large frames', async () => {
     const raw = await startRaw(b, (socket) => {
       const reader = new PeerFrameReader()
-      socket.on('data', (chunk) => {
+      socket.on('data', (chunk: Buffer) => {
         for (const { header } of reader.push(chunk)) {
           if (header.type === 'hello') socket.write(frame(helloOf(cluster, fromHex(b.peerId))))
           if (header.type === 'ping') socket.write(frame({ type: 'pong', sequence: header.sequence }))

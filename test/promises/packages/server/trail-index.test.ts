@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { utf8 } from '@cipherlog/core'
 import { createMemoryDisk, openFileTrail, openMemoryTrail } from '@cipherlog/storage'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import {
   envelopeTerm,
@@ -46,7 +46,7 @@ test('a search finds the same leaves as a full scan, with all, some or no index 
     { maxLength: 200, size: 'max' },
   )
   await fc.assert(
-    fc.asyncProperty(fc.nat(1009), keys, fc.nat(255), fc.constantFrom(1, -1), async (name, keys, envelope, step) => {
+    fc.property(fc.nat(1009), keys, fc.nat(255), fc.constantFrom(1, -1), async (name, keys, envelope, step) => {
       const terms = [
         namespaceTerm(`n${name}`),
         envelopeTerm(envelopeOf(envelope)),

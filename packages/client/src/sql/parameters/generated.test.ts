@@ -2,7 +2,7 @@
 import { DatabaseSync } from 'node:sqlite'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { SqlParameter, SqlValue } from '../sql-view.ts'
 import { dayMs, hourMs, openTrips, spell } from './view.fixture.ts'
@@ -119,8 +119,13 @@ const grammar: Readonly<Record<string, readonly string[]>> = {
   Z: ['union', 'union all'],
 }
 
-function open(paid: Spellings, seen: Spellings) {
-  const choices = fc.sample(fc.infiniteStream(fc.noBias(fc.nat())), { seed: seed + paid.join().length, numRuns: 1 })[0]!
+async function open(paid: Spellings, seen: Spellings) {
+  const choices = (
+    await fc.sample(fc.iterator(fc.noBias(fc.nat()), { minLength: Infinity }), {
+      seed: seed + paid.join().length,
+      numRuns: 1,
+    })
+  )[0]!
   const pick = <T>(all: readonly T[]): T => all[(choices.next().value as number) % all.length]!
   const [view, plain] = [openTrips({ out: 'date', back: 'date' }, schema), new DatabaseSync(':memory:')]
   const move =
@@ -175,36 +180,39 @@ const msOf = (cell: SqlValue): SqlValue =>
       )
     : cell
 
-test.each(tables)('with fields in %j and %j, each query gives the rows of plain SQLite on numbers', (paid, seen) => {
-  using tables = open(paid, seen)
-  const { view, pick, add, draw, judge } = tables
-  for (let i = 0; i < 7; i++) add()
-  const someTime = (): number => pick(times) + pick([0, 0, 0, 1, -1])
-  for (let run = 0; run < byForm(40, 300); run++) {
-    const drawn = draw('Q').replaceAll('#', () => `#${someTime()}`)
-    const text = drawn.replaceAll(/#(\d+)/g, (_, ms) => `'${spell[pick(zoned)](Number(ms))}'`)
-    // The second call may get the plan of the first.
-    for (let call = 0; call < 2; call++) {
-      const asked = (text.match(/\?/g) ?? []).map(someTime)
-      const parameters = asked.map((ms): SqlParameter => {
-        const name = pick([...zoned, undefined] as const)
-        return name === undefined ? new Date(ms) : name === 'go' && ms % dayMs === 0 ? spell.day(ms) : spell[name](ms)
-      })
-      const about = `seed ${seed}: ${text} ${JSON.stringify(parameters)}`
-      let rows: unknown
-      expect(() => (rows = view.rows(text, ...parameters).map((row) => row.map(msOf))), about).not.toThrow()
-      expect(rows, about).toEqual(judge(drawn.replaceAll(/#(\d+)/g, '($1.0)'), ...asked))
-      expect(view.warnings.splice(0), about).toSatisfy((codes: string[]) =>
-        codes.every((code) => code === 'time-without-zone'),
-      )
+test.each(tables)(
+  'with fields in %j and %j, each query gives the rows of plain SQLite on numbers',
+  async (paid, seen) => {
+    using tables = await open(paid, seen)
+    const { view, pick, add, draw, judge } = tables
+    for (let i = 0; i < 7; i++) add()
+    const someTime = (): number => pick(times) + pick([0, 0, 0, 1, -1])
+    for (let run = 0; run < byForm(40, 300); run++) {
+      const drawn = draw('Q').replaceAll('#', () => `#${someTime()}`)
+      const text = drawn.replaceAll(/#(\d+)/g, (_, ms) => `'${spell[pick(zoned)](Number(ms))}'`)
+      // The second call may get the plan of the first.
+      for (let call = 0; call < 2; call++) {
+        const asked = (text.match(/\?/g) ?? []).map(someTime)
+        const parameters = asked.map((ms): SqlParameter => {
+          const name = pick([...zoned, undefined] as const)
+          return name === undefined ? new Date(ms) : name === 'go' && ms % dayMs === 0 ? spell.day(ms) : spell[name](ms)
+        })
+        const about = `seed ${seed}: ${text} ${JSON.stringify(parameters)}`
+        let rows: unknown
+        expect(() => (rows = view.rows(text, ...parameters).map((row) => row.map(msOf))), about).not.toThrow()
+        expect(rows, about).toEqual(judge(drawn.replaceAll(/#(\d+)/g, '($1.0)'), ...asked))
+        expect(view.warnings.splice(0), about).toSatisfy((codes: string[]) =>
+          codes.every((code) => code === 'time-without-zone'),
+        )
+      }
     }
-  }
-})
+  },
+)
 
 test.each(tables)(
   'with fields in %j and %j, pages have each row once and in order, as the table grows',
-  (paid, seen) => {
-    using tables = open(paid, seen)
+  async (paid, seen) => {
+    using tables = await open(paid, seen)
     const { view, add, draw, judge } = tables
     const after = '(at, id) > (?, ?)'
     const queries = [1, 2, 3].flatMap(() => [

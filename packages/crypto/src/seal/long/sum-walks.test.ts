@@ -1,5 +1,5 @@
 /** Compares the walks with baby steps. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { findByBabySteps } from '../find-sum.ts'
@@ -19,7 +19,7 @@ const find = (sum: bigint, range: SumRange) =>
 describe('SumWalks', patient, () => {
   test('finds the same sums as the baby-step search, in a range that both can cover', async () => {
     const range = { from: -(2n ** 37n), max: 2n ** 37n }
-    const [sum = 0n] = fc.sample(fc.bigInt({ min: range.from, max: range.max }), { seed, numRuns: 1 })
+    const [sum = 0n] = await fc.sample(fc.bigInt({ min: range.from, max: range.max }), { seed, numRuns: 1 })
     expect(await find(sum, range), `CIPHERLOG_SEED=${seed}`).toBe(await findByBabySteps(timesG(sum), range))
   })
 })

@@ -29,8 +29,8 @@ const windowBytes = 1_048_576
 /** Above this size Node refuses every new call of a connection. One piece for each call takes half of it. */
 const connectionMbMax = 32
 /**
- * Node 24.21 never stops counting the unsent bytes of an answer that broke off, whereas 24.24 frees them. Above this number the
- * client must reconnect.
+ * Some releases of Node never stop counting the unsent bytes of an answer that broke off. Above this number the client must
+ * reconnect.
  */
 const leftoverBytesMax = 8_388_608
 /** How long streams may take to end when the server closes. */

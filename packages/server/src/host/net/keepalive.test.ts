@@ -42,7 +42,7 @@ async function serve(
     socket.on('close', () => sockets.delete(socket))
   })
   server.on('session', (session) => endWhenGone(session, everyMs))
-  server.on('stream', (stream) => {
+  server.on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => undefined)
     onStream(stream)
   })

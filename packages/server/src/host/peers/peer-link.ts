@@ -212,7 +212,7 @@ export class PeerLink {
         return
       }
       const reader = new PeerFrameReader(shortFrameBytesMax)
-      socket.on('data', (chunk) => {
+      socket.on('data', (chunk: Buffer) => {
         try {
           for (const { header } of reader.push(chunk)) this.#receive(header)
         } catch (error) {

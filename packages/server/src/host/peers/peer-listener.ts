@@ -221,7 +221,7 @@ export class PeerListener {
         this.#receive(socket, peerId, { type: 'ping', sequence: 0 }, chunk)
       }
     }
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       try {
         receive(chunk)
       } catch (error) {

@@ -1,10 +1,10 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { PackRanges } from './pack-ranges.ts'
 
-test('PackRanges holds the same packs as a plain set, in as few ranges as possible', () => {
+test('PackRanges holds the same packs as a plain set, in as few ranges as possible', async () => {
   const pack = fc.nat(24)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.boolean(), pack, pack)), pack, pack, (changes, first, end) => {
       const [ranges, plain] = [new PackRanges(), new Set<number>()]
       const between = (from: number, to: number) => Array.from({ length: Math.max(0, to - from) }, (_, at) => from + at)

@@ -2,7 +2,7 @@ import { decode, encode } from '@cipherlog/core'
 import { commandBundle, commandHead, signedCommandBundle } from '@cipherlog/format'
 import { commandTree, readExcerpt } from '@cipherlog/format/command-tree'
 import { openMemoryTrail } from '@cipherlog/storage'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { countingDisk, fill, MemoryRecords } from '../trail-index/trail.fixture.ts'
 import { ValueCache } from './value-cache.ts'
@@ -43,7 +43,7 @@ test('each command of a leaf gives its own value, unless it is overwritten', asy
   const { trail, cache } = await scene(1)
   await trail.erase([{ leaf: 2, commands: [7] }])
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.nat(99)), async (commands) => {
+    fc.property(fc.array(fc.nat(99)), async (commands) => {
       const leaf = await cache.readLeaf(trail, 2)
       const expected = commands
         .filter((command) => command !== 7)

@@ -94,9 +94,12 @@ export class ViewProcess {
     if (this.#isClosed) throw new CipherlogError('ERR_CLOSED', 'The agent is stopping.')
     if (this.#child !== undefined) return
     const { settings, onWarning, onError } = this.#options
-    // Node 22 calls its SQLite experimental. The agent's own options, such as a debugger's port, must not apply.
-    const execArgv = ['--disable-warning=ExperimentalWarning']
-    const child = fork(program, { execArgv, serialization: 'advanced', stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
+    // The agent's own options, such as a debugger's port, must not apply.
+    const child = fork(program, {
+      execArgv: [],
+      serialization: 'advanced',
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    })
     child.on('error', onError)
     if (child.pid === undefined) throw processEnded()
     this.#child = child
