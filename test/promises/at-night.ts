@@ -68,7 +68,6 @@ export const atNight: readonly string[] = [
   'test/promises/integration/short-results.test.ts',
   'test/promises/integration/signature-tables.test.ts',
   'test/promises/integration/slow-lines.test.ts',
-  'test/promises/integration/stolen-keys.test.ts',
   'test/promises/integration/sql.test.ts',
   'test/promises/integration/statistics-command.test.ts',
   'test/promises/integration/statistics.test.ts',

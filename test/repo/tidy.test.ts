@@ -625,7 +625,7 @@ function incompleteProduct(): Violation[] {
   }
   const read = (path: string) => JSON.parse(readFileSync(join(root, path), 'utf8')) as Manifest
   const product = read('package.json')
-  const needed: Record<string, string> = { '@types/node': '>=22' }
+  const needed: Record<string, string> = { '@types/node': '>=26' }
   for (const name of readdirSync(join(root, 'packages'))) {
     if (name === 'prover' || name === 'web') continue
     for (const [library, range] of Object.entries(manifestOf(name).dependencies ?? {})) {
