@@ -1,4 +1,5 @@
 /** Programs get the answers from this checkout that they got from the newest release. test/comparison/README.md describes the comparison. */
+import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { keeps, parseOutput, type Answer } from '../comparison/answers.ts'
@@ -24,7 +25,9 @@ describe(`with the seed ${seed}`, () => {
 
   test('each row of the table explains a difference', () => {
     const spare = { step: '', question: /^no program:/, when: () => true }
-    expect(compare(recording, [...differences, spare]).unused).toEqual([spare])
+    // The short form does not ask every question.
+    const asked = differences.filter((row) => recording.release.some(({ question }) => row.question.test(question)))
+    expect(compare(recording, [...byForm(asked, differences), spare]).unused).toEqual([spare])
   })
 
   test.for([[['other rows']], [{ error: 'ERR_OTHER' }]])('no row excuses the answer %j', ([value]) => {
