@@ -78,7 +78,8 @@ describe('key events', () => {
     await log.kv('shop').put('open', true)
     const guest = new Keyring()
     const [request, grants] = [await requestToJoin(guest, log.cluster), [{ namespaces: 'shop', operations: ['read'] }]]
-    const invited = await times(3, async () => operatorOf(await connect()).invite(request, { grants }))
+    // All namespaces share one keyset.
+    const invited = await times(3, async () => operatorOf(await connect()).invite(request, { grants, force: true }))
     for (const { invitation } of invited) {
       const tab = new Keyring(guest.entries)
       await acceptInvitation(tab, invitation)

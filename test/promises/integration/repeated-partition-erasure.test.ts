@@ -53,7 +53,7 @@ beforeAll(async () => {
   await cipherlog(`backup ${beside('followed')} --follow --once`)
   await cipherlog(`erase --export ${beside('erasures')} --from ${beside('followed')}`)
   await cluster.stopNodes()
-  await restore(`${beside('followed')} --until ${until}`)
+  await restore(`${beside('followed')} --until ${until} --generation 1`)
 })
 afterAll(async () => {
   await cluster.stopNodes()
