@@ -217,7 +217,7 @@ export const systemMutants: readonly Mutant[] = [
       },
     ],
     caughtBy: 'system',
-    firstSeed: 17,
+    firstSeed: 20,
     seeds: 30,
     says: /Not linearizable/,
   },
