@@ -1,14 +1,11 @@
 /** Small rules for text that people type or read. */
+import { normalized } from './normalize.ts'
 
 /** A number with its noun, as in `1 record` and `2 records`. */
 export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
 /** A name as it looks: without the spaces, line ends and byte order marks that lists bring, and in composed form. */
-export const visibleName = (name: string): string =>
-  name
-    .replace(/[\u200b\u2060\ufeff]/g, '')
-    .trim()
-    .normalize()
+export const visibleName = (name: string): string => normalized(name.replace(/[\u200b\u2060\ufeff]/g, '').trim())
 
 /** The items with exactly this name, or else those whose name looks the same. */
 export function namedLike<T>(items: readonly T[], name: string, nameOf: (item: T) => string | undefined): T[] {
@@ -20,12 +17,7 @@ export function namedLike<T>(items: readonly T[], name: string, nameOf: (item: T
 }
 
 /** Labels with the same result name one client: letter case, Unicode form, spacing and invisible characters do not count. */
-export const foldLabel = (label: string): string =>
-  label
-    .replace(/\p{Default_Ignorable_Code_Point}/gu, '')
-    .normalize('NFKC')
-    .toLowerCase()
-    .replaceAll('ς', 'σ')
-    .normalize()
-    .replace(/\s+/g, ' ')
-    .trim()
+export function foldLabel(label: string): string {
+  const visible = normalized(label.replace(/\p{Default_Ignorable_Code_Point}/gu, ''), 'NFKC')
+  return normalized(visible.toLowerCase().replaceAll('ς', 'σ')).replace(/\s+/g, ' ').trim()
+}

@@ -1,4 +1,5 @@
 /** Reports names that come more than once in an import into a kv, where only the last value of each stays. */
+import { normalized } from '@cipherlog/core'
 
 /** Names that are remembered, which takes about 100 MB. A source may be larger than memory. */
 const namesMax = 1_000_000
@@ -19,7 +20,7 @@ export class RepeatedNames {
 
   add(partition: string | undefined, name: string, location: string): void {
     // Names are the same however their letters are composed.
-    const key = JSON.stringify([partition, name]).normalize()
+    const key = normalized(JSON.stringify([partition, name]))
     const before = this.#locations.get(key)
     if (before !== undefined || this.#locations.size < namesMax) this.#locations.set(key, location)
     if (before === undefined || ++this.#count > shownMax) return

@@ -2,7 +2,7 @@
  * One index: the tokens under which it lists a record. A token is a keyed hash of the values of the index's fields
  * (docs/reference/formats/indexes.md), so equal values have equal tokens.
  */
-import { encode, toHex } from '@cipherlog/core'
+import { encode, normalized, toHex } from '@cipherlog/core'
 import { labelledMac, labels, type Label } from '@cipherlog/crypto/hash'
 import { indexHashInput, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
@@ -117,7 +117,7 @@ const listOf = (wanted: LookupValue): readonly unknown[] => (Array.isArray(wante
 /** A letter for the type, and the value. Null and objects have no entry, and neither has empty text, which is how CSV omits a field. */
 function textOf(value: unknown, fold: ((text: string) => string) | undefined): string | undefined {
   if (value === '') return undefined
-  if (typeof value === 'string') return `s${(fold?.(value) ?? value).normalize('NFC')}`
+  if (typeof value === 'string') return `s${normalized(fold?.(value) ?? value)}`
   if (typeof value === 'number') return `n${Number.isInteger(value) ? BigInt(value) : value}`
   if (typeof value === 'bigint') return `n${value}`
   if (typeof value === 'boolean') return `b${value}`
@@ -129,7 +129,7 @@ function textOf(value: unknown, fold: ((text: string) => string) | undefined): s
  * JavaScript has no case folding. Through upper case, `ß` meets `ss`, and the two small sigmas meet. So do `ı` and `i`,
  * which Unicode keeps apart. Stored tokens depend on this function, so it cannot change.
  */
-const foldedForToken = (text: string): string => text.normalize('NFD').toLowerCase().toUpperCase().toLowerCase()
+const foldedForToken = (text: string): string => normalized(text, 'NFD').toLowerCase().toUpperCase().toLowerCase()
 
 /** Equal for the texts that Unicode's full case folding makes equal (The Unicode Standard, section 3.13, D145). */
 const folded = (text: string): string => text.split('ı').map(foldedForToken).join('ı')

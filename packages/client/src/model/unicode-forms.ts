@@ -3,7 +3,7 @@
  * stored composed (NFC). Earlier versions stored them as they were given, so a name that is given in another form is
  * also looked up under that form.
  */
-import { utf8 } from '@cipherlog/core'
+import { normalized, utf8 } from '@cipherlog/core'
 
 /** Names have 1 to 1,024 bytes of UTF-8. The empty name belongs to commands without a name. */
 export const nameBytesMax = 1024
@@ -12,7 +12,7 @@ const fits = (name: string): boolean => utf8(name).length <= nameBytesMax
 
 /** The form in which a name is stored (NFC). A few names would then exceed the limit, and stay as they are. */
 export function composed(name: string): string {
-  const form = name.normalize('NFC')
+  const form = normalized(name)
   return form === name || fits(form) ? form : name
 }
 
@@ -24,5 +24,5 @@ export function readableForms(name: string): string[] {
 
 /** The forms that a deletion must remove, so that no older value appears under another form. */
 export function storedForms(name: string): string[] {
-  return [...new Set([...readableForms(name), name.normalize('NFD')])].filter(fits)
+  return [...new Set([...readableForms(name), normalized(name, 'NFD')])].filter(fits)
 }

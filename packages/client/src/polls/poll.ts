@@ -2,7 +2,7 @@
  * `poll`: each voter has one encrypted ballot, with a proof that it is a valid choice. After the close, trustees open the
  * sums and nothing else. Anyone can verify the result.
  */
-import { CipherlogError, counted, namedLike, PolicyError } from '@cipherlog/core'
+import { CipherlogError, counted, namedLike, normalized, PolicyError } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { PollDefinition } from '@cipherlog/format/poll'
 import { ballotStatementOf, pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
@@ -206,9 +206,9 @@ function pollInfoOf(registry: Registry, namespace: NamespaceDefinition): PollInf
 function votesOf({ options, least, most }: PollDefinition, choices: readonly string[]): number[] {
   const chosen = choices.map((choice) => {
     const alike = namedLike(options, choice, (option) => option)
-    return (alike.length === 1 ? alike[0]! : choice).normalize()
+    return normalized(alike.length === 1 ? alike[0]! : choice)
   })
-  const votes = options.map((option) => chosen.reduce((sum, choice) => sum + Number(choice === option.normalize()), 0))
+  const votes = options.map((option) => chosen.reduce((sum, choice) => sum + Number(choice === normalized(option)), 0))
   if (votes.reduce((sum, vote) => sum + vote) !== chosen.length) {
     throw new RangeError(
       `a choice is not an option of the poll; it has ${options.map((each) => JSON.stringify(each)).join(', ')}`,

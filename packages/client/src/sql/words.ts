@@ -4,7 +4,7 @@
  *
  * A text has two forms: as written, for excerpts and direct FTS5 queries, and folded. The folded form of a word finds all its spellings.
  */
-import { utf8 } from '@cipherlog/core'
+import { normalized, utf8 } from '@cipherlog/core'
 
 /** In UTF-16 units. It bounds the work before the terms can be counted. */
 const searchLengthMax = 1024
@@ -40,23 +40,25 @@ const plainLetters: Readonly<Record<string, string>> = {
 const specialLetter = new RegExp(`[${Object.keys(plainLetters).join('')}]`, 'g')
 
 function termsOf(text: string): string[] {
-  const folded = text
+  const spaced = text
     .replaceAll(/\p{Variation_Selector}|\xad|\u200d|\u2060/gu, '')
-    // Normalization takes quadratic time on a run of marks, and no script has more than 30 (UAX #15, "Stream-Safe Text Format").
+    // No script has more than 30 marks in a row (UAX #15, "Stream-Safe Text Format").
     .replaceAll(/[\p{M}\uff9e\uff9f]{31,4096}/gu, ' ')
     // Signs such as ™ and ½ decompose into letters and digits, which must not join their neighbours.
     .replaceAll(/(?!\p{Regional_Indicator})[\p{S}¼-¾⅐-⅟]/gu, ' $& ')
-    .normalize('NFKD')
+  const folded = normalized(spaced, 'NFKD')
     .replaceAll(/(?<=[\p{sc=Latin}\p{sc=Greek}\d])\p{M}+/gu, '')
     // The way through capitals unites ß with ss, and ı with i.
     .toLowerCase()
     .toUpperCase()
     .toLowerCase()
     .replaceAll(specialLetter, (each) => plainLetters[each]!)
-    .normalize('NFC')
-    // An accent that has formed no letter marks the stress.
-    .replaceAll(/[\u0300-\u036f]/g, '')
-  return folded.match(term) ?? []
+  // An accent that has formed no letter marks the stress.
+  return (
+    normalized(folded)
+      .replaceAll(/[\u0300-\u036f]/g, '')
+      .match(term) ?? []
+  )
 }
 
 /** Programs read the written form, so it must stay as it is, although this list is shorter than {@link unspaced}. */
@@ -64,12 +66,11 @@ const setApart = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\p{sc=Lao}
 
 export function writtenForm(text: string): string {
   if (!/[\x80-\uffff]/.test(text)) return text
-  return text
+  const kept = text
     .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
-    // As in termsOf, a long run of marks is never normalized.
+    // As in termsOf, a long run of marks is no part of a word.
     .replaceAll(/(?<=\p{M}{30})\p{M}{1,4096}/gu, '')
-    .normalize('NFC')
-    .replaceAll(setApart, '|$&|')
+  return normalized(kept).replaceAll(setApart, '|$&|')
 }
 
 /** SQLite's tokenizer drops most emoji. So each is followed by its bytes as variation selectors, which are invisible, and form a token. */
@@ -143,12 +144,7 @@ export function wordsFor(text: string, indexes: TextIndexes | undefined, form: W
   // This also checks the limits.
   const forSearch = allWords(text, form)
   if (indexes?.ofSchema !== true) return forSearch
-  const words = new Set(
-    text
-      .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
-      .normalize('NFC')
-      .split(/[\s\0]+/),
-  )
+  const words = new Set(normalized(text.replaceAll(/[\p{Variation_Selector}\xad]/gu, '')).split(/[\s\0]+/))
   const written = [...words].map(phraseOf).join(' ')
   return indexes.ofSearch && written.toLowerCase() !== forSearch ? `(${forSearch} OR ${written})` : written
 }

@@ -1,5 +1,5 @@
 /** What an application declares about its statistics, and the checks that bring it into one canonical form. */
-import { compareBytes, utf8 } from '@cipherlog/core'
+import { compareBytes, normalized, utf8 } from '@cipherlog/core'
 import { measureDecimalsMax } from '@cipherlog/format/statistics'
 import { readDecimal } from '../fields/numbers.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
@@ -89,7 +89,7 @@ export function checkedDeclaration({ measures, groups = {}, related = [] }: Stat
 
 /** The text of a category, so that a file of any format finds it. Undefined for a value that can be no category. */
 export function categoryText(value: unknown): string | undefined {
-  if (typeof value === 'string') return value.normalize()
+  if (typeof value === 'string') return normalized(value)
   if (value === null) return missingText
   return typeof value === 'boolean' || typeof value === 'bigint' || Number.isFinite(value) ? String(value) : undefined
 }

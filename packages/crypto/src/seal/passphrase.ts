@@ -11,11 +11,12 @@ import {
   constant,
   decode,
   encode,
-  type Random,
+  normalized,
   record,
   tuple,
   uint,
   utf8,
+  type Random,
 } from '@cipherlog/core'
 
 const logNMin = 14
@@ -39,7 +40,7 @@ const nonceZero = new Uint8Array(12)
 
 function keyOf(passphrase: string, salt: Uint8Array, logN: number): Promise<Uint8Array> {
   // NFKC: the same passphrase has the same bytes on every keyboard and system.
-  return scrypt(utf8(passphrase.normalize('NFKC')), salt, logN, 8, 1)
+  return scrypt(utf8(normalized(passphrase, 'NFKC')), salt, logN, 8, 1)
 }
 
 /**

@@ -4,7 +4,7 @@ import type { Readable } from 'node:stream'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
-import { foldLabel } from '@cipherlog/core'
+import { foldLabel, normalized } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { textOfField } from '../../import/fields.ts'
@@ -91,7 +91,7 @@ async function readList({ stdin, output }: Context, source: string, options: Imp
   for await (const records of sourceValues(chunks, name, { format, separator, columns, onNote, recordLengthMax })) {
     for (const { value, location } of records) {
       const [label = '', request = ''] = columns.map((field, index) => {
-        const text = textOfField(value, field)?.trim().normalize()
+        const text = normalized(textOfField(value, field)?.trim() ?? '')
         const where = `in its field ${JSON.stringify(field)}`
         if (!text) throw new UsageError(`${name}, ${location} has no text or number ${where}.`)
         // A request is ASCII, and its decoder skips all other characters. One of them would double the size of the string.

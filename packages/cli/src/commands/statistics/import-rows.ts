@@ -7,7 +7,7 @@ import { FieldFinder } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
 import { shortPosition } from '@cipherlog/common/positions'
-import { counted, errorCode, ProposalOutcomeUnknownError, toHex, utf8 } from '@cipherlog/core'
+import { counted, errorCode, normalized, ProposalOutcomeUnknownError, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { FieldTypes, type TypePlan } from '../../import/field-types.ts'
 import { sourceValues, type SourceOptions } from '../../import/source-values.ts'
@@ -114,5 +114,5 @@ export async function importRows(context: Context, plan: RowImport): Promise<voi
 async function keyOfFile(source: string, cell = ''): Promise<string | undefined> {
   const file = source === '-' ? undefined : await stat(source, { bigint: true })
   if (file?.isFile() !== true) return undefined
-  return toHex(sha256(utf8([file.size, file.mtimeNs, await realpath(source), cell.normalize()].join('\0'))))
+  return toHex(sha256(utf8([file.size, file.mtimeNs, await realpath(source), normalized(cell)].join('\0'))))
 }

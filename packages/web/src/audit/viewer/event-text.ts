@@ -6,6 +6,7 @@
 import { isFields } from '@cipherlog/client/fields'
 import type { Value } from '@cipherlog/client/verify'
 import { valueText, visibleText } from '@cipherlog/client/verify/disclosure-text'
+import { normalized } from '@cipherlog/core'
 import { countText } from '../../shell/text.ts'
 
 /** Longer bytes are shown by their size. */
@@ -70,14 +71,10 @@ const ignored = /[\u0300-\u036f]|[\u0591-\u05bd]|[\u064b-\u0652]|\p{Default_Igno
 const plainLetters: Readonly<Record<string, string>> = { Ø: 'O', Ł: 'L', Đ: 'D', Ħ: 'H', Æ: 'AE', Œ: 'OE' }
 
 /** The form in which a search compares texts. Lower case alone would tell ß from SS, ı from I, and the two forms of Σ apart. */
-export const searchForm = (text: string): string =>
-  text
-    .toLowerCase()
-    .toUpperCase()
-    .normalize('NFD')
-    .replaceAll(ignored, '')
-    .replaceAll(/[ØŁĐĦÆŒ]/g, (letter) => plainLetters[letter]!)
-    .normalize()
+export function searchForm(text: string): string {
+  const letters = normalized(text.toLowerCase().toUpperCase(), 'NFD').replaceAll(ignored, '')
+  return normalized(letters.replaceAll(/[ØŁĐĦÆŒ]/g, (letter) => plainLetters[letter]!))
+}
 
 /** A word has a second form if it was copied with the escapes of a quoted text, as a Windows path may be. */
 export const formsOfWord = (word: string): string[] => [
