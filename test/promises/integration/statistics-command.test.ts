@@ -1,6 +1,7 @@
 /** Statistics through the command and the example, on a real node. */
 import { execFile } from 'node:child_process'
-import { utimes, writeFile } from 'node:fs/promises'
+import { createHash } from 'node:crypto'
+import { realpath, stat, utimes, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { promisify } from 'node:util'
@@ -61,7 +62,7 @@ test('import adds a file, and read prints a table and a histogram', async () => 
   expect(stdout).toMatch(/^\(others\) +delay \(min\) +0 +1 +0 +– +– +– +–$/m)
   expect(stdout).toMatch(/^fare +4 +0 +680\.00 +170 /m)
   expect(stdout).toMatch(/^15 to 1440 +1 +█{40}$/m)
-  expect(stdout).toMatch(/^delay, fare +1492\.5$/m)
+  expect(stdout).toMatch(/^delay, fare +3 +1492\.5$/m)
   expect(stderr).toContain('4 rows from 1 contribution, in the cell "january". The table leaves out 1 empty group.')
   const { groups } = await figures('--cell', 'january', '--by', 'origin', '--by', 'stops')
   expect(groups).toHaveLength(8)
@@ -102,11 +103,65 @@ test('a repeated import counts once, with a key or as an unchanged file', async 
   expect(await figures('--cell', 'twice')).toMatchObject({ rows: 8, contributions: 2 })
 })
 
+test('a copy or a new download is refused, and counts in another cell or with a key', async () => {
+  const file = await fileOf('march.csv', january)
+  expect(await importing(file, 'march')).toMatchObject({ code: 0 })
+  await utimes(file, 1, 1)
+  for (const again of [file, await fileOf('march (1).csv', january)])
+    expect(await importing(again, 'march')).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('--idempotency-key'),
+    })
+  expect(await figures('--cell', 'march')).toMatchObject({ rows: 4 })
+  expect(await importing(file, 'april')).toMatchObject({ code: 0 })
+  expect(await importing(file, 'march', '--idempotency-key', 'second batch')).toMatchObject({ code: 0 })
+  expect(await figures('--cell', 'march', '--cell', 'april')).toMatchObject({ rows: 12 })
+})
+
+test('a file counts once although its first import had the key of release 0.6.0', async () => {
+  const file = await fileOf('may.csv', january)
+  const { size, mtimeNs } = await stat(file, { bigint: true })
+  const key = createHash('sha256')
+    .update([size, mtimeNs, await realpath(file), 'may'].join('\0'))
+    .digest('hex')
+  expect(await importing(file, 'may', '--idempotency-key', key)).toMatchObject({ code: 0 })
+  expect(JSON.parse((await importing(file, 'may', '--json')).stdout)).toEqual({ records: 0, duplicates: 4 })
+})
+
+test('a file counts once although its client has changed its key since', async () => {
+  const file = await fileOf('june.csv', january)
+  expect(await importing(file, 'june')).toMatchObject({ code: 0 })
+  expect(await cipherlog(['clients', 'change-key'])).toMatchObject({ code: 0 })
+  expect(JSON.parse((await importing(file, 'june', '--json')).stdout)).toEqual({ records: 0, duplicates: 4 })
+  expect(await importing(await fileOf('june (1).csv', january), 'june')).toMatchObject({ code: 3 })
+  expect(await figures('--cell', 'june')).toMatchObject({ rows: 4 })
+})
+
+test('a counter takes the amounts of a file once, and its totals only if they are confirmed', async () => {
+  expect(await cipherlog(['namespaces', 'create', 'minutes', '--machine', 'counter'])).toMatchObject({ code: 0 })
+  const adding = async (name: string, text: string, ...words: string[]) =>
+    cipherlog(['import', 'minutes', await fileOf(name, text), '--amount-field', 'n', ...words])
+  const sum = async () => JSON.parse((await cipherlog(['read', 'minutes', '--json'])).stdout).sum
+  const text = 'n\n1\n2\n4\n'
+  expect(await adding('a.csv', text)).toMatchObject({ code: 0 })
+  for (const name of ['a.csv', 'b.csv'])
+    expect(await adding(name, text)).toMatchObject({ code: 3, stderr: expect.stringContaining('--idempotency-key') })
+  expect(await adding('a.csv', `${text}7`)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('--keep-last-row'),
+  })
+  expect(await sum()).toBe('7')
+  expect(await adding('b.csv', text, '--idempotency-key', 'b')).toMatchObject({ code: 0 })
+  expect(await adding('a.csv', `${text}7`, '--keep-last-row')).toMatchObject({ code: 0 })
+  expect(await sum()).toBe('28')
+})
+
 test.for([
   [`${january}1441,1,LAX,0`, 'line 6: the field "delay" is outside its range of -120 to 1440. Nothing was added.'],
-  [`${january}1,1,lax,0`, 'line 6: the field "origin" differs from one of its categories only in letter case'],
+  [`${january}1,1,lax,0`, 'line 6: the field "origin" may be another spelling of one of its categories'],
   [`${january}1,1.234,LAX,0`, 'line 6, field "fare": "1.234" may be 1.234 or 1234; give --decimal-mark'],
   [`${january}1,1,LAX,2`, 'line 6: the field "stops" is not one of its categories'],
+  [`${january}30,680,,0`, 'line 6: the last row equals the sum of the rows above it'],
   ['delay,fare,origin\n1,1,LAX', 'stops'],
   ['delay,fare,origin,stops\n', 'has no rows'],
 ])('a wrong file adds nothing, and the error says why: %#', async ([text, message]) => {

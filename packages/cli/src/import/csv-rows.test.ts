@@ -1,12 +1,15 @@
 import { expect, test } from 'vitest'
 import { csvRows, type CsvRow } from './csv-rows.ts'
 
-async function rowsOf(text: string, needed: readonly string[] = [], length = 7, separator?: string): Promise<CsvRow[]> {
+type Row = Omit<CsvRow, 'cellOf'>
+
+async function rowsOf(text: string, needed: readonly string[] = [], length = 7, separator?: string): Promise<Row[]> {
   async function* pieces(): AsyncGenerator<string> {
     for (let at = 0; at < text.length; at += length) yield text.slice(at, at + length)
   }
-  const found: CsvRow[] = []
-  for await (const rows of csvRows(pieces(), 'bills.csv', needed, separator)) found.push(...rows)
+  const found: Row[] = []
+  for await (const rows of csvRows(pieces(), 'bills.csv', needed, separator))
+    found.push(...rows.map(({ line, fields }) => ({ line, fields })))
   return found
 }
 

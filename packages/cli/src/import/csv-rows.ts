@@ -14,14 +14,24 @@ export interface CsvRow {
   /** Where the row begins, from 1. */
   readonly line: number
   readonly fields: Readonly<Record<string, string | null>>
+  /** How the field of one of the columns is written. */
+  readonly cellOf: (column: string) => WrittenCell
+}
+
+/** Quotes are noted only if some text stands for null, because that makes the parser slower. */
+export interface WrittenCell {
+  readonly text: string | undefined
+  readonly isQuoted: boolean
+  /** The name of its column is in quotes. */
+  readonly isNameQuoted: boolean
 }
 
 interface Row {
   readonly line: number
   /** Undefined: nothing was exported for this field. */
   readonly cells: readonly (string | undefined)[]
-  /** For each cell, whether it stands for null. Empty if no text does. */
-  readonly nulls: readonly boolean[]
+  /** For each cell, whether it is in quotes. Empty if no text stands for null. */
+  readonly quoted: readonly boolean[]
   /** No cell has more than spaces. */
   readonly isEmpty: boolean
 }
@@ -56,7 +66,7 @@ export async function* csvRows(
   let begin = ''
   let sinceRow = 0
   const keepsEmptyRows = nullTexts.includes('')
-  const table = new Table(name, needed, keepsEmptyRows, onNote)
+  const table = new Table(name, needed, nullTexts, onNote)
   const start = (): RowParser => {
     const told = toldSeparator.exec(begin)?.[1]
     const isExported = exported.test(begin)
@@ -115,9 +125,9 @@ class RowParser {
   #lastLine = 0
 
   constructor(name: string, { delimiter, firstLine, isExported, nullTexts }: Dialect) {
-    const nulls: boolean[] = []
+    const quoted: boolean[] = []
     const cast = (cell: string, field: { readonly quoting: boolean; readonly index: number }): string | undefined => {
-      nulls[field.index] = !field.quoting && nullTexts.includes(cell)
+      quoted[field.index] = field.quoting
       return isExported ? exportedCell(cell, field) : cell
     }
     this.#name = name
@@ -136,7 +146,7 @@ class RowParser {
         this.#rows.push({
           line: lines - this.#surplus - within,
           cells,
-          nulls: nulls.splice(0),
+          quoted: quoted.splice(0),
           isEmpty: text.trim() === '',
         })
         this.#surplus += text.split('\r\n').length - 1
@@ -198,19 +208,20 @@ function withRowLabels(header: Header): Header {
 class Table {
   readonly #name: string
   readonly #needed: readonly string[]
-  readonly #keepsEmptyRows: boolean
+  readonly #nullTexts: readonly string[]
   readonly #onNote: ((note: string) => void) | undefined
   /** Rows above the names. */
   readonly #above: Header[] = []
   #header: Header | undefined
+  readonly #columns = new Map<string, { readonly index: number; readonly isNameQuoted: boolean }>()
   #takesAnyName = false
   #hasLeftOut = false
   #hasNamedLabels = false
 
-  constructor(name: string, needed: readonly string[], keepsEmptyRows: boolean, onNote?: (note: string) => void) {
+  constructor(name: string, needed: readonly string[], nullTexts: readonly string[], onNote?: (note: string) => void) {
     this.#name = name
     this.#needed = needed
-    this.#keepsEmptyRows = keepsEmptyRows
+    this.#nullTexts = nullTexts
     this.#onNote = onNote
   }
 
@@ -222,10 +233,13 @@ class Table {
   rows(rows: readonly Row[]): CsvRow[] {
     return rows.flatMap((row) => {
       if (row.isEmpty && !this.#takesEmpty(row)) return []
-      if (this.#header !== undefined) return [{ line: row.line, fields: this.#fieldsOf(row, this.#header) }]
+      if (this.#header !== undefined)
+        return [
+          { line: row.line, fields: this.#fieldsOf(row, this.#header), cellOf: (name) => this.#cellOf(row, name) },
+        ]
       const names = row.cells.map((cell) => (cell === '' && !this.#takesAnyName ? undefined : cell))
       const header = this.#takesAnyName ? { line: row.line, names } : withRowLabels({ line: row.line, names })
-      if (this.#missing(header).length === 0) this.#header = this.#checked(header)
+      if (this.#missing(header).length === 0) this.#header = this.#checked(header, row)
       else if (this.#above.push(header) === headerRowsMax) this.requireHeader()
       return []
     })
@@ -243,7 +257,7 @@ class Table {
 
   #takesEmpty({ line, cells }: Row): boolean {
     if (this.#header === undefined || cells.length < this.#header.names.length) return false
-    if (this.#keepsEmptyRows) return true
+    if (this.#nullTexts.includes('')) return true
     if (!this.#hasLeftOut) {
       this.#onNote?.(
         `${this.#name}: rows without any value are left out, the first in line ${line}. An import into a namespace keeps them with --null ''.`,
@@ -258,13 +272,21 @@ class Table {
     return this.#needed.filter((column) => nameAmong(named, column) === undefined)
   }
 
-  #checked(header: Header): Header {
+  #cellOf({ cells, quoted }: Row, column: string): WrittenCell {
+    const { index, isNameQuoted } = this.#columns.get(column)!
+    return { text: cells[index], isQuoted: quoted[index] === true, isNameQuoted }
+  }
+
+  #checked(header: Header, { quoted }: Row): Header {
     const { line, names } = header
-    const twice = names.find((name, i) => name !== undefined && names.indexOf(name) !== i)
-    if (twice !== undefined) {
-      throw new UsageError(
-        `${this.#name}, line ${line}: the column ${JSON.stringify(twice)} appears twice. Give each column a name of its own.`,
-      )
+    for (const [index, name] of names.entries()) {
+      if (name === undefined) continue
+      if (this.#columns.has(name)) {
+        throw new UsageError(
+          `${this.#name}, line ${line}: the column ${JSON.stringify(name)} appears twice. Give each column a name of its own.`,
+        )
+      }
+      this.#columns.set(name, { index, isNameQuoted: quoted[index] === true })
     }
     const value = names.find((name = '') => isValue(name))
     if (value === undefined || this.#takesAnyName) return header
@@ -273,7 +295,7 @@ class Table {
     )
   }
 
-  #fieldsOf({ line, cells, nulls }: Row, { line: headerLine, names, hasRowLabels }: Header): CsvRow['fields'] {
+  #fieldsOf({ line, cells, quoted }: Row, { line: headerLine, names, hasRowLabels }: Header): CsvRow['fields'] {
     const where = `${this.#name}, line ${line}`
     const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
@@ -287,7 +309,8 @@ class Table {
         `${where} ends before the column ${JSON.stringify(names[missing])}. Is the file complete? Remove lines that are not records.`,
       )
     }
-    const fields = names.map((name, i) => [name, nulls[i] === true ? null : cells[i]] as const)
+    const isNull = (i: number): boolean => quoted[i] === false && this.#nullTexts.includes(cells[i] ?? '')
+    const fields = names.map((name, i) => [name, isNull(i) ? null : cells[i]] as const)
     // An empty first column is only the margin of a spreadsheet.
     if (hasRowLabels && cells[0] === '') fields.shift()
     else if (hasRowLabels && !this.#hasNamedLabels) {

@@ -103,6 +103,14 @@ export class FieldTypes {
     return typed
   }
 
+  /** Whether `--null` names a value, which may be a number in another spelling. */
+  isMissing(value: string | number | bigint | boolean): boolean {
+    if (this.#nullTexts.has(String(value).trim())) return true
+    if (this.#nullNumbers.size === 0 || typeof value === 'boolean') return false
+    const read = typeof value === 'string' ? readNumber(value, this.#plan.decimalMark) : { value }
+    return typeof read !== 'string' && this.#nullNumbers.has(read.value)
+  }
+
   end(onWarning: (warning: string) => void): void {
     for (const field of this.#hasRecords ? this.#unseen : [])
       onWarning(`No record has the field ${JSON.stringify(field)}, so its type has no effect. Check the spelling.`)

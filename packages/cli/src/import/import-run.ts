@@ -4,7 +4,7 @@
  * Each record of a file has an idempotency key, derived from its fields or its number in the file. So a record that a
  * killed process wrote without saving its progress is not written again.
  */
-import { randomUUID } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
 import { addAbortSignal, type Readable } from 'node:stream'
@@ -17,6 +17,7 @@ import { progressBar } from '../terminal/progress-bar.ts'
 import { withLog } from '../session/session.ts'
 import { importRecords, type ImportOutcome, type ImportRecord } from './import-records.ts'
 import { emptyChain, ImportStateFile, lastRestoreOf, type ImportState } from './import-state.ts'
+import { hashed } from './text-pieces.ts'
 import { digestOf, WrittenLater } from './written-later.ts'
 
 export interface SourceRecord extends ImportRecord {
@@ -39,6 +40,8 @@ export interface Import<R extends SourceRecord> {
   readonly first?: number | undefined
   /** Names this import in the idempotency keys of records that have none. By default each import has a name of its own. */
   readonly id?: string | undefined
+  /** Without `id`, the import of a file is named after its bytes, and a repetition is refused. */
+  readonly countsOnce?: boolean | undefined
   /** The options that give types to fields, or check them. An import resumes only with the same ones. */
   readonly types?: string | undefined
   /** @param name - the name of the source, for errors. */
@@ -66,7 +69,7 @@ const proofThreadsMax = 16
 /** @throws CipherlogError if not all records are on the log. The message says which are, and how to continue. */
 export async function runImport<R extends SourceRecord>(
   context: Context,
-  { namespace, source, unit, first: given, id, types, read, begin, write }: Import<R>,
+  { namespace, source, unit, first: given, id, countsOnce, types, read, begin, write }: Import<R>,
 ): Promise<ImportOutcome<R>> {
   const { output, stdin, directory } = context
   const fromStdin = source === '-'
@@ -87,7 +90,10 @@ export async function runImport<R extends SourceRecord>(
   const before = given === undefined ? earlier : undefined
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
   const file = fromStdin ? undefined : await open()
-  const checked = file && (await checkRecords(read(file, name), name, unit, before).finally(() => file.destroy()))
+  const hash = file && countsOnce === true && (id ?? earlier) === undefined ? createHash('sha256') : undefined
+  const checked =
+    file &&
+    (await checkRecords(read(hash ? hashed(file, hash) : file, name), name, unit, before).finally(() => file.destroy()))
   const { count, later = new Map<number, string>(), gone = 0 } = checked ?? {}
 
   let state: ImportState = {
@@ -121,6 +127,7 @@ export async function runImport<R extends SourceRecord>(
   const writeAll = async (log: Cipherlog): Promise<ImportOutcome<R>> => {
     const isNamed = (id !== undefined || !fromStdin) && takesKeys(log)
     state = { ...state, restore: await lastRestoreOf(log) }
+    if (hash !== undefined && isNamed) state = { ...state, id: await idOfFile(log, hash.digest()) }
     if (before !== undefined && before.restore !== state.restore && before.line + before.later.length > 0)
       throw restoredSince(before, name, unit, isNamed)
     if (before !== undefined && before.line > 0)
@@ -160,7 +167,18 @@ export async function runImport<R extends SourceRecord>(
   const outcome = await withLog(context, writeAll, { proofThreads })
   output.progress(undefined)
   if (outcome.failed !== undefined || outcome.interrupted) throw stopped(outcome, state, name, unit, fromStdin)
+  if (hash !== undefined && outcome.written === 0 && outcome.duplicates > 0) {
+    throw new CipherlogError(
+      'ERR_REJECTED_REPEATED',
+      `A file with the bytes of ${name} was imported in the last eight days, so nothing was added. If these are new records, give --idempotency-key.`,
+    )
+  }
   return outcome
+}
+
+async function idOfFile({ identity, keyring, cluster }: Cipherlog, digest: Uint8Array): Promise<string> {
+  const { ContentSecrets } = await import('@cipherlog/client/content-secrets')
+  return new ContentSecrets(identity!, keyring, cluster).keysOfFile(digest, '')[0]
 }
 
 /** Without a name key, records cannot have idempotency keys. */

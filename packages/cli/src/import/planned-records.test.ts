@@ -206,3 +206,23 @@ test.each([
   const line = toStrictJson(withTypes(exportedFields({ position: 'o#1.0' }, value)))
   expect((await planned(line, plan, 'a.jsonl')).map((record) => record.value)).toStrictEqual([value])
 })
+
+test.each([{}, { cellField: 'desk', isSummed: true }])(
+  'no amount of a last row of totals is taken: %j',
+  async (more) => {
+    const taken: bigint[] = []
+    const take = async (last: string, keepLastRow?: boolean) => {
+      const chunks = Readable.from([
+        '{"desk":"a","n":1}\n{"desk":"a","n":2}\n{"desk":"a","n":4}\n{"desk":"a","n":7}\n',
+        last,
+      ])
+      for await (const records of plannedRecords(chunks, 'calls', { amountField: 'n', keepLastRow, ...more }))
+        taken.push(...records.map(({ amount }) => amount))
+      return taken.splice(0).reduce((a, b) => a + b)
+    }
+    expect(await take('', true)).toBe(14n)
+    expect(await take('{"desk":"a","n":1}')).toBe(15n)
+    await expect(take('')).rejects.toThrow('calls, line 4: the last row equals the sum')
+    expect(taken).not.toContain(7n)
+  },
+)

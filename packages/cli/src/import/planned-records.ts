@@ -19,6 +19,7 @@ import { emptyChain, nextChain } from './import-state.ts'
 import { keyOfRecord } from './record-key.ts'
 import { chainWithSubjects, subjectOfRecord, type SubjectPlan } from './record-subject.ts'
 import { RepeatedNames } from './repeated-names.ts'
+import { RowOfTotals } from './row-of-totals.ts'
 import { sourceValues, type SourceFormat } from './source-values.ts'
 
 /** Fields may be columns of a table, fields of JSON, or fields inside others, such as `data.tokens`. */
@@ -49,6 +50,8 @@ export interface ImportPlan extends SubjectPlan, TypePlan {
   readonly isSummed?: boolean | undefined
   /** Sums are exact, and rounded at the end. */
   readonly round?: boolean | undefined
+  /** The last amount is a record, although it equals the sum of the others. */
+  readonly keepLastRow?: boolean | undefined
 }
 
 export interface PlannedRecord extends SourceRecord {
@@ -104,6 +107,9 @@ export async function* plannedRecords(
   let number = 0
   const names = new RepeatedNames(name, onWarning)
   const sums = new Map<string, bigint>()
+  const totals = amountField === undefined || plan.keepLastRow === true ? undefined : new RowOfTotals()
+  /** A record that may be the totals waits for the next one, because standard input is not read ahead. */
+  let held: PlannedRecord[] = []
   for await (const values of sourceValues(chunks, name, {
     format,
     separator,
@@ -159,9 +165,15 @@ export async function* plannedRecords(
       }
     })
     if (nameField !== undefined) for (const record of records) names.add(record.partition, record.name, record.location)
-    if (isSummed !== true) yield records
-    else for (const { cell, amount } of records) sums.set(cell, (sums.get(cell) ?? 0n) + amount)
+    for (const { amount, location } of totals ? records : []) totals!.add([amount], `${name}, ${location}`)
+    if (isSummed === true) for (const { cell, amount } of records) sums.set(cell, (sums.get(cell) ?? 0n) + amount)
+    else {
+      const ready = [...held, ...records]
+      held = totals?.isNewest === true ? ready.splice(-1) : []
+      yield ready
+    }
   }
+  totals?.end()
   names.end()
   types?.end(onWarning)
   if (isSummed === true) yield partsOf(sums, 10n ** BigInt(exactDecimals - decimals), chain)

@@ -2,7 +2,7 @@
 import type { Value } from '@cipherlog/client'
 import { parseExactJson, syntaxProblem, type TextPosition } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { csvRows } from './csv-rows.ts'
+import { csvRows, type CsvRow } from './csv-rows.ts'
 import { jsonValues } from './json-values.ts'
 import { textPieces } from './text-pieces.ts'
 
@@ -15,6 +15,8 @@ export interface SourceValue {
   readonly text: string
   /** Where it begins, such as `line 7`. */
   readonly location: string
+  /** Only in a table. */
+  readonly cellOf?: CsvRow['cellOf']
 }
 
 const formatsOfFiles: Readonly<Record<string, SourceFormat>> = {
@@ -32,8 +34,8 @@ export interface SourceOptions {
   readonly separator?: string | undefined
   /** In a table, a field with one of these texts is null, unless it is in quotes. */
   readonly nullTexts?: readonly string[] | undefined
-  /** The fields to which those texts apply in JSON, for a note. */
-  readonly typedFields?: string | undefined
+  /** The caller applies those texts to all fields that it uses, also in JSON. */
+  readonly appliesNulls?: boolean | undefined
   /** Columns that a table must have. */
   readonly columns: readonly string[]
   /** Receives notes about content of the source that is not a record. */
@@ -55,23 +57,24 @@ export function formatOfFile(name: string): SourceFormat | undefined {
 export async function* sourceValues(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { format, separator, columns, onNote, recordLengthMax, nullTexts, typedFields }: SourceOptions,
+  { format, separator, columns, onNote, recordLengthMax, nullTexts, appliesNulls }: SourceOptions,
 ): AsyncGenerator<SourceValue[]> {
   const known = format ?? (separator === undefined ? formatOfFile(name) : 'csv')
   const { opening, pieces } = await withOpening(textPieces(chunks, name), name, recordLengthMax)
   // JSON is often saved as `.json`, one record a line. jsonValues() takes both.
   if (known === 'csv' || (known === undefined && !/[[{]/.test(opening))) {
     for await (const rows of csvRows(pieces, name, columns, separator, recordLengthMax, nullTexts, onNote)) {
-      yield rows.map(({ line, fields }) => ({
+      yield rows.map(({ line, fields, cellOf }) => ({
         value: fields,
         text: JSON.stringify(Object.entries(fields)),
         location: `line ${line}`,
+        cellOf,
       }))
     }
     return
   }
-  if (nullTexts !== undefined)
-    onNote?.(`In JSON, --null applies only to ${typedFields ?? 'the fields of --number-field and --date-field'}.`)
+  if (nullTexts !== undefined && appliesNulls !== true)
+    onNote?.('In JSON, --null applies only to the fields of --number-field and --date-field.')
   const form = known === 'jsonl' ? 'lines' : known === 'json' ? 'document' : 'unknown'
   for await (const values of jsonValues(pieces, name, form, onNote, recordLengthMax)) {
     yield values.map(({ text, begin }) => ({

@@ -2,6 +2,7 @@
  * Decodes a file or standard input, which may be larger than memory, piece by piece: UTF-8, or UTF-16 with a byte order
  * mark. A guessed code page would change names silently, so everything else is refused with its line.
  */
+import type { Hash } from 'node:crypto'
 import { CipherlogError, fileTextDecoder } from '@cipherlog/core'
 
 /** Common formats that are given by mistake, by their first bytes. */
@@ -13,6 +14,14 @@ const otherFiles = [
 ] as const
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d]
+
+/** Passes the bytes on, and adds them to a hash. A second reading of the file could find other bytes. */
+export async function* hashed(chunks: AsyncIterable<Uint8Array>, hash: Hash): AsyncGenerator<Uint8Array> {
+  for await (const chunk of chunks) {
+    hash.update(chunk)
+    yield chunk
+  }
+}
 
 /**
  * The text without its byte order mark.

@@ -1,4 +1,4 @@
-/** Numbers as programs write them: with a decimal point, and without groups. Nothing is rounded. */
+/** Numbers and truth values as programs write them: with a decimal point, and without groups. Nothing is rounded. */
 
 /** The largest double has 309 digits. */
 const lengthMax = 400
@@ -42,6 +42,11 @@ export function readDecimal(text: string, decimals: number): bigint | 'inexact' 
   if (shift >= 0) return shift === 0 ? digits : digits * 10n ** BigInt(shift)
   const unit = 10n ** BigInt(-shift)
   return digits % unit === 0n ? digits / unit : 'inexact'
+}
+
+/** `true` and `false` in any letter case, PostgreSQL's `t` and `f`, and 1 and 0. Undefined for any other text. */
+export function readBoolean(text: string): boolean | undefined {
+  return /^(?:true|t|1)$/i.test(text) ? true : /^(?:false|f|0)$/i.test(text) ? false : undefined
 }
 
 /** 1250 with two decimals is `12.50`. */

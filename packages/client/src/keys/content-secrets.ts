@@ -2,8 +2,8 @@
  * The secrets with which a client keys the content hashes of idempotent commands (docs/internals/design.md "Idempotency keys").
  * Each is derived from a signing key, so every process of a client has them, and the keyring needs no further entry.
  */
-import { errorCode } from '@cipherlog/core'
-import { contentSecretOf } from '@cipherlog/crypto/seal'
+import { errorCode, toHex } from '@cipherlog/core'
+import { contentSecretOf, privateContentHash } from '@cipherlog/crypto/seal'
 import type { Identity } from './identity.ts'
 import type { Keyring } from './keyring.ts'
 
@@ -41,6 +41,22 @@ export class ContentSecrets {
         throw error
       }
     })
+  }
+
+  /**
+   * The idempotency keys of a file, which other writers cannot guess. The first is for new commands, and the others are from former keys.
+   * @param digest - the hash of its bytes.
+   * @param target - where it goes within its namespace.
+   */
+  keysOfFile(digest: Uint8Array, target: string): [string, ...string[]] {
+    const keyOf = (secret: Uint8Array): string => toHex(privateContentHash(secret, target, digest))
+    const key = keyOf(this.current())
+    return [
+      key,
+      ...this.all()
+        .map(keyOf)
+        .filter((each) => each !== key),
+    ]
   }
 
   #secretOf(signingKey: Uint8Array): Uint8Array {

@@ -5,7 +5,7 @@
  * SQLite would store a value of another type unchanged, and compare it wrongly.
  */
 import { fromHex } from '@cipherlog/core'
-import { isShortenedBySpreadsheet, readDouble, readInteger, readTime } from '../fields/index.ts'
+import { isShortenedBySpreadsheet, readBoolean, readDouble, readInteger, readTime } from '../fields/index.ts'
 import type { Value } from '../model/content.ts'
 import { isBytes, isDate } from '../model/realm.ts'
 import type { ColumnType, SqlValue } from './sql-view.ts'
@@ -54,10 +54,9 @@ function realOf(value: Value): number | undefined {
   return typeof value === 'string' ? readDouble(value) : undefined
 }
 
-/** PostgreSQL writes t and f. */
 function booleanOf(value: Value): number | undefined {
-  const text = typeof value === 'object' ? '' : String(value).toLowerCase()
-  return ['true', 't', '1'].includes(text) ? 1 : ['false', 'f', '0'].includes(text) ? 0 : undefined
+  const read = typeof value === 'object' ? undefined : readBoolean(String(value))
+  return read === undefined ? undefined : Number(read)
 }
 
 /**

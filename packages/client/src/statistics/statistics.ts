@@ -4,17 +4,19 @@
  *
  * Invariant: one call of `add` is one command, so all of its rows count, or none.
  */
-import { CipherlogError, errorCode, nearest, PolicyError, Semaphore } from '@cipherlog/core'
+import { CipherlogError, errorCode, nearest, PolicyError, Semaphore, utf8 } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { declaredNameOf, statisticsNamed, storedNameOf } from '@cipherlog/registry'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
+import type { Contribution } from '../sums/cell-names.ts'
 import type { CellsContext } from '../sums/counter.ts'
 import { readVector, vectorContribution } from '../sums/vector.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import type { Done } from '../write/done.ts'
-import { checkKeyText, writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
+import { knownCommand } from '../write/first-command.ts'
+import { argumentsWith, checkKeyText, writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { SealContext } from '../write/seal-context.ts'
 import type { Category, StatisticsDeclaration } from './declaration.ts'
 import { addDigits, emptyTotals, layoutOf, toDigits, type Layout } from './layout.ts'
@@ -46,6 +48,14 @@ export interface StatisticsReading<D extends StatisticsDeclaration = StatisticsD
   readonly contributions: number
   /** Those of `cells` to which nothing was added. */
   readonly emptyCells: readonly string[]
+}
+
+/** A file of rows. @internal */
+export interface RowFile {
+  /** Equal for an unchanged file, and different for a copy. Release 0.6.0 used it as the idempotency key. */
+  readonly identity: string
+  /** The hash of its bytes. It is called after the last row. */
+  readonly digest: () => Uint8Array
 }
 
 const addOptionKinds: OptionKinds<StatisticsAddOptions> = { ...writeOptionKinds, cell: ['string'] }
@@ -88,8 +98,24 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
     if (!(Symbol.iterator in rows || Symbol.asyncIterator in rows))
       throw new TypeError('add() takes an array or a stream of rows; collect many, because each call stores 132 kB')
     checkOptions('add', options, addOptionKinds)
-    const { idempotencyKey } = options
-    if (idempotencyKey !== undefined) checkKeyText(idempotencyKey)
+    if (options.idempotencyKey !== undefined) checkKeyText(options.idempotencyKey)
+    return this.#add(rows, options)
+  }
+
+  /**
+   * As {@link Statistics.add}, under a key that is made from the bytes of a file. For eight days, the same file is a duplicate.
+   * @throws RejectedError `ERR_REJECTED_REPEATED` for another file with those bytes, because equal batches can be real.
+   * @internal
+   */
+  static addFile(to: Statistics, rows: AsyncIterable<object>, cell: string | undefined, file: RowFile): Promise<Done> {
+    return to.#add(rows, { cell }, file)
+  }
+
+  async #add(
+    rows: Iterable<object> | AsyncIterable<object>,
+    options: StatisticsAddOptions,
+    file?: RowFile,
+  ): Promise<Done> {
     const cell = checkedCell(options.cell ?? '')
     const context = this.#context
     const { writer, names } = context
@@ -105,7 +131,16 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
         tried = [series, await writer.contexts.beforeSending(deadline, () => openParts.of(series))]
         return partName(...tried)
       }
-      const contribution = { ...vectorContribution(context, name, digits, idempotencyKey), name: cell, storedAs }
+      const [idempotencyKey, ...formerKeys] = file
+        ? writer.contentSecrets.keysOfFile(file.digest(), cell)
+        : [options.idempotencyKey]
+      let contribution = { ...vectorContribution(context, name, digits, idempotencyKey), name: cell, storedAs }
+      if (file !== undefined) {
+        const ofRelease = await this.#addedUnder([file.identity], contribution, deadline)
+        contribution = { ...contribution, content: utf8(JSON.stringify([digits, file.identity])) }
+        const earlier = ofRelease ?? (await this.#addedUnder(formerKeys, contribution, deadline))
+        if (earlier !== undefined) return earlier
+      }
       for (;;) {
         try {
           return await names.contribute(contribution, { deadline, idempotencyKey, isRetried: true })
@@ -116,6 +151,25 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
         }
       }
     })
+  }
+
+  /** The equal contribution under one of these idempotency keys. @throws RejectedError if a key belongs to another one. */
+  async #addedUnder(
+    keys: readonly string[],
+    { place, name, content }: Contribution,
+    deadline: Deadline | undefined,
+  ): Promise<Done | undefined> {
+    const { writer } = this.#context
+    await writer.contexts.of(place, deadline)
+    // Any stored key will do, because every group of the namespace is asked.
+    const target = { ...place, key: writer.names.keyOf(place.namespace, name), hides: { name } }
+    for (const key of keys) {
+      const keyed = await argumentsWith(key, { ...target, content: content! }, writer)
+      const write = { client: writer.client, target, keyed, askFirst: true, isRefused: true, deadline }
+      const known = await knownCommand(writer.done, write)
+      if (known !== undefined) return known.done
+    }
+    return undefined
   }
 
   /**

@@ -45,6 +45,8 @@ type Groups<D extends StatisticsDeclaration> = NonNullable<D['groups']>
 /** The statistics of some rows. Its methods throw a RangeError for a name that is not declared for them. */
 export interface Summary<D extends StatisticsDeclaration = StatisticsDeclaration> {
   readonly rows: number
+  /** The rows that have all related measures. 0 if none are declared. */
+  readonly relatedRows: number
   /** A summary for each category, also an empty one, in the declared order. Each can be divided by another field. */
   by<Name extends keyof Groups<D> & string>(field: Name): Map<Groups<D>[Name][number], Summary<D>>
   of(measure: MeasureName<D>): MeasureSummary
@@ -78,6 +80,7 @@ export function summaryOf(
   }
   return {
     rows: Number(totals[0]),
+    relatedRows: related.length === 0 ? 0 : Number(product(one, one)),
     by(field) {
       const grouping = named(groupings, field, 'groups')
       const step = groupings.slice(groupings.indexOf(grouping) + 1).reduce((n, { texts }) => n * texts.length, 1)

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { summarize } from '../fixtures/drawn-statistics.fixture.ts'
+import type { Category } from './declaration.ts'
 import { layoutOf } from './layout.ts'
 import { InvalidRowError, totalsOf } from './totals.ts'
 
@@ -25,8 +26,9 @@ test.each<[field: string, value: unknown, problem: string]>([
   ['origin', undefined, 'is absent; give null for a missing value'],
   ['origin', NaN, 'is not a string, a finite number, true, false or null'],
   ['origin', ['LAX'], 'is not a string, a finite number, true, false or null'],
-  ['origin', 'lax', 'differs from one of its categories only in letter case, spaces or the form of its number'],
-  ['origin', 'LAX ', 'differs from one of its categories only in letter case, spaces or the form of its number'],
+  ['origin', 'lax', 'may be another spelling of one of its categories; write it as it is declared'],
+  ['origin', 'LAX ', 'may be another spelling of one of its categories; write it as it is declared'],
+  ['origin', 'LAX.', 'may be another spelling of one of its categories; write it as it is declared'],
   ['origin', ' ', 'holds only spaces; give null for a missing value'],
   ['status', 500, 'is not one of its categories, which do not include *'],
   ['status', null, 'is missing, and its categories do not include null'],
@@ -84,8 +86,43 @@ test('row 1,000,001 refuses its call', async () => {
   )
 })
 
-test('a number in another form does not vanish among the other categories', async () => {
-  const layout = layoutOf({ measures: {}, groups: { status: [200, '*'] } })
-  await expect(totalsOf(layout, [{ status: '200.0' }])).rejects.toThrow('differs from one of its categories')
-  expect(await totalsOf(layout, [{ status: '200' }, { status: '404.0' }, { status: 200 }])).toEqual([1n, 2n])
+async function categoryOf(categories: Category[], value: Category): Promise<Category | undefined> {
+  const summary = await summarize({ measures: {}, groups: { field: categories } }, [[{ field: value }]])
+  return [...summary.by('field')].find(([, { rows }]) => rows === 1)?.[0]
+}
+
+test.each<[categories: Category[], values: Category[], category: Category]>([
+  [[200, '*'], ['200', '200.0', '2e2', ' 200', 200], 200],
+  [[200, '*'], ['404.0', '200.5', true], '*'],
+  [[true, false, '*'], ['True', 'TRUE', 't', '1', '1.0', 1], true],
+  [[true, false, '*'], ['False', 'f', '0', 0], false],
+  [[true, false, '*'], ['2', 'maybe'], '*'],
+  [[true, 't', 1], ['t'], 't'],
+  [[true, 't', 1], ['1'], 1],
+])('the categories %j count each of %j as %j', async (categories, values, category) => {
+  for (const value of values) expect(await categoryOf(categories, value)).toBe(category)
+})
+
+test.each<[categories: Category[], value: string]>([
+  [['1.1', '*'], '1.10'],
+  [['true', '*'], 't'],
+  [[true, 'T', '*'], 't'],
+  [[true, 1, '*'], '1.0'],
+  [[true, false, '*'], 'yes'],
+  [[true, false, '*'], 'FALSCH'],
+])('the categories %j refuse %j, which may mean one of them', async (categories, value) => {
+  await expect(categoryOf(categories, value)).rejects.toThrow('may be another spelling')
+})
+
+test('a category with a long run of marks is found in each Unicode form, and a longer one is among the others', async () => {
+  const marked = (count: number) => `a${'\u0301'.repeat(count)}${'\u0316'.repeat(count)}`
+  expect(await categoryOf([marked(200), '*'], marked(200).normalize('NFD'))).toBe(marked(200))
+  expect(await categoryOf([marked(200), '*'], marked(100_000))).toBe('*')
+})
+
+test('covariances name the rows that have all related measures', async () => {
+  const range = { min: 0, max: 9 }
+  const rows = [{ a: 1, b: 2 }, { a: 3, b: null }, { a: 5, b: 6 }] // prettier-ignore
+  const summary = await summarize({ measures: { a: range, b: range }, related: ['a', 'b'] }, [rows])
+  expect([summary.rows, summary.relatedRows, summary.covariance('a', 'b')]).toEqual([3, 2, 8])
 })

@@ -1,6 +1,6 @@
 /** Adds rows up in this process, before anything is encrypted. Nothing is rounded or guessed, and a bad row refuses them all. */
 import { foldLabel, recognizeCopies } from '@cipherlog/core'
-import { decimalText, readDecimal, readDouble } from '../fields/numbers.ts'
+import { decimalText, readBoolean, readDecimal, readDouble } from '../fields/numbers.ts'
 import { categoryText, missingText, othersText, type Grouping, type Measure } from './declaration.ts'
 import { emptyTotals, productIndex, rowsMax, type Layout } from './layout.ts'
 
@@ -110,9 +110,9 @@ function unitsOf({ decimals, starts: [min], max }: Measure, value: unknown): big
 }
 
 /** @returns a function that returns the index of a value's category, or else its problem. */
-function categoryFinder({ texts }: Grouping): (value: unknown) => number | string {
+function categoryFinder({ texts, declared }: Grouping): (value: unknown) => number | string {
   const indexes = new Map(texts.map((text, i) => [text, i]))
-  const similar = new Map(texts.map((text) => [folded(text), text]))
+  const similar = Map.groupBy(declared.keys(), (category) => folded(categoryText(category)!))
   return (value) => {
     if (value === undefined) return absent
     const text = categoryText(value)
@@ -120,17 +120,27 @@ function categoryFinder({ texts }: Grouping): (value: unknown) => number | strin
     const index = indexes.get(text)
     if (index !== undefined) return index
     if (text === missingText) return 'is missing, and its categories do not include null'
+    const form = folded(text)
+    const [truth, word] = [readBoolean(form), truthWords.get(form)]
+    const meant = [...new Set([form, String(truth ?? word ?? form)])].flatMap((each) => similar.get(each) ?? [])
+    // A number or a truth value has many spellings, but two texts that look alike may differ.
+    const isTyped = typeof meant[0] === 'number' || typeof meant[0] === 'boolean'
+    if (meant.length === 1 && isTyped && word === undefined) return declared.get(meant[0]!)!
     // Such a row would vanish among the others, and its own category would be too low.
-    const meant = similar.get(folded(text))
-    if (meant === missingText) return 'holds only spaces; give null for a missing value'
-    if (meant !== undefined)
-      return 'differs from one of its categories only in letter case, spaces or the form of its number'
+    if (meant.includes(null)) return 'holds only spaces; give null for a missing value'
+    if (meant.length > 0) return 'may be another spelling of one of its categories; write it as it is declared'
     return indexes.get(othersText) ?? 'is not one of its categories, which do not include *'
   }
 }
 
-/** Data frames write the whole numbers of a column with gaps as `200.0`. */
+/** Words of people, and of spreadsheets in other languages. They are not read, because they can also mean something else. */
+const truthWords = new Map([
+  ...['yes', 'y', 'wahr', 'vrai', 'verdadero', 'verdadeiro', 'vero', 'waar'].map((word) => [word, true] as const),
+  ...['no', 'n', 'falsch', 'faux', 'falso', 'onwaar'].map((word) => [word, false] as const),
+])
+
+/** Equal for texts that differ only in letter case, spaces, a final full stop, or the form of their number, such as `200.0`. */
 function folded(text: string): string {
-  const label = foldLabel(text)
+  const label = foldLabel(text).replace(/(?<=\p{L})\.$/u, '')
   return String(readDouble(label) ?? label)
 }

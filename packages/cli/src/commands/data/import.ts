@@ -84,6 +84,7 @@ export function addImport(program: CliCommand): void {
     .option('--cell-field <name>', 'counter: the field that holds the name of the cell')
     .option('--sum-by <name>', 'counter: like --cell-field, but add the records up first and write one amount per cell')
     .option('--round', 'with --sum-by: round each sum to the decimals; without it, more decimals are refused')
+    .option('--keep-last-row', 'counter, statistics: take the last row although it equals the sum of those above it')
     .option('--from-record <n>', 'start at this record', integer(1, Number.MAX_SAFE_INTEGER))
     .option(
       '--idempotency-key <text>',
@@ -96,8 +97,8 @@ export function addImport(program: CliCommand): void {
           (each) => each.attributeName() in command.opts() && !rowOptions.includes(each.attributeName()),
         )
         if (other !== undefined) throw new UsageError(`${other.long} has no effect on statistics. Leave it out.`)
-        const { format, separator, decimalMark, cell, idempotencyKey } = options
-        const ofFile = { source, format, separator, decimalMark, null: options.null }
+        const { format, separator, decimalMark, cell, idempotencyKey, keepLastRow } = options
+        const ofFile = { source, format, separator, decimalMark, null: options.null, keepLastRow }
         return importRows(context, { ...ofFile, namespace, declaration, cell, idempotencyKey })
       }
       const { output } = context
@@ -121,6 +122,7 @@ export function addImport(program: CliCommand): void {
         unit: 'record',
         first: options.fromRecord,
         id: options.idempotencyKey,
+        countsOnce: machine === 'counter' && plan.keyField === undefined,
         types: [typeOptionsOf(plan), schema && '--schema'].filter(Boolean).join(' ') || undefined,
         async *read(chunks, name) {
           for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning)) {
@@ -180,6 +182,8 @@ function planOf(options: ImportOptions): ImportPlan {
   if ((nameField ?? amountField) !== undefined && options.tag !== undefined) throw new UsageError('--tag is for a log.')
   if (amountField === undefined && [sumBy, cellField, decimals].some((option) => option !== undefined))
     throw new UsageError('--decimals, --cell-field and --sum-by require --amount-field.')
+  if (amountField === undefined && options.keepLastRow === true)
+    throw new UsageError('--keep-last-row is for a counter or for statistics.')
   if (sumBy === undefined && options.round === true)
     throw new UsageError('--round requires --sum-by: single amounts are never rounded.')
   if (sumBy !== undefined && cellField !== undefined)
@@ -213,6 +217,7 @@ function planOf(options: ImportOptions): ImportPlan {
     amountField,
     decimals,
     round,
+    keepLastRow: options.keepLastRow,
     cellField: sumBy ?? cellField,
     isSummed: sumBy !== undefined,
   }

@@ -105,7 +105,11 @@ function figuresOf(summary: Summary, declaration: StatisticsDeclaration) {
   return {
     rows: summary.rows,
     measures: Object.fromEntries(measures) as object,
-    covariances: pairsOf(declaration).map((pair) => ({ measures: pair, covariance: summary.covariance(...pair) })),
+    covariances: pairsOf(declaration).map((pair) => ({
+      measures: pair,
+      count: summary.relatedRows,
+      covariance: summary.covariance(...pair),
+    })),
   }
 }
 
@@ -154,6 +158,10 @@ function histogramOf(all: Summary, name: string, declaration: StatisticsDeclarat
 }
 
 function covarianceTable(all: Summary, declaration: StatisticsDeclaration): string[] {
-  const rows = pairsOf(declaration).map((pair) => [onOneLine(pair.join(', ')), numberText(all.covariance(...pair))])
-  return rows.length === 0 ? [] : [table(['measures', 'covariance'], rows)]
+  const rows = pairsOf(declaration).map((pair) => [
+    onOneLine(pair.join(', ')),
+    `${all.relatedRows}`,
+    numberText(all.covariance(...pair)),
+  ])
+  return rows.length === 0 ? [] : [table(['measures', 'count', 'covariance'], rows)]
 }
