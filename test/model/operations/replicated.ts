@@ -99,7 +99,7 @@ export const replicated = {
     if (old === 'closed') for (const each of running) await end(scene, namespace, each)
     if (old === 'killed') await scene.cluster.close(running.map((each) => each.log))
     let applied = 0
-    const apply: typeof applyRule = (...args) => (applied++, applyRule(...args))
+    const apply: typeof applyRule = (state, command, facts) => (applied++, applyRule(state, command, facts))
     const instance = { log, machine: await replicate(scene, log, namespace, release, { apply }) }
     model.release = release
     if (old === 'closed' && release.loads) assert.equal(applied, 0, 'the commands that are applied again after a close')

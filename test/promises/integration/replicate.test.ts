@@ -152,7 +152,9 @@ test('changed code does not start under the old version, and a new version stops
   await first.close()
   await expect(start(shouting)).rejects.toMatchObject({ code: 'ERR_DIVERGED' })
   expect(await old.read(all)).toEqual(['a'])
-  expect(await (await start({ ...shouting, version: 2 }, { snapshots })).read(all)).toEqual(['A'])
+  expect(
+    await (await start({ ...shouting, version: 2 }, { snapshots, appliesToOlderCommands: true })).read(all),
+  ).toEqual(['A'])
   for (const call of [() => old.read(all), () => start(list), () => start(list, { snapshots })]) {
     await expect(call()).rejects.toMatchObject({ code: 'ERR_MACHINE_STOPPED', details: { version: 2 } })
   }
@@ -272,19 +274,21 @@ test('close waits for the proposals under way, and the next version applies none
   expect(apply).not.toHaveBeenCalled()
 })
 
-test('a version warns once if it replays older commands without reading their version, unless an option accepts that', async () => {
+test('a version whose apply takes no facts cannot start on older commands, unless an option accepts that', async () => {
   const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
   onTestFinished(() => emit.mockRestore())
   const first = await start(list)
   await first.propose('a')
-  await first.propose('a')
+  const apply = (state: string[], item: string) => (state.includes(item) ? 'known' : state.push(item))
+  await expect(start({ ...list, version: 2, apply })).rejects.toMatchObject({ code: 'ERR_POLICY_OLDER_COMMANDS' })
+  expect(await first.propose('a')).toBe(2)
   await start(list)
   await start({ ...unique, version: 2 })
-  const apply = (state: string[], item: string) => (state.includes(item) ? 'known' : state.push(item))
   await start({ ...list, version: 3, apply }, { appliesToOlderCommands: true })
   expect(emit).not.toHaveBeenCalled()
-  for (const _ of [1, 2]) expect(await (await start({ ...list, version: 4, apply })).read(all)).toEqual(['a'])
-  expect(emit.mock.calls).toMatchObject([[expect.stringContaining('Version 4'), { code: 'answers-may-change' }]])
+  // This version governs already, so a refusal would only keep it from running.
+  for (const _ of [1, 2]) expect(await (await start({ ...list, version: 3, apply })).read(all)).toEqual(['a'])
+  expect(emit.mock.calls).toMatchObject([[expect.stringContaining('Version 3'), { code: 'answers-may-change' }]])
 })
 
 test('a state that keeps the facts of older commands has the hash of its snapshot', async () => {
@@ -369,7 +373,11 @@ test('only a new version can change the hash or the life of keys', async () => {
     await expect(start({ ...choosing, keyLifeMs: undefined }, options)).rejects.toThrow('for 1000 ms')
     await expect(start({ ...choosing, hashVersion: 1 }, options)).rejects.toMatchObject({ code: 'ERR_DIVERGED' })
   }
-  expect(await (await start({ ...list, version: 2 })).propose('a', { idempotencyKey: 'k' })).toBe(1)
+  expect(
+    await (
+      await start({ ...list, version: 2 }, { appliesToOlderCommands: true })
+    ).propose('a', { idempotencyKey: 'k' }),
+  ).toBe(1)
 })
 
 test('a snapshot counts only if its writer was once granted to append commands', async () => {

@@ -61,8 +61,8 @@ export interface ReplicateOptions extends CallOptions {
    */
   readonly every?: number | undefined
   /**
-   * If true, this version's `apply` is meant for the commands of older versions too, as after a correction. Otherwise a start warns
-   * if it replays such commands and `apply` never reads `facts.version`.
+   * If true, this version's `apply` is meant for the commands of older versions too, as after a correction. Otherwise the first
+   * start of a version fails with `ERR_POLICY_OLDER_COMMANDS` if it replays such commands and `apply` takes no `facts`.
    */
   readonly appliesToOlderCommands?: boolean | undefined
 }

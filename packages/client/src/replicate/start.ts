@@ -165,13 +165,22 @@ async function run(context: InstanceContext, beginning: Beginning, options: Repl
     if (unused !== undefined) {
       throw new RangeError(`${unused} is no record of this machine, or a snapshot includes it; remove it from skip`)
     }
+    const isUnheeded = () =>
+      options.appliesToOlderCommands !== true && held.older.count > 0 && !held.older.isVersionRead
+    const replayed = `Version ${machine.version} of the machine in ${records.namespace} has replayed commands of an older version`
+    const advice = 'Let each changed rule depend on facts.version, or pass appliesToOlderCommands: true.'
+    // A correct rule need not reach its test of the version, so only a function without that parameter is refused.
+    if (isUnheeded() && machine.apply.length < 3 && held.governing.version < machine.version) {
+      const message = `${replayed}, and its apply takes no facts. A changed rule would change answers that callers have already received, so it has not started, and the older version keeps running. ${advice}`
+      throw new PolicyError('ERR_POLICY_OLDER_COMMANDS', message, {
+        details: { namespace: records.namespace, version: machine.version },
+      })
+    }
     await upkeep.start()
     // Older instances can propose until the first record of this version.
-    if (options.appliesToOlderCommands !== true && held.older.count > 0 && !held.older.isVersionRead) {
-      context.writer.safeguards.warn({
-        code: 'answers-may-change',
-        message: `Version ${machine.version} of the machine in ${records.namespace} has replayed commands of an older version, and its apply never read facts.version. A changed rule may have changed answers that callers have already received. Let the rule depend on facts.version, or pass appliesToOlderCommands: true.`,
-      })
+    if (isUnheeded()) {
+      const message = `${replayed}, and its apply never read facts.version. A changed rule may have changed answers that callers have already received. ${advice}`
+      context.writer.safeguards.warn({ code: 'answers-may-change', message })
     }
   } catch (error) {
     instance.follower.stop(error)
