@@ -49,6 +49,7 @@ describe.each([
     })
     await operator.ensureNamespace({ name: 'indexed', machine: 'kv', keyset })
     await operator.ensureNamespace({ name: 'visits', machine: 'log', keyset })
+    for (const name of ['archive', 'works']) await operator.ensureNamespace({ name, machine: 'kv' })
     await operator.createIndex('indexed', 'mail', { fields: ['mail'], unique: true })
     if (!hasGroups) return
     await operator.enableGroups({ membersMin: 1 })
@@ -232,6 +233,38 @@ describe.each([
         async (card) => (await other(), { mail, visits: (card?.visits ?? 0) + 1 }),
       )
       expect([(await theirs.get(mail))?.value.visits, warnings]).toEqual([op === 'put' ? 6 : 1, []])
+    },
+  )
+
+  test.each([
+    ['subject', 'archive', 'works'],
+    ['subject', 'works', 'archive'],
+    ['partition', 'archive', 'works'],
+    ['partition', 'works', 'archive'],
+  ])(
+    'a job that copies records during the erasure of their %s, from %s to %s, leaves no copy',
+    async (kind, from, to) => {
+      const [job, subject] = [await connect(), `copied-${count++}`]
+      const [source, target] = [job.kv(from, { partition: subject }), job.kv(to, { partition: subject })]
+      await source.put('profile', 'private', { subject })
+      const copy = () =>
+        job.transaction(async (tx) => {
+          const read = await tx.get(source, 'profile')
+          if (read !== undefined) tx.put(target, 'profile', read.value, { subject })
+        })
+      await copy()
+      const erasure = { isOver: false }
+      const copying = (async () => {
+        while (!erasure.isOver) await copy()
+      })()
+      const done = await (
+        kind === 'subject'
+          ? eraser.eraseSubject(subject)
+          : eraser.erasePartition(subject, { namespaces: ['archive', 'works'] })
+      ).finally(() => (erasure.isOver = true))
+      await copying
+      expect([await source.get('profile'), await target.get('profile')]).toEqual([undefined, undefined])
+      if (!hasGroups) expect(done[1]!.leaf).toBe(done[0]!.leaf)
     },
   )
 

@@ -17,7 +17,7 @@ import type { NameScope } from '../keys/names.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedPartition } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
-import { erasePartitionId, LastErasures } from '../values/erasures.ts'
+import { erasePartitionIds, LastErasures } from '../values/erasures.ts'
 import { eraseOperation } from '../values/subject.ts'
 import { checkGrant, refreshByQuorum, requireRules, unknownForErasure } from '../verify/namespaces.ts'
 import { erased, type LogContext } from '../watch/log-entry.ts'
@@ -74,11 +74,14 @@ export function erasePartition(context: PartitionContext, partition: string, opt
   const { writer } = context
   return withDeadline(writer.clock, options, async (deadline) => {
     const plans = await plan(context, target, deadline)
-    const [done, last] = [new Array<Done>(), new LastErasures()]
-    for (const { id, files } of plans) {
-      done.push(last.note(await erasePartitionId(writer, id, deadline)))
-      await files?.erase(last)
-    }
+    const last = new LastErasures()
+    const done = await erasePartitionIds(
+      writer,
+      plans.map(({ id }) => id),
+      deadline,
+    )
+    for (const each of done) last.note(each)
+    for (const { files } of plans) await files?.erase(last)
     // Index entries hold no text, so they go last, where their failure delays no erasure.
     for (const { deleteEntries } of plans) await deleteEntries?.()
     return [...new Set([...done, ...last.all])]

@@ -15,7 +15,13 @@ import {
 } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
-import { erasureStatement, signedErasureStatement, wholePartition, type CosignerMember } from '@cipherlog/format'
+import {
+  commandsPerBundleMax,
+  erasureStatement,
+  signedErasureStatement,
+  wholePartition,
+  type CosignerMember,
+} from '@cipherlog/format'
 import { partitionErasuresSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
@@ -27,8 +33,9 @@ import { requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
+import type { Write } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
-import { eraseBlindedSubjects, eraseOperation } from './subject.ts'
+import { eraseBlindedSubjects, eraseInTwoPasses, eraseOperation } from './subject.ts'
 
 /** Time for one replica to answer. */
 const answerMsMax = 5_000
@@ -237,18 +244,44 @@ export function eraseKey(
   return writer.write({ place: { namespace, machine: 'kv', op: eraseOperation, key } }, { deadline })
 }
 
+type BlindedPartition = NonNullable<BlindedErasures['partitions']>[number]
+
 /** Erases all earlier records that are stored under a partition id. */
 export async function erasePartitionId(
   writer: Writer,
-  { namespace, partition }: NonNullable<BlindedErasures['partitions']>[number],
+  id: BlindedPartition,
   deadline: Deadline | undefined,
 ): Promise<Done> {
+  return writer.write(await erasureOf(writer, id, deadline), { deadline })
+}
+
+/** Erases the ids of one partition in several namespaces, so that no transaction carries a record from one into another. */
+export function erasePartitionIds(
+  writer: Writer,
+  ids: readonly BlindedPartition[],
+  deadline: Deadline | undefined,
+): Promise<Done[]> {
+  return eraseInTwoPasses(async () => {
+    const writes = await Promise.all(ids.map((id) => erasureOf(writer, id, deadline)))
+    if (!writer.view.logs.areMany && writes.length <= commandsPerBundleMax) return writer.write(writes, { deadline })
+    // A bundle for one group would be torn by a split.
+    const sent = writes.map((write) => writer.write(write, { deadline }))
+    await Promise.allSettled(sent)
+    return Promise.all(sent)
+  })
+}
+
+async function erasureOf(
+  writer: Writer,
+  { namespace, partition }: BlindedPartition,
+  deadline: Deadline | undefined,
+): Promise<Write> {
   const definition = await writer.contexts.beforeSending(deadline, () =>
     writer.view.find(({ registry }) => registry.namespace(namespace)),
   )
   const machine = definition?.machine === 'log' ? 'log' : 'kv'
   const place = { namespace, machine, op: eraseOperation, key: partition } as const
-  return writer.write({ place, args: wholePartition(partition) }, { deadline })
+  return { name: namespace, place, args: wholePartition(partition) }
 }
 
 /** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */
@@ -262,8 +295,10 @@ export function eraseBlinded(
     if (partitions.length > 0) await requireRules(writer.view, partitionErasuresSince, 'erasures of partitions')
     for (const each of partitions) done.push(await erasePartitionId(writer, each, deadline))
     for (const name of names) done.push(await eraseKey(writer, name, deadline))
-    for (const { subject, keyset } of subjectsInKeysets)
-      done.push(...(await eraseBlindedSubjects(writer, [subject], options, new Set([toHex(keyset)]))))
+    for (const ofOne of Map.groupBy(subjectsInKeysets, ({ subject }) => toHex(subject)).values()) {
+      const keysets = new Set(ofOne.map(({ keyset }) => toHex(keyset)))
+      done.push(...(await eraseBlindedSubjects(writer, [ofOne[0]!.subject], options, keysets)))
+    }
     return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
   })
 }

@@ -3,22 +3,25 @@
  * have a content key of their own. Once the subject is erased, nobody can get that key from the log, and the contents
  * are removed too.
  *
- * Servers see which writes share a subject, but not the subject itself. It is blinded like a name, in the unnamed
- * namespace, which cannot hold values.
+ * Servers see which writes share a subject, but not the subject itself.
  */
 import { encode, equalBytes, errorCode, fromHex, PolicyError, toHex } from '@cipherlog/core'
-import { blindName } from '@cipherlog/crypto/seal'
-import { commandArguments, readPolicies, suites, type NamespaceDefinition } from '@cipherlog/format'
+import {
+  commandArguments,
+  commandsPerBundleMax,
+  readPolicies,
+  suites,
+  type NamespaceDefinition,
+} from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkMayWrite } from '../keys/identity.ts'
-import type { Entry } from '../keys/keyring.ts'
 import type { Names, NameScope } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
+import { blindedUnder } from '../keys/subjects.ts'
 import { checkArgument, type OptionKinds } from '../model/arguments.ts'
-import { checkedName } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
-import { isSubjectId, parseSubjectId, subjectIdOf } from '../model/subject-id.ts'
+import { parseSubjectId } from '../model/subject-id.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
@@ -89,25 +92,6 @@ export function subjectOfWrite(
   if (subjectId === undefined) return subject === null ? undefined : blindedSubject(writer.names, subject)
   if (subject !== null) throw new TypeError('give subject or subjectId, not both')
   return parseSubjectId(writer.cluster, subjectId)
-}
-
-/** Whether `eraseSubject` with this text reaches the values that have this id. */
-export function isIdOfSubject(
-  { keyring, cluster }: Pick<Writer, 'keyring' | 'cluster'>,
-  id: string,
-  subject: string,
-): boolean {
-  return keyring.nameKeys(cluster).some((nameKey) => subjectIdOf(cluster, blindedUnder(nameKey, subject)) === id)
-}
-
-function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
-  const name = checkedName(subject, 'a subject')
-  // It would be hashed as the text of another subject. Nor can an erasure follow it, because it holds for one name key only.
-  if (isSubjectId(cluster, subject))
-    throw new RangeError(
-      'this subject is the subjectId of a value; give the text of the subject, as it was first written',
-    )
-  return blindName({ nameKey: key, nameKeyVersion: version, cluster, namespace: '', name })
 }
 
 /**
@@ -191,32 +175,56 @@ export async function eraseBlindedSubjects(
   options: CallOptions,
   only?: ReadonlySet<string>,
 ): Promise<SubjectErasure[]> {
-  const { view, clock } = writer
-  await requireRules(view, erasuresSince, 'erasures')
-  return withDeadline(clock, options, async (deadline) => {
-    const done: SubjectErasure[] = []
-    const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
-    const erased = new Set<string>()
-    // Logs may end meanwhile. The successors of a log that has erased the subject inherit the erasure.
-    for (let missing = await view.logs.newestOf(); missing.length > 0;) {
-      for (const log of missing) {
-        const keysets = erasableKeysets(view.current.registry, only)
-        await checkMayErase(writer, [...keysets.keys()], only === undefined)
-        // If one keyset cannot be erased, the call fails before it has erased the others.
-        for (const keyset of keysets.keys()) versionForErasure(view.current, fromHex(keyset))
-        for (const namespaces of keysets.values()) {
-          for (const each of blinded)
-            done.push(Object.assign(await eraseInLog(writer, log, namespaces.at(-1)!, each, deadline), { namespaces }))
-        }
-        erased.add(toHex(log.view.group))
-      }
-      if (view.logs.areMany) await view.logs.renew()
-      missing = (await view.logs.newestOf()).filter((log) => !erased.has(toHex(log.view.group)))
-    }
-    if (!holdsAtOnce) await untilBatchesEnd(done, { signal: deadline?.signal })
+  await requireRules(writer.view, erasuresSince, 'erasures')
+  return withDeadline(writer.clock, options, async (deadline) => {
+    const done = await eraseInTwoPasses(() => eraseInEachLog(writer, blinded, only, deadline))
     for (const each of blinded) writer.envelopes.dropSubject(each)
     return done
   })
+}
+
+/**
+ * The erasures of one bundle take effect together. Between two bundles, a transaction can copy a value that is not erased yet to
+ * a place that is, so a second pass erases such copies.
+ * @returns the commands of the last pass. Replicas carry erasures out in order, so their signatures cover the first pass too.
+ */
+export async function eraseInTwoPasses<T extends Done>(pass: () => Promise<T[]>): Promise<T[]> {
+  const done = await pass()
+  const bundles = new Set(
+    done.map(({ position }) => parsePosition(position)).map(({ origin, leaf }) => `${origin}#${leaf}`),
+  )
+  return bundles.size > 1 ? pass() : done
+}
+
+async function eraseInEachLog(
+  writer: Writer,
+  blinded: readonly Uint8Array[],
+  only: ReadonlySet<string> | undefined,
+  deadline: Deadline | undefined,
+): Promise<SubjectErasure[]> {
+  const { view } = writer
+  const done: SubjectErasure[] = []
+  const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
+  const erased = new Set<string>()
+  // Logs may end meanwhile. The successors of a log that has erased the subject inherit the erasure.
+  for (let missing = await view.logs.newestOf(); missing.length > 0;) {
+    for (const log of missing) {
+      const keysets = erasableKeysets(view.current.registry, only)
+      await checkMayErase(writer, [...keysets.keys()], only === undefined)
+      // If one keyset cannot be erased, the call fails before it has erased the others.
+      for (const keyset of keysets.keys()) versionForErasure(view.current, fromHex(keyset))
+      const targets = blinded.flatMap((subject) =>
+        Array.from(keysets.values(), (namespaces) => ({ subject, namespaces })),
+      )
+      for (let first = 0; first < targets.length; first += commandsPerBundleMax)
+        done.push(...(await eraseInBundle(writer, log, targets.slice(first, first + commandsPerBundleMax), deadline)))
+      erased.add(toHex(log.view.group))
+    }
+    if (view.logs.areMany) await view.logs.renew()
+    missing = (await view.logs.newestOf()).filter((log) => !erased.has(toHex(log.view.group)))
+  }
+  if (!holdsAtOnce) await untilBatchesEnd(done, { signal: deadline?.signal })
+  return done
 }
 
 /** @param keysets - their ids in hex. @throws PolicyError `ERR_POLICY_GRANT` unless all their namespaces may be erased. */
@@ -240,21 +248,26 @@ async function checkMayErase(
   }
 }
 
-/** Erases a blinded subject of a namespace's keyset in one log. */
-async function eraseInLog(
+/** Erases each blinded subject in the keyset of its namespaces. */
+async function eraseInBundle(
   writer: Writer,
   log: OpenLog,
-  name: string,
-  subject: Uint8Array,
+  targets: readonly { readonly subject: Uint8Array; readonly namespaces: readonly string[] }[],
   deadline: Deadline | undefined,
-): Promise<Done> {
+): Promise<SubjectErasure[]> {
   const { view, random } = writer
-  const namespace = view.current.registry.namespace(name)!
-  const { keyEpoch } = versionForErasure(view.current, namespace.keyset)
-  const args = encode(commandArguments, { subject })
-  const command = withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {})
-  const [outcome] = await writer.send([{ command }], { log, deadline })
-  return settled(writer.done, writer.client, command.head, outcome!)
+  const commands = targets.map(({ subject, namespaces }) => {
+    const namespace = view.current.registry.namespace(namespaces.at(-1)!)!
+    const { keyEpoch } = versionForErasure(view.current, namespace.keyset)
+    const args = encode(commandArguments, { subject })
+    return { command: withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {}) }
+  })
+  const outcomes = await writer.send(commands, { log, deadline })
+  return Promise.all(
+    targets.map(async ({ namespaces }, i) =>
+      Object.assign(await settled(writer.done, writer.client, commands[i]!.command.head, outcomes[i]!), { namespaces }),
+    ),
+  )
 }
 
 /**

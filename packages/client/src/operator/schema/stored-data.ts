@@ -1,10 +1,10 @@
 /** The parts of the SDK with which `cipherlog/app` checks and rewrites stored records. */
 export { indexedRowsOf } from '../../indexes/field-index.ts'
+export { isIdOfSubject } from '../../keys/subjects.ts'
 export { encodedAlone } from '../../model/content.ts'
 export { callOptionKinds, withDeadline } from '../../model/deadline.ts'
 export { isProblemOfValue } from '../../model/value-problems.ts'
 export { isReport, isRequest, unpackProposal } from '../../replicate/records.ts'
 export { Kv } from '../../values/kv.ts'
 export { hasEnvelopesOnlyUnder } from '../../values/rewrap.ts'
-export { isIdOfSubject } from '../../values/subject.ts'
 export { declaredSubjectOf } from '../../write/safeguards.ts'
