@@ -30,6 +30,7 @@ const classes = {
 }
 
 const reasons: Readonly<Record<string, readonly string[]>> = {
+  'It is internal, and serves only copies from a saved state (merging/sync.test.ts).': ['Kv.isGone'],
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [
     'LowLevel.sealPut',
     'LowLevel.sealAppend',

@@ -274,25 +274,32 @@ test('Ctrl-C stops an import of amounts promptly, and rerunning it adds the rest
   expect(await done('read', 'refunds')).toMatchObject({ sum: '-25', count: 5 })
 })
 
-test('a put warns if it drops the subject or the expiry of the value that it replaces', async () => {
-  await done('namespaces', 'create', 'passes', '--machine', 'kv')
-  const warningsOf = async (...flags: string[]) => {
-    const { code, err } = await cipherlog(['put', 'passes', 'ida', '1', ...flags])
-    expect(code).toBe(0)
-    return err.match(/had an? (subject|expiry)/g) ?? []
-  }
-  const [subject, expiry] = [
-    ['--subject', 'ida'],
-    ['--expires-in', '1d'],
-  ]
-  expect(await warningsOf(...subject, ...expiry)).toEqual([])
-  expect(await warningsOf(...subject)).toEqual(['had an expiry'])
-  expect(await warningsOf(...expiry)).toEqual(['had a subject'])
-  const once = [...expiry, '--idempotency-key', 'once']
-  expect(await warningsOf(...once)).toEqual([])
-  expect(await warningsOf(...subject, ...expiry)).toEqual([])
-  expect(await warningsOf(...once)).toEqual([])
-})
+test.each([[['put', 'passes', 'ida', '1']], [['files', 'put', 'passes', 'ida', import.meta.filename]]])(
+  '%j is refused if it drops the subject or the expiry of the value that it replaces',
+  async (put) => {
+    if (put[0] === 'put') await done('namespaces', 'create', 'passes', '--machine', 'kv')
+    const omittedBy = async (...flags: string[]) => {
+      const { code, err } = await cipherlog([...put, ...flags])
+      const omitted = /omits the (.+?) of the value/.exec(err)?.[1]
+      expect(code === 0).toBe(omitted === undefined)
+      return omitted
+    }
+    const [subject, expiry] = [
+      ['--subject', 'ida'],
+      ['--expires-in', '1d'],
+    ]
+    expect(await omittedBy(...subject, ...expiry)).toBeUndefined()
+    expect(await omittedBy(...subject)).toBe('expiry')
+    expect(await omittedBy(...expiry)).toBe('subject')
+    expect(await omittedBy()).toBe('subject and the expiry')
+    expect(await omittedBy('--without-subject', '--without-expiry')).toBeUndefined()
+    if (put[0] !== 'put') return
+    const once = [...expiry, '--idempotency-key', 'once']
+    expect(await omittedBy(...once)).toBeUndefined()
+    expect(await omittedBy(...subject, ...expiry)).toBeUndefined()
+    expect(await omittedBy(...once)).toBeUndefined()
+  },
+)
 
 // It comes last, because an erasure adds an entry to the namespaces of other tests.
 test('values come back from each format with their partition, expiry and subject', async () => {

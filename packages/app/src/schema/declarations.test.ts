@@ -109,7 +109,7 @@ test('every way of writing has the declared subject and expiry, unless an option
   expect(warnings).toEqual([])
 })
 
-test('an update and a transaction keep a stored subject and expiry, and give the declared ones to a value without', async () => {
+test('an update and a transaction keep a stored subject and lifetime, and give the declared subject to a value without', async () => {
   const { app, plain } = await bound(
     defineSchema({ namespaces: { orders: { machine: 'kv', subject: ({ name }) => name, expiresIn: '400d' } } }),
   )
@@ -120,6 +120,8 @@ test('an update and a transaction keep a stored subject and expiry, and give the
     expect(await factsOf(plain, 'a')).toEqual(['bob', 3])
     await plain.kv('orders').put('a', 1, { subject: null, expiresAt: null })
     await write()
+    expect(await factsOf(plain, 'a')).toEqual(['a', undefined])
+    await kv.put('a', 1)
     expect(await factsOf(plain, 'a')).toEqual(['a', 400])
   }
 })
@@ -136,24 +138,53 @@ test('a subject that is undefined refuses the write, and null stands for nobody'
   await expect(app.lowLevel.sealPut('orders', 'a', { buyer: 'ada' })).rejects.toThrow('lowLevel cannot give')
 })
 
-test('without a declaration, a put warns once if it drops the subject or the expiry that was read', async () => {
-  const { plain, warnings } = await bound({ namespaces: {} })
+const omits = (...omitted: string[]) => ({ code: 'ERR_POLICY_OMITTED', details: { omitted } })
+
+test.each(['put', 'atomic', 'file'])(
+  'without a declaration, a %s is refused if it drops the subject or the expiry that was read',
+  async (way) => {
+    const { plain } = await bound({ namespaces: {} })
+    const [kv, files] = [plain.kv('orders', { partition: 'acme' }), plain.files('orders')]
+    const handle = way === 'file' ? files : kv
+    const put = (options: object) =>
+      way === 'file'
+        ? files.put('a', Uint8Array.of(1), options)
+        : way === 'put'
+          ? kv.put('a', 1, options)
+          : plain.atomic([kv.toPut('a', 1, options)])
+    const storeAndRead = async () => (await put({ subject: 'ada', expiresIn: '1d' }), (await handle.get('a'))!.position)
+    const position = await storeAndRead()
+    await expect(put({ expiresAt: null })).rejects.toMatchObject(omits('subject'))
+    await expect(put({ subject: null })).rejects.toMatchObject(omits('expiry'))
+    for (const options of [{}, {}, { ifPosition: position }])
+      await expect(put(options)).rejects.toMatchObject(omits('subject', 'expiry'))
+    expect((await handle.get('a'))!.position).toBe(position)
+    await put({ subject: 'bob', expiresIn: '2d' })
+    await expect(put({})).rejects.toMatchObject(omits('subject', 'expiry'))
+    await put({ subject: null, expiresAt: null })
+    await put({})
+    await storeAndRead()
+    await handle.delete('a')
+    await put({})
+  },
+)
+
+test('a put is not refused for a value that was read, and has been erased or cleared since', async () => {
+  const { app, plain } = await bound({ namespaces: {} })
   const kv = plain.kv('orders')
-  const overwrite = async (read: () => Promise<unknown>, options: object) => {
-    await kv.put('a', 1, { subject: 'ada', expiresIn: '1d' })
-    await read()
-    await kv.put('a', 2, options)
+  const removals = [
+    () => plain.eraseSubject('ada'),
+    () => (app as Cipherlog).kv('orders').delete('a'),
+    () => (app as Cipherlog).kv('orders').put('a', 1, { subject: null }),
+  ]
+  for (const remove of removals) {
+    await kv.put('a', 1, { subject: 'ada' })
+    await kv.get('a')
+    await remove()
+    // The first put waits for a read, and must still precede the second.
+    await Promise.all([kv.put('a', 2), kv.put('a', 3, { subject: null })])
+    expect((await kv.get('a'))!.value).toBe(3)
   }
-  await overwrite(() => kv.get('a'), { subject: null, expiresAt: null })
-  await overwrite(() => kv.get('a'), { subject: 'ada', expiresIn: '1d' })
-  await overwrite(() => kv.get('a').then(() => kv.delete('a')), {})
-  await kv.put('b', 1)
-  await kv.update('b', () => 2)
-  expect(warnings).toEqual([])
-  await overwrite(() => kv.get('a'), { expiresAt: null })
-  expect(warnings).toEqual(['subject-dropped'])
-  await overwrite(() => kv.get('a'), {})
-  expect(warnings).toEqual(['subject-dropped', 'expiry-dropped'])
 })
 
 test('a field that the validator strips is stored with one warning, unless the schema accepts that', async () => {
@@ -204,36 +235,43 @@ test.each<[string, NonNullable<NamespaceSchema['value']>, declared: string[], un
   expect([...declared, ...undeclared].filter(warns)).toEqual(undeclared)
 })
 
-test('a put warns if the declared subject replaces another one that was read', async () => {
-  const { app, warnings } = await bound(
-    defineSchema({ namespaces: { orders: { machine: 'kv', subject: ({ name }) => name } } }),
-  )
+test('a put is refused if the declared subject replaces another one that was read', async () => {
+  const { app } = await bound(defineSchema({ namespaces: { orders: { machine: 'kv', subject: ({ name }) => name } } }))
   const kv = app.kv('orders')
-  for (const subject of [undefined, 'ada']) {
-    expect(warnings).toEqual([])
+  const overwrite = async (subject?: string) => {
     await kv.put('a', 1, { subject })
     await kv.put('a', 2, { ifPosition: (await kv.get('a'))!.position })
   }
-  expect(warnings).toEqual(['subject-dropped'])
+  await overwrite()
+  await expect(overwrite('ada')).rejects.toMatchObject(omits('subject'))
 })
 
-test.each(['update', 'transaction'])('%s warns if it keeps the subject of a former owner', async (call) => {
-  const value = z.object({ owner: z.string(), n: z.number() })
-  const { app, warnings } = await bound(
-    defineSchema({ namespaces: { orders: { machine: 'kv', value, subject: (record) => record.value.owner } } }),
-  )
-  const kv = app.kv('orders')
-  const change = (owner: string, options = {}) =>
-    call === 'update'
-      ? kv.update('a', () => ({ owner, n: 2 }), options)
-      : app.transaction((tx) => tx.put(kv, 'a', { owner, n: 2 }, options))
-  await kv.put('a', { owner: 'ada', n: 1 })
-  await change('ada')
-  await change('bob', { subject: 'bob' })
-  expect(warnings).toEqual([])
-  await change('ada')
-  expect(warnings).toEqual(['subject-kept'])
-})
+test.each(['update', 'transaction'])(
+  'after an %s, a subject follows its owner, unless the caller has chosen it',
+  async (call) => {
+    const value = z.object({ owner: z.string().nullish() })
+    const { app, plain } = await bound(
+      defineSchema({ namespaces: { orders: { machine: 'kv', value, subject: (record) => record.value.owner! } } }),
+    )
+    const kv = app.kv('orders')
+    const subjectAfter = async (owner: string | null | undefined, options = {}) => {
+      const next = owner === undefined ? {} : { owner }
+      await (call === 'update'
+        ? kv.update('a', () => next, options)
+        : app.transaction((tx) => tx.put(kv, 'a', next, options)))
+      return (await factsOf(plain, 'a'))[0]
+    }
+    await kv.put('a', { owner: 'ada' })
+    expect(await subjectAfter('ada')).toBe('ada')
+    expect(await subjectAfter('bob')).toBe('bob')
+    await app.eraseSubject('ada')
+    await expect(subjectAfter(undefined)).rejects.toThrow('the subject that the schema gives')
+    expect(await subjectAfter(null)).toBeUndefined()
+    expect(await subjectAfter('bob')).toBe('bob')
+    expect(await subjectAfter('ada', { subject: 'a' })).toBe('a')
+    expect(await subjectAfter('bob')).toBe('a')
+  },
+)
 
 test('a record with a stored subject can be changed and deleted although the function fails for its name', async () => {
   const { app, plain } = await bound({ namespaces: { orders: { machine: 'kv', subject: () => expect.unreachable() } } })
@@ -244,9 +282,17 @@ test('a record with a stored subject can be changed and deleted although the fun
   expect(await plain.kv('orders').get('a')).toBeUndefined()
 })
 
-test('a template that has hidden a missing partition warns', async () => {
-  const subject = ({ partition, name }: { partition: string | undefined; name: string }) => `${partition}/${name}`
-  const { app, warnings } = await bound({ namespaces: { orders: { machine: 'kv', subject } } })
-  await app.kv('orders').put('a', 1)
-  expect(warnings).toEqual(['subject-undefined'])
+test('a template that has hidden a missing field is refused, unless the record has that word', async () => {
+  const subject = ({ value }: { value: unknown }) => `customer/${(value as { id?: string }).id}`
+  const { app, plain } = await bound({ namespaces: { orders: { machine: 'kv', subject } } })
+  const kv = app.kv('orders')
+  await expect(kv.put('a', { customer: 'ada' })).rejects.toThrow('contains "undefined"')
+  await expect(kv.put('a', { id: { name: 'ada' } })).rejects.toThrow('contains "[object Object]"')
+  await kv.put('a', { id: 'undefined' })
+  // An earlier release has stored such a subject, which a correction of the record replaces.
+  await plain.kv('orders').put('a', { customer: 'ada' }, { subject: 'customer/undefined' })
+  await expect(kv.update('a', () => ({ customer: 'ada', paid: true }))).rejects.toThrow('contains "undefined"')
+  await kv.update('a', () => ({ id: 'ada' }))
+  await app.eraseSubject('customer/ada')
+  expect(await kv.get('a')).toBeUndefined()
 })

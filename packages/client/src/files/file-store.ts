@@ -20,6 +20,7 @@ import { checkSource } from './source.ts'
 import { readManifest, Uploader, type StartedSource } from './upload.ts'
 import { usedSources } from './unread-source.ts'
 import { refuseAsText } from '../model/response-body.ts'
+import type { Write } from '../write/write.ts'
 
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
@@ -61,9 +62,11 @@ export class FileStore {
     const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
     await readWithDeadline(host.replicas, options, () => this.#checkNamespace())
     // This also refuses wrong names and options before the bytes are sent.
-    if (manifests.toPut(name, { meta: meta as NonNullable<Manifest['meta']> }, ofValue).content.length > metaBytesMax) {
+    const trial: Write = manifests.toPut(name, { meta: meta as NonNullable<Manifest['meta']> }, ofValue)
+    if (trial.content!.length > metaBytesMax) {
       throw new RangeError('meta must not exceed 64 KiB; store the rest as a value or a file of its own')
     }
+    if (trial.check !== undefined) await withDeadline(host.clock, options, trial.check)
     await this.#sweepIfDue({ timeoutMs, signal })
     return new Uploader(this.#layout, name, options).run(source)
   }

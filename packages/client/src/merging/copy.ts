@@ -26,6 +26,7 @@ export interface Copy<State> {
    * Merges the copy with the value of a name, as the function `sync` does, and returns the copy's new state. Changes that are
    * made meanwhile stay in the copy, and the next call stores them.
    * @throws TypeError if the copy has synced with another name; CipherlogError `ERR_NOT_FOUND` if that value is gone since.
+   *   A copy from a saved state also fails so if the name has had any value, and has none now.
    */
   sync(values: Kv<State>, name: string, options?: UpdateOptions): Promise<State>
 }
@@ -45,6 +46,7 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
   let state = saved
   let target: string | undefined
   let isStored = false
+  const isRestored = !isSameValue(saved as Value, type.empty as Value)
   return {
     get state() {
       return state
@@ -60,7 +62,9 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
       const wanted = JSON.stringify([values.namespace, values.partition, checkedName(name)])
       if ((target ??= wanted) !== wanted)
         throw new TypeError('this copy has the items of another name; create one copy for each name')
-      const merged = await mergeInto({ values, name, mustExist: isStored }, type, state, options)
+      // A saved state does not say whether it was ever stored, but the log does.
+      const hadValue = () => isStored || (isRestored && values.isGone(name, options))
+      const merged = await mergeInto({ values, name, hadValue }, type, state, options)
       isStored ||= !isSameValue(merged as Value, type.empty as Value)
       return (state = type.merge(merged, state))
     },

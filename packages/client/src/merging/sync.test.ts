@@ -110,6 +110,31 @@ test('a copy neither brings a value back that is gone, nor carries its items to 
   await log.close()
 })
 
+test('a copy from a saved state stores nothing under a name whose value is gone, until the caller asks for that', async () => {
+  await using log = await (await testWorld()).connect()
+  const lists = log.kv<MergingSet>('orders')
+  const saved = set.add(set.empty, 'phone', 'insulin')
+  await createCopy(set, saved).sync(lists, 'ada', { subject: 'ada' })
+  await log.eraseSubject('ada')
+  const restarted = createCopy(set, saved)
+  await expect(restarted.sync(lists, 'ada')).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
+  expect(await lists.get('ada')).toBeUndefined()
+  await sync(lists, 'ada', set, restarted.state)
+  expect(set.values(await restarted.sync(lists, 'ada'))).toEqual(['insulin'])
+})
+
+test('copies from saved states can race for a new name', async () => {
+  const world = await testWorld()
+  const items = ['a', 'b', 'c', 'd']
+  const store = async (item: string) => {
+    await using log = await world.connect()
+    await createCopy(set, set.add(set.empty, item, item)).sync(log.kv('orders'), 'list')
+  }
+  await Promise.all(items.map(store))
+  await using log = await world.connect()
+  expect(set.values(await sync(log.kv<MergingSet>('orders'), 'list', set)).sort()).toEqual(items)
+})
+
 test.each([[{ title: 'x', n: 2 }], [set.add(set.empty, 'laptop', 'tea')], [7]])(
   'a tally does not replace %o',
   async (value) => {

@@ -21,19 +21,26 @@ export async function sync<State>(
   copy: State = type.empty,
   options: UpdateOptions = {},
 ): Promise<State> {
-  return mergeInto({ values, name, mustExist: false }, type, copy, options)
+  return mergeInto({ values, name }, type, copy, options)
 }
 
-/** As {@link sync}. With `mustExist`, it does not bring back a value that is gone. */
+interface Target<State> {
+  readonly values: Kv<State>
+  readonly name: string
+  /** Is asked if the name has no value. If true, the copy must not bring that value back. */
+  readonly hadValue?: () => boolean | Promise<boolean>
+}
+
+/** As {@link sync}. */
 export async function mergeInto<State>(
-  { values, name, mustExist }: { readonly values: Kv<State>; readonly name: string; readonly mustExist: boolean },
+  { values, name, hadValue }: Target<State>,
   { empty, merge, reusedWriter }: Mergeable<State>,
   copy: State,
   options: UpdateOptions = {},
 ): Promise<State> {
   let merged = copy
-  const change = (there: State | undefined): Sealable<State> | undefined => {
-    if (there === undefined && mustExist) throw valueGone(values.namespace)
+  const change = async (there: State | undefined): Promise<Sealable<State> | undefined> => {
+    if (there === undefined && (await hadValue?.()) === true) throw valueGone(values.namespace)
     const writer = there === undefined ? undefined : reusedWriter?.(there, copy)
     if (writer !== undefined) throw writerReused(values.namespace, writer)
     merged = there === undefined ? copy : merge(there, copy)
@@ -50,6 +57,6 @@ function writerReused(namespace: string, writer: string): CipherlogError {
 }
 
 function valueGone(namespace: string): CipherlogError {
-  const message = `The value in ${namespace} with which this copy has synced is gone, and may have been erased. Nothing was written. Begin again with createCopy(type), or store the old state on purpose with createCopy(type, copy.state).`
+  const message = `The value in ${namespace} to which this copy belongs is gone, and may have been erased. Nothing was written. Begin again with createCopy(type), or store the old state on purpose with sync(values, name, type, copy.state).`
   return new CipherlogError('ERR_NOT_FOUND', message, { details: { namespace } })
 }

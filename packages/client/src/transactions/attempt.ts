@@ -34,7 +34,7 @@ import type { Writer } from '../write/writer.ts'
 /** All names fit into one bundle, so the limit is the same however the cluster is split. */
 export const namesMax = commandsPerBundleMax
 
-/** The subject and the expiry of a new value. It keeps those of the old value, unless they are given here. */
+/** The subject and the expiry of a new value. It keeps those of the old value, as in `update`, unless they are given here. */
 export type TransactionPutOptions = Omit<UpdateOptions, keyof CallOptions>
 
 /** A value as a transaction sees it. */
@@ -343,11 +343,11 @@ export class Attempt {
     { content, options, isAfterDeletion }: PendingWrite,
   ): TransactionPutOptions {
     const [old, { safeguards }] = [isAfterDeletion ? undefined : found, this.#writer]
-    const kept = subjectAndExpiryAfter(old, options)
     const declared = safeguards.declarations.get(kv.namespace)
-    if (declared?.machine !== 'kv' || (declared.subject ?? declared.expiresIn) === undefined) return kept
+    if (declared?.machine !== 'kv' || (declared.subject ?? declared.expiresIn) === undefined)
+      return subjectAndExpiryAfter(old, options)
     const record = { name: checkedName(name), value: decodeContent(content.slice()).value }
-    if (old !== undefined) safeguards.noteUpdate(kv, record.name, old, record.value, options)
+    const kept = old === undefined ? options : safeguards.ofRewrite(kv, record, old, options)
     return safeguards.withDefaults('kv', kv, record, kept)
   }
 

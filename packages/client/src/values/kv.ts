@@ -10,7 +10,14 @@ import { checkArgument, checkOptions, type OptionKinds } from '../model/argument
 import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
 import { eachWithDeadline, withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
-import { valueAt, versionsOf, historyOptionKinds, type HistoryOptions, type Version } from '../read/key-history.ts'
+import {
+  valueAt,
+  versionsOf,
+  wasWritten,
+  historyOptionKinds,
+  type HistoryOptions,
+  type Version,
+} from '../read/key-history.ts'
 import { ListedNames } from '../read/list-cursor.ts'
 import {
   checkConfirmed,
@@ -36,16 +43,17 @@ import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
 import type { CaughtUp } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
-import { Safeguards, type Declarations } from '../write/safeguards.ts'
+import type { Declarations, Safeguards } from '../write/safeguards.ts'
 import {
   givesSubject,
   replacingOptionKinds,
   subjectAndExpiryAfter,
   updateOptionKinds,
   type OrNone,
+  type SubjectAndExpiry,
   type UpdateOptions,
 } from '../write/update-options.ts'
-import type { WriteCallOptions, WriteTarget } from '../write/write.ts'
+import type { Write, WriteCallOptions, WriteTarget } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import { ValueBasis } from './basis.ts'
@@ -60,7 +68,7 @@ import {
 } from './condition.ts'
 import { eraseKey } from './erasures.ts'
 import { expiryOf, type ExpiryOptions } from './expiry.ts'
-import { isIdOfSubject, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { ifReadable, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
 const updateAttemptsMax = 100
@@ -141,11 +149,15 @@ type KvOperation = 'put' | 'delete' | 'check'
 /** The options of a write, with the look-up of a deletion's subject if they name none. */
 type WithSubject<T> = T & Pick<WriteTarget, 'findSubject'>
 
+const replacesValue = (options: OrNone<ValueOptions>): boolean =>
+  !hasCondition(options) || options.ifPosition !== undefined
+
 interface KvWrite extends AtomicWrite {
   /** The value that its condition names, if it has one. */
   readonly basis: ValueBasis | undefined
   /** Whether the log can check its condition only after a read. */
   readonly needsRead: boolean
+  readonly check?: Write['check']
 }
 
 /**
@@ -160,7 +172,6 @@ export class Kv<T = Value> {
   /** Only the internal handles for the entries of indexes lack it. */
   readonly #streams: StreamContext | undefined
   #safeguards: Safeguards
-  readonly #isIdOfSubject = (id: string, subject: string): boolean => isIdOfSubject(this.#writer, id, subject)
 
   constructor(
     namespace: string,
@@ -194,6 +205,8 @@ export class Kv<T = Value> {
    * @throws TypeError, RangeError on a name or value that cannot be sealed, before anything is sent.
    * @throws CipherlogError `ERR_RULE_BROKEN`, `ERR_RULE_ERASED`, `ERR_PROVER_MISSING` in a namespace with a circuit, before
    *   anything is sent.
+   * @throws PolicyError `ERR_POLICY_OMITTED` if this connection has read the value that the put replaces, and the put says nothing of
+   *   a subject or an expiry which that value has. Pass them again, or null.
    * @throws CipherlogError `ERR_NOT_UNIQUE` if another record has the value of a unique index. Nothing is written then.
    * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
@@ -377,8 +390,16 @@ export class Kv<T = Value> {
 
   /** Makes a handle follow a schema that its connection does not know, for a backfill. */
   static declare(kv: Kv, declarations: Declarations): Kv {
-    kv.#safeguards = Object.assign(new Safeguards(), { declarations })
+    kv.#safeguards = kv.#safeguards.declaring(declarations)
     return kv
+  }
+
+  /** @internal For merging copies: whether a name has had a value, and has none now. */
+  async isGone(name: string, { timeoutMs, signal }: CallOptions = {}): Promise<boolean> {
+    const [{ context }, options] = [this.#reader, { timeoutMs, signal }]
+    const hasHistory = await readWithDeadline(context.replicas, options, () => wasWritten(context, this, name))
+    // In this order, because the first value may have arrived just now.
+    return hasHistory && (await this.get(name, options)) === undefined
   }
 
   /** For the operator's calls. */
@@ -400,8 +421,8 @@ export class Kv<T = Value> {
 
   /**
    * Reads the value of a name and writes the result of `change`. If another client writes in between, the update is
-   * retried, so no change is lost. The new value keeps the subject and the expiry of the old one, unless `options`
-   * overrides them. Concurrent updates of a name through one open log run one after the other.
+   * retried, so no change is lost. The new value keeps the subject and the lifetime of the old one, unless `options`
+   * overrides them. A subject that the schema takes from the value follows the change. Concurrent updates of a name through one open log run one after the other.
    * @param change - gets the value, or undefined if there is none. It may be called several times. If it returns
    *   undefined, nothing is written.
    * @returns undefined if nothing was written.
@@ -433,15 +454,13 @@ export class Kv<T = Value> {
             if (value === undefined) await retryTransient(context.replicas, ofRead, () => earlyReads.prove([read]))
           }
           if (value === undefined) return undefined
-          if (replaced !== undefined)
-            this.#safeguards.noteUpdate(
-              this,
-              checkedName(name),
-              { subjectId: read!.subjectId, value: replaced },
-              value as Value,
-              options,
-            )
-          const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
+          const record = { name: checkedName(name), value: value as Value }
+          const { subjectId, expiresAt } = read ?? {}
+          const kept =
+            read === undefined
+              ? subjectAndExpiryAfter(undefined, options)
+              : this.#safeguards.ofRewrite(this, record, { subjectId, expiresAt, value: replaced }, options)
+          const ofWrite = { ...kept, ifPosition: read?.position }
           try {
             return await this.#put(name, value, ofWrite, deadline, { replaced: replaced as Value | undefined })
           } catch (error) {
@@ -534,9 +553,19 @@ export class Kv<T = Value> {
     safeguards.check(this, value as Value, replaced)
     const options = safeguards.withDefaults('kv', this, { name: stored, value: value as Value }, given)
     const write = this.#writeOf('put', name, stored, content, options, expiryOf(options))
-    const replacesNothing = hasCondition(options) && options.ifPosition === undefined
-    if (!replacesNothing) safeguards.notePut(this, stored, given, this.#writer.clock, this.#isIdOfSubject)
-    return write
+    const check = replacesValue(options) ? this.#checkOfReplacement(stored, given) : undefined
+    return check === undefined ? write : { ...write, needsRead: true, check }
+  }
+
+  /** Undefined unless the put would drop something that this connection has read. That may be outdated, so the check reads again. */
+  #checkOfReplacement(name: string, given: SubjectAndExpiry): Write['check'] {
+    const remembered = this.#safeguards.notePut(this, name, given)
+    if (remembered === undefined) return undefined
+    return async (deadline) => {
+      const read = async () => (await this.get(name, { signal: deadline?.signal })) ?? {}
+      const live = await ifReadable(this.#writer, this, deadline, read)
+      this.#safeguards.refuseOmissions(this, name, given, live ?? remembered)
+    }
   }
 
   /** Prepares a {@link Kv.delete} for `log.atomic`. Nothing is sent yet. */

@@ -1,12 +1,12 @@
 /**
- * Keeps the writes of a connection from forgetting a subject or an expiry (docs/coding/erasure.md). A schema declares them for a
- * namespace. Without a declaration, the connection warns of a put that drops what it has read.
+ * Keeps the writes of a connection from changing a subject or an expiry by omission (docs/reference/erasure.md). A schema declares them
+ * for a namespace. Without a declaration, the connection refuses a put that drops what it has read.
  *
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */
-import { BoundedCache, emitWarning, type Clock, type Warning } from '@cipherlog/core'
+import { BoundedCache, emitWarning, PolicyError, type Clock, type Warning } from '@cipherlog/core'
 import type { NameScope } from '../keys/names.ts'
-import { checkedName, type Value } from '../model/content.ts'
+import { checkedName, encodedAlone, type Value } from '../model/content.ts'
 import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
 
 /** A record as it is about to be written. The name of an append is empty, and the value of a file is its `meta`. */
@@ -32,9 +32,17 @@ export type RecordCheck = (scope: NameScope, value: Value) => void
 
 export type Declarations = ReadonlyMap<string, Declaration>
 
-interface Remembered {
+/** The subject and the expiry of a stored value. */
+interface Attributes {
   readonly subjectId?: string | undefined
   readonly expiresAt?: number | undefined
+}
+
+/** What the safeguards need of their connection. */
+interface Connection {
+  readonly clock: Clock
+  /** Whether `eraseSubject` with this text reaches the values that have this id. @throws if the keyring cannot tell. */
+  isIdOf(id: string, subject: string): boolean
 }
 
 /** The names of recent reads take about this many bytes, which is enough for 10,000 short ones. */
@@ -52,7 +60,17 @@ export class Safeguards {
   checkRecord: RecordCheck | undefined
   readonly #warned = new Set<string>()
   /** Only the names whose value had a subject or an expiry. */
-  readonly #reads = new BoundedCache<string, Remembered>(readsBytesMax)
+  readonly #reads = new BoundedCache<string, Attributes>(readsBytesMax)
+  readonly #connection: Connection
+
+  constructor(connection: Connection) {
+    this.#connection = connection
+  }
+
+  /** Safeguards for a schema that the connection does not know. */
+  declaring(declarations: Declarations): Safeguards {
+    return Object.assign(new Safeguards(this.#connection), { declarations })
+  }
 
   /** Warns once for each cause. By default the message stands for its cause. */
   warn(
@@ -79,11 +97,6 @@ export class Safeguards {
     const declared = this.declarations.get(namespace)
     if (declared?.machine !== machine) return given
     const subject = givesSubject(given) ? undefined : declaredSubjectOf(namespace, declared, { partition, name, value })
-    if (subject !== undefined && /\bundefined\b/.test(subject))
-      this.warn({
-        code: 'subject-undefined',
-        message: `The schema gives a record of ${namespace} a subject with the word undefined, so its function may read a field or a partition that is missing. Correct the function, or pass the option subject.`,
-      })
     return { ...given, ...subjectAndExpiryAfter({ subject, expiresIn: declared.expiresIn }, given) }
   }
 
@@ -106,86 +119,133 @@ export class Safeguards {
   }
 
   /** @param read - undefined if the name has no value any more. */
-  noteRead(scope: NameScope, name: string, { subjectId, expiresAt }: Remembered = {}): void {
+  noteRead(scope: NameScope, name: string, { subjectId, expiresAt }: Attributes = {}): void {
     if (subjectId !== undefined || expiresAt !== undefined) {
       const key = keyOf(scope, name)
       this.#reads.set(key, { subjectId, expiresAt }, entryBytes + key.length)
     } else if (this.#reads.size > 0) this.#reads.delete(keyOf(scope, name))
   }
 
-  /** Warns if an update keeps a subject although the declared one changes with the value. @param given - the caller's options. */
-  noteUpdate(
+  /**
+   * The subject and the expiry of a value that is read, changed and written again. Its lifetime stays, even if that is endless. Its
+   * subject stays too, unless the schema has derived it from the old value: it then follows the new one.
+   * @param given - the caller's options.
+   */
+  ofRewrite(
     scope: NameScope,
-    name: string,
-    old: Remembered & { readonly value: unknown },
-    value: Value,
+    record: Omit<NewRecord, 'partition'>,
+    old: Attributes & { readonly value: unknown },
     given: SubjectAndExpiry,
-  ): void {
-    const { namespace, partition } = scope
-    const subject = this.declarations.get(namespace)?.subject
-    if (subject === undefined || old.subjectId === undefined || givesSubject(given)) return
-    const subjectOf = (each: unknown): unknown => {
+  ): SubjectAndExpiry {
+    const subject = (givesSubject(given) ? undefined : this.#newOwner(scope, record, old)) ?? {
+      subjectId: old.subjectId,
+    }
+    return subjectAndExpiryAfter({ ...subject, expiresAt: old.expiresAt ?? null }, given)
+  }
+
+  /** Undefined if the stored subject stays. */
+  #newOwner(
+    { namespace, partition }: NameScope,
+    { name, value }: Omit<NewRecord, 'partition'>,
+    old: Attributes & { readonly value: unknown },
+  ): Pick<SubjectAndExpiry, 'subject'> | undefined {
+    const declared = this.declarations.get(namespace)
+    if (declared?.machine !== 'kv' || declared.subject === undefined || old.subjectId === undefined) return undefined
+    const subjectOf = (each: unknown): string | undefined => {
       try {
-        return subject({ partition, name, value: each as Value })
+        return checkedName(declared.subject!({ partition, name, value: each as Value })!)
       } catch {
-        // The write does not need the function, which may not know an older form of the value.
+        // The function may not know an older form of the value, whose subject then came from elsewhere.
         return undefined
       }
     }
-    const [before, after] = [subjectOf(old.value), subjectOf(value)]
-    if (before !== after && before !== undefined && after !== undefined)
-      this.warn({
-        code: 'subject-kept',
-        message: `An update in ${namespace} keeps the stored subject, although the schema gives the new value another one. eraseSubject() with that one will miss it. Pass the option subject to choose.`,
-      })
+    const before = subjectOf(old.value)
+    if (before === undefined || (before === subjectOf(value) && !templateAccident.test(before))) return undefined
+    if (!this.#connection.isIdOf(old.subjectId, before)) return undefined
+    return { subject: declaredSubjectOf(namespace, declared, { partition, name, value }) ?? null }
   }
 
   /**
-   * Warns if a put would drop the subject or the expiry of a value that this connection has read.
+   * Notes a put that replaces a value.
    * @param given - the caller's options, without the declared ones.
+   * @returns what this connection has read of that value, if the put would drop it.
    */
-  notePut(
+  notePut(scope: NameScope, name: string, given: SubjectAndExpiry): Attributes | undefined {
+    const read = this.#reads.size === 0 ? undefined : this.#reads.get(keyOf(scope, name))
+    if (read === undefined) return undefined
+    if (this.#omissions(scope, name, given, read).length > 0) return read
+    this.noteRead(scope, name, {
+      subjectId: given.subject === null ? undefined : read.subjectId,
+      expiresAt: given.expiresAt === null ? undefined : read.expiresAt,
+    })
+    return undefined
+  }
+
+  /** @throws PolicyError `ERR_POLICY_OMITTED` if a put with these options would drop the subject or the expiry of the live value. */
+  refuseOmissions(scope: NameScope, name: string, given: SubjectAndExpiry, live: Attributes): void {
+    const omitted = this.#omissions(scope, name, given, live)
+    if (omitted.length === 0) return
+    const { namespace } = scope
+    const message = `The put was not sent, because it omits the ${omitted.join(' and the ')} of the value that it replaces in ${namespace}.`
+    throw new PolicyError('ERR_POLICY_OMITTED', [message, ...omitted.map((each) => remedies[each])].join(' '), {
+      details: { namespace, omitted },
+    })
+  }
+
+  #omissions(
     scope: NameScope,
     name: string,
     given: SubjectAndExpiry,
-    clock: Clock,
-    isIdOf: (id: string, subject: string) => boolean,
-  ): void {
-    const read = this.#reads.size === 0 ? undefined : this.#reads.get(keyOf(scope, name))
-    if (read === undefined || (read.expiresAt ?? Infinity) <= clock.now()) return
+    { subjectId, expiresAt }: Attributes,
+  ): (keyof typeof remedies)[] {
+    if ((expiresAt ?? Infinity) <= this.#connection.clock.now()) return []
     const declared = this.declarations.get(scope.namespace)
-    const advise = (option: string): string =>
-      `Use update(), declare ${option} in the schema, or pass it again. If that is intended, pass`
-    if (read.subjectId !== undefined && !givesSubject(given)) {
-      const start = `A put to ${scope.namespace} drops the subject of the value that it replaces, so eraseSubject() will miss the new one.`
+    const omitted: (keyof typeof remedies)[] = []
+    if (subjectId !== undefined && !givesSubject(given)) {
       // A subject that depends on the value changes with it.
       const ofName = this.subjectOfName(scope, name)
-      if (declared?.subject === undefined)
-        this.warn({ code: 'subject-dropped', message: `${start} ${advise('subject')} subject: null.` })
-      else if (ofName !== undefined && !isIdOf(read.subjectId, ofName))
-        this.warn({
-          code: 'subject-dropped',
-          message: `${start} It gets the declared one instead. Use update(), or pass the option subject.`,
-        })
+      if (declared?.subject === undefined || (ofName !== undefined && !this.#connection.isIdOf(subjectId, ofName)))
+        omitted.push('subject')
     }
-    if (read.expiresAt !== undefined && !givesExpiry(given) && declared?.expiresIn === undefined)
-      this.warn({
-        code: 'expiry-dropped',
-        message: `A put to ${scope.namespace} drops the expiry of the value that it replaces, so the new one stays for ever. ${advise('expiresIn')} expiresAt: null.`,
-      })
-    this.noteRead(scope, name, {
-      subjectId: given.subject === null || declared?.subject !== undefined ? given.subjectId : read.subjectId,
-      expiresAt: given.expiresAt === null ? undefined : read.expiresAt,
-    })
+    if (expiresAt !== undefined && !givesExpiry(given) && declared?.expiresIn === undefined) omitted.push('expiry')
+    return omitted
   }
 }
 
-/** @throws TypeError, RangeError unless the function returns a subject or null. Undefined would be a field that the record lacks. */
+const remedies = {
+  subject:
+    'The erasure of that subject would miss the new value. Pass the subject, or remove it with subject: null (--without-subject, withoutSubject).',
+  expiry:
+    'The new value would stay for ever. Pass an expiry, or remove it with expiresAt: null (--without-expiry, withoutExpiry).',
+} as const
+
+/** What a template makes of a field that is missing, or that is an object. */
+const templateAccident = /\bundefined\b|\[object Object]/
+
+/**
+ * @throws TypeError, RangeError unless the function returns a subject or null. Undefined would be a field that the record lacks, also
+ *   within a text.
+ */
 export function declaredSubjectOf(
   namespace: string,
   { subject }: Pick<Declaration, 'subject'>,
   record: NewRecord,
 ): string | undefined {
   const text = subject === undefined ? null : subject(record)
-  return text === null ? undefined : checkedName(text, `the subject that the schema gives a record of ${namespace}`)
+  if (text === null) return undefined
+  const what = `the subject that the schema gives a record of ${namespace}`
+  const checked = checkedName(text, what)
+  const word = templateAccident.exec(checked)?.[0]
+  if (word === undefined || hasWord(record, word)) return checked
+  throw new RangeError(
+    `${what} contains "${word}", so its function reads a field or a partition that is missing or is no text. No erasure would find the record. Correct the function or the record, or pass the option subject`,
+  )
+}
+
+/** The encoding of a value has each of its texts as plain UTF-8. The function may have changed their letter case. */
+function hasWord({ partition = '', name, value = null }: NewRecord, word: string): boolean {
+  return new TextDecoder()
+    .decode(encodedAlone([partition, name, value]))
+    .toLowerCase()
+    .includes(word.toLowerCase())
 }

@@ -4,7 +4,7 @@ import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import type { SubjectOptions } from '../values/subject.ts'
 
-/** Options of `update`. The new value keeps the subject and the expiry of the old one, unless they are given here. */
+/** Options of `update`. The new value keeps the subject and the lifetime of the old one, unless they are given here. */
 export interface UpdateOptions extends CallOptions, Omit<ExpiryOptions, 'expiresAt'>, Omit<SubjectOptions, 'subject'> {
   /** As for `put`. With `null`, the new value has no subject. */
   readonly subject?: string | null | undefined

@@ -53,6 +53,8 @@ export interface Write {
   readonly basis?: Basis | undefined
   /** Whether `now` must read from a log before the write can be sent for the first time. */
   readonly needsRead?: boolean
+  /** Reads from a log, and throws if the write must not be sent. Such a write also has `needsRead`. */
+  readonly check?: ((deadline: Deadline | undefined) => Promise<void>) | undefined
   /** Builds a command whose bodies are not a sealed content, such as an amount or a ballot with its proof. */
   readonly seal?: (context: SealContext, args: Uint8Array | undefined) => SealedCommand | Promise<SealedCommand>
 }

@@ -6,7 +6,7 @@ import { z } from 'zod'
 import { bytesIn, rangeOf } from './byte-range.ts'
 import { RequestError } from './errors.ts'
 import { anyValue, callQuery, fileAnswer, fileBody, present, route, storedFile } from './route.ts'
-import { conditionOf, confirmed, expiresIn, pageOf, paging, partition, subject } from './value-routes.ts'
+import { conditionOf, confirmed, pageOf, paging, partition, replacing, subjectAndExpiryOf } from './value-routes.ts'
 
 const timeoutMs = callQuery.timeoutMs.describe('The time limit of each step, in milliseconds.')
 
@@ -51,8 +51,7 @@ const put = route({
   summary: 'Store a file of any size, whole or not at all',
   query: z.strictObject({
     partition,
-    subject,
-    expiresIn,
+    ...replacing,
     meta: z.string().optional().describe('JSON that lists show with the file.'),
     timeoutMs,
   }),
@@ -61,8 +60,8 @@ const put = route({
   answer: storedFile,
   async handle(call) {
     const { log, namespace, name, query, body } = call
-    const { partition, subject, expiresIn, timeoutMs } = query
-    const options = { subject, expiresIn, timeoutMs, meta: parseMeta(query.meta), ...conditionOf(call) }
+    const { partition, timeoutMs } = query
+    const options = { ...subjectAndExpiryOf(query), timeoutMs, meta: parseMeta(query.meta), ...conditionOf(call) }
     const { position, size, sha256 } = await log.files(namespace, { partition }).put(name, body, options)
     return { json: { position, size, sha256 }, position }
   },

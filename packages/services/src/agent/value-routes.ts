@@ -30,8 +30,23 @@ const early = z
   .enum(['quorum'])
   .optional()
   .describe('With `quorum`, a new value does not wait for its checkpoint: a quorum of replicas signs it instead.')
-export const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
+const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
 export const subject = z.string().optional().describe('The person or thing that the value is about, for its erasure.')
+
+/** The parameters of a put, which replaces the subject and the expiry of the present value. */
+export const replacing = {
+  subject,
+  expiresIn,
+  withoutSubject: flag.describe('With `true`, the write has no subject, although the present value has one.'),
+  withoutExpiry: flag.describe('With `true`, the write has no expiry, although the present value has one.'),
+}
+
+export function subjectAndExpiryOf(query: z.infer<z.ZodObject<typeof replacing>>) {
+  const { subject, expiresIn, withoutSubject = false, withoutExpiry = false } = query
+  if ((withoutSubject && subject !== undefined) || (withoutExpiry && expiresIn !== undefined))
+    throw new RequestError(400, 'withoutSubject excludes subject, and withoutExpiry excludes expiresIn.')
+  return { subject: withoutSubject ? null : subject, expiresIn, expiresAt: withoutExpiry ? null : undefined }
+}
 
 export function conditionOf({ headers }: Pick<Call<unknown, unknown>, 'headers'>): NameWriteOptions {
   const { 'if-match': match, 'if-none-match': noneMatch, 'idempotency-key': idempotencyKey } = headers
@@ -107,14 +122,14 @@ const put = route({
   method: 'PUT',
   path: get.path,
   summary: 'Store a value under a name',
-  query: z.strictObject({ partition, subject, expiresIn, ...writeQuery }),
+  query: z.strictObject({ partition, ...replacing, ...writeQuery }),
   headers: ['if-match', 'if-none-match', 'idempotency-key'],
   body: anyValue,
   answer: written,
   handle(call) {
     const { log, namespace, name, query, body } = call
-    const { partition, subject, expiresIn, timeoutMs } = query
-    const options = { subject, expiresIn, timeoutMs, ...conditionOf(call) }
+    const { partition, timeoutMs } = query
+    const options = { ...subjectAndExpiryOf(query), timeoutMs, ...conditionOf(call) }
     return answerTo(log.kv(namespace, { partition }).put(name, body, options), query)
   },
 })

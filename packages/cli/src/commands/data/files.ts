@@ -24,11 +24,9 @@ import {
   type ErasureOptions,
 } from './erase.ts'
 import { withPartition, type PartitionOptions } from './partition.ts'
+import { subjectAndExpiryOf, withRemovals, type ReplacingOptions } from './replacing.ts'
 
-interface PutOptions extends PartitionOptions {
-  readonly subject?: string
-  readonly expiresIn?: string
-  readonly ifAbsent?: true
+interface PutOptions extends PartitionOptions, ReplacingOptions {
   readonly ifPosition?: string
 }
 
@@ -47,14 +45,14 @@ export function addFiles(program: CliCommand): void {
   const ofNamespace = (command: string) => files.command(command).argument('<namespace>', 'the namespace')
   const ofName = (command: string) => withPartition(ofNamespace(command)).argument('<name>', 'the name of the file')
 
-  ofName('put')
+  const putFile = ofName('put')
     .description('encrypt and store a file, whole or not at all')
     .argument('<file>', 'the path of the file; - reads standard input')
     .option('--subject <subject>', 'the person or thing that the file is about, for `cipherlog erase --subject`')
     .option('--expires-in <duration>', 'let the file expire this long after the start of the upload, such as 30d')
     .option('--if-absent', 'write only if the name has no file')
     .option('--if-position <position>', 'write only if the newest file is the one at this position')
-    .handle(put)
+  withRemovals(putFile).handle(put)
 
   ofName('get')
     .description('verify and decrypt a file')
@@ -115,7 +113,7 @@ async function put(
   path: string,
   options: PutOptions,
 ): Promise<void> {
-  const { subject, expiresIn, ifAbsent, ifPosition } = options
+  const { ifAbsent, ifPosition } = options
   if (ifPosition !== undefined && ifAbsent) throw new UsageError('Give --if-position or --if-absent, not both.')
   // Node reads a folder on standard input as an empty stream.
   const stats = path !== '-' ? await stat(path) : context.stdin === process.stdin ? fstatSync(0) : undefined
@@ -128,10 +126,11 @@ async function put(
     const files = filesOf(log, namespace, options)
     // To the SDK, `ifPosition: undefined` is a condition too.
     const condition = ifPosition === undefined ? { ifAbsent } : { ifPosition: await longPosition(log, ifPosition) }
+    const attributes = await subjectAndExpiryOf(files, name, options)
     const source = path === '-' ? (context.stdin as Readable) : await openStream(path)
     const onProgress = showBytes(context.output, stats?.isFile() === true ? stats.size : undefined)
     const { position, size, sha256 } = await files
-      .put(name, source, { subject, expiresIn, ...condition, onProgress, signal: context.stopSignal() })
+      .put(name, source, { ...attributes, ...condition, onProgress, signal: context.stopSignal() })
       // After a failure, a pipe that stays silent would keep the process alive.
       .finally(() => source.destroy())
     context.output.result({ position, size, sha256 }, `${formatSize(size)} stored at ${shortPosition(position)}`)

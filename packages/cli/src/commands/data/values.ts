@@ -1,5 +1,5 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
-import type { Cipherlog, Kv, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
+import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { toExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable } from '@cipherlog/common/files'
@@ -25,6 +25,7 @@ import {
   type PartitionOptions,
   type TagOptions,
 } from './partition.ts'
+import { subjectAndExpiryOf, withRemovals, type ReplacingOptions } from './replacing.ts'
 import {
   howToVerify,
   keyOf,
@@ -61,50 +62,24 @@ interface GetOptions extends PartitionOptions, Pick<WriteOptions, 'receipt'> {
 
 const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
 
-interface PutOptions extends ValueOptions, ConditionOptions {
-  readonly expiresIn?: string
-}
-
-/** A put is also the remedy for a lost value, whose read lasts until its time limit. */
-const replacedReadMsMax = 3_000
-
-/** Warnings about the subject and the expiry of the present value, which a put replaces too. */
-async function droppedByPut(kv: Kv, name: string, { subject, expiresIn, ifAbsent }: PutOptions): Promise<string[]> {
-  if (ifAbsent === true || (subject !== undefined && expiresIn !== undefined)) return []
-  const old = await kv.get(name, { timeoutMs: replacedReadMsMax }).catch((error: unknown) => {
-    // The put needs neither the old value, nor the right and the key to read it.
-    if (!(error instanceof CipherlogError)) throw error
-  })
-  const warnings: string[] = []
-  if (old?.subjectId !== undefined && subject === undefined)
-    warnings.push(
-      'The replaced value had a subject, and the new one has none, so `erase --subject` will miss it. If that is not intended, erase the name, and put it again with --subject.',
-    )
-  if (old?.expiresAt !== undefined && expiresIn === undefined)
-    warnings.push(
-      'The replaced value had an expiry, and the new one stays for ever. If that is not intended, repeat the put with --expires-in.',
-    )
-  return warnings
-}
+interface PutOptions extends ValueOptions, ConditionOptions, ReplacingOptions {}
 
 export function addValues(program: CliCommand): void {
-  withIfPosition(withWriteOptions(program.command('put').description('encrypt and store a value under a name (kv)')))
+  const put = withIfPosition(
+    withWriteOptions(program.command('put').description('encrypt and store a value under a name (kv)')),
+  )
     .option('--if-absent', 'write only if the name has no value')
     .option('--expires-in <duration>', 'let the value expire after this time, such as 15m; servers see the expiry')
+  withRemovals(put)
     .argument('<namespace>', 'the namespace')
     .argument('<name>', 'the name of the value')
     .argument('<value>', valueHelp)
     .handle(async (context, namespace: string, name: string, value: string, options: PutOptions) => {
       const given = await readValue(value, options, context)
-      const { subject = null, expiresIn } = options
-      const expiry = expiresIn === undefined ? { expiresAt: null } : { expiresIn }
       await write(context, options, async (log) => {
         const kv = kvOf(log, namespace, options)
-        const warnings = await droppedByPut(kv, name, options)
         const condition = await withLongPosition(log, optionsOfName(options))
-        const done = await kv.put(name, given.value, { ...condition, subject, ...expiry })
-        if (done.duplicate !== true) for (const warning of warnings) context.output.warn(warning)
-        return done
+        return kv.put(name, given.value, { ...condition, ...(await subjectAndExpiryOf(kv, name, options)) })
       }).catch((error: unknown) => {
         throw options.ifAbsent === true ? asAlreadyExists(error, name, namespace) : error
       })

@@ -1,0 +1,36 @@
+/** The subject and the expiry of `put` and `files put`, which replace those of the present value. */
+import type { CallOptions } from '@cipherlog/client'
+import { CipherlogError } from '@cipherlog/core'
+import type { CliCommand } from '../../session/context.ts'
+
+export interface ReplacingOptions {
+  readonly subject?: string
+  readonly expiresIn?: string
+  readonly withoutSubject?: true
+  readonly withoutExpiry?: true
+  readonly ifAbsent?: boolean
+}
+
+/** A put is also the remedy for a lost value, whose read lasts until its time limit. */
+const replacedReadMsMax = 3_000
+
+export function withRemovals(command: CliCommand): CliCommand {
+  return command
+    .option('--without-subject', 'write without a subject, although the present value has one')
+    .option('--without-expiry', 'write without an expiry, although the present value has one')
+}
+
+/** The options of the put. The library refuses to drop what its connection has read, so this reads the present value first. */
+export async function subjectAndExpiryOf(
+  handle: { get(name: string, options: CallOptions): Promise<unknown> },
+  name: string,
+  { subject, expiresIn, withoutSubject, withoutExpiry, ifAbsent }: ReplacingOptions,
+) {
+  if (ifAbsent !== true && ((subject ?? withoutSubject) === undefined || (expiresIn ?? withoutExpiry) === undefined)) {
+    await handle.get(name, { timeoutMs: replacedReadMsMax }).catch((error: unknown) => {
+      // The put needs neither the old value, nor the right and the key to read it.
+      if (!(error instanceof CipherlogError)) throw error
+    })
+  }
+  return { subject: withoutSubject ? null : subject, expiresIn, expiresAt: withoutExpiry && null }
+}
