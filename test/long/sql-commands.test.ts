@@ -96,7 +96,7 @@ test('the command and the agent take columns and searches', async () => {
   const query = ['select 7 / ? part from cars where sold = ?', '2.0', '2031-05-06T02:00+02:00', '--json']
   expect((await sql([...flags('--'), ...query])).out).toBe('{"part":3.5}\n')
   expect((await sql(['select 1', '--column', 'cars.name=text'])).err).toContain('cars.my_name=text:name')
-  expect(await sql(['select 1 from cars', '--column', 'cars.km=date'])).toMatchObject({
+  expect(await sql(['select km from cars', '--column', 'cars.km=date'])).toMatchObject({
     code: 1,
     err: expect.stringContaining('"=a,b"') as string,
   })
@@ -142,14 +142,16 @@ test('the command and the agent confine a query to a partition, and the command 
   writeFileSync(module, `export default ${JSON.stringify({ namespaces: { cars, vans: { machine: 'kv' } } })}`)
   writeFileSync(statements, 'create view fleet as select * from cars')
   const within = (...words: string[]) => sql([...words, '--partition', 'south', '--format', 'json'])
-  expect(
-    await within('select seats, doors, kind from cars', '--schema', module, '--column', 'cars.kind=text:line'),
-  ).toEqual({
+  const asked = ['select seats, doors, kind from cars', '--schema', module, '--column', 'cars.kind=text:line']
+  expect(await within(...asked)).toMatchObject({ code: 1, err: expect.stringContaining('--keep-misfits') as string })
+  expect(await within(...asked, '--keep-misfits')).toEqual({
     code: 0,
     out: '[{"seats":40,"doors":null,"kind":"Harbour"}]\n',
     err: expect.stringContaining('cars.doors') as string,
   })
-  expect(JSON.parse((await within('--words', 'harbour', '--schema', module)).out)).toMatchObject([{ name: 'bus' }])
+  const search = ['--words', 'harbour', '--schema', module]
+  expect(JSON.parse((await within(...search, '--keep-misfits')).out)).toMatchObject([{ name: 'bus' }])
+  expect(await sql([...search, '--partition', 'west', '--format', 'json'])).toMatchObject({ code: 0, out: '[]\n' })
   expect((await sql(['select count(*) n from fleet', '--schema', statements, '--json'])).out).toBe('{"n":2}\n')
   expect((await within('select * from fleet', '--schema', statements)).err).toContain('cannot filter "fleet"')
   const agent = await startAgent(cluster.directory, '--sql', 'cars')
@@ -157,6 +159,18 @@ test('the command and the agent confine a query to a partition, and the command 
   const ask = (partition: string) =>
     agent.call('POST', '/v1/sql', { body: { query: 'select name from cars', partition } })
   expect([(await ask('south')).json, (await ask('')).status]).toEqual([{ rows: [{ name: 'bus' }] }, 400])
+})
+
+test('the command and the agent show a tenant a table without partitions only if it is shared', async () => {
+  const query = 'select count(*) n from cars'
+  const words = [query, '--partition', 'south', '--json']
+  expect(await sql(words)).toMatchObject({ code: 1, err: expect.stringContaining('--shared') as string })
+  expect((await sql([...words, '--shared', 'cars'])).out).toBe('{"n":1}\n')
+  const agent = await startAgent(cluster.directory, '--sql', 'cars')
+  onTestFinished(async () => void (await agent.stop()))
+  const ask = async (shared?: string[]) =>
+    (await agent.call('POST', '/v1/sql', { body: { query, partition: 'south', shared } })).json
+  expect([await ask(), await ask(['cars'])]).toMatchObject([{ error: { code: 'ERR_SQL' } }, { rows: [{ n: 1 }] }])
 })
 
 test('with --sql-expiry-rewrite, an expired value leaves the queries at once, and the file when the agent stops', async () => {

@@ -1,8 +1,7 @@
 /** `app.sql`: a view with the tables and columns of a schema. */
-import { Cipherlog, type SqlOptions, type SqlView, type UnreadableValue } from '@cipherlog/client'
+import { Cipherlog, type SqlOptions, type SqlView } from '@cipherlog/client'
 import { checkArgument, declaredColumns } from '@cipherlog/client/schema'
 import type { Binding } from './handle.ts'
-import { partitionMissing } from './schema/check-record.ts'
 import { allows } from './schema/rights.ts'
 
 export async function openView(
@@ -19,31 +18,11 @@ export async function openView(
   const tables = chosen ?? readable.map(([name]) => name)
   checkArgument('the namespaces of sql()', tables, 'Array')
   checkArgument('the options of sql()', given, 'object')
-  const { onWarning = warn } = given
-  const warned = new Set<unknown>()
-  // A record from before a change of the schema must not stop the queries of its table.
-  const keepRow = ({ error: { details, message } }: UnreadableValue): void => {
-    if (!warned.has(details['namespace']))
-      onWarning({
-        code: 'record-misfit',
-        severity: 'warning',
-        message: `${message} The option onMisfit names all such records.`,
-      })
-    warned.add(details['namespace'])
-  }
-  const view = await Cipherlog.prototype.sql.call(log, tables, {
+  return Cipherlog.prototype.sql.call(log, tables, {
     ...given,
     ...withColumnsOf(namespaces, tables, given),
-    onMisfit: given.onMisfit ?? (given.onProblem === undefined ? keepRow : undefined),
-    onWarning,
+    onWarning: given.onWarning ?? warn,
   })
-  const search = view.search.bind(view)
-  view.search = async (table, words, options) => {
-    const isScoped = options?.partition !== undefined || options?.allPartitions === true
-    if (namespaces.get(table)?.partitioned === true && !isScoped) throw partitionMissing(table)
-    return search(table, words, options)
-  }
-  return view
 }
 
 /** The columns and searched fields that a schema declares for these tables, together with the caller's own. */

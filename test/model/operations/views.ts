@@ -36,14 +36,13 @@ type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & {
 const optionsOf = ({ model }: Scene) => ({ ...declared, acceptedLosses: model.acceptedLosses() })
 const fileOf = ({ folder }: Scene): string => join(folder, 'view.db')
 /** By handle, because a view ends with its handle. */
-const running = new WeakMap<object, { readonly view: SqlView; readonly live: readonly Live[] }>()
+const running = new WeakMap<object, { readonly view: SqlView; readonly live: Live[] }>()
 
 /** Undefined stands for all tenants. */
 const tenants = [undefined, 'acme', 'bank']
-/** Writes to other tables do not run these again, so each one shows a change that the view has failed to report. */
-const liveTexts = namespaces.map((name) => `select partition, value, position from ${name} order by position`)
 
 interface Live {
+  readonly namespace: string
   readonly text: string
   readonly partition: string | undefined
   rows?: unknown
@@ -55,25 +54,39 @@ export const views = {
     const log = await scene.handle('veteran')
     if (!running.has(log)) {
       const view = await log.sql(namespaces, optionsOf(scene))
-      running.set(log, { view, live: liveTexts.flatMap((text) => tenants.map((each) => follow(view, text, each))) })
+      running.set(log, { view, live: namespaces.flatMap((name) => tenants.map((each) => follow(view, name, each))) })
     }
     await checkRunning(scene, log)
   }),
 
-  /** No team is an integer. Each record must keep its row, and each with a team must be reported. */
+  /** No team is an integer. Each record with a team must be reported, or else fail the queries of that column in its partition. */
   viewOfMisfits: operation('write', 2, { by }, async (scene, step) => {
     const reported = new Set<unknown>()
     const withMisfit = { ...columns, misfit: { type: 'integer', field: 'team' } } as const
-    await using view = await (
-      await scene.handle(step.by)
-    ).sql(namespaces, {
-      ...optionsOf(scene),
-      columns: Object.fromEntries(namespaces.map((name) => [name, withMisfit])),
+    const log = await scene.handle(step.by)
+    const options = { ...optionsOf(scene), columns: Object.fromEntries(namespaces.map((name) => [name, withMisfit])) }
+    await using view = await log.sql(namespaces, {
+      ...options,
       onMisfit: ({ error }) => void reported.add(error.details['position']),
     })
     await checkView(scene, view)
     for (const { position, team } of await view.query<Row>(everyRow))
       assert.equal(reported.has(position), Boolean(team), `whether ${position} is reported as a misfit`)
+    await using strict = await log.sql(kvNamespaces, {
+      acceptedLosses: options.acceptedLosses,
+      columns: Object.fromEntries(kvNamespaces.map((name) => [name, withMisfit])),
+      onWarning() {},
+    })
+    for (const namespace of kvNamespaces) {
+      const values = scene.model.values(namespace)
+      assert.equal((await strict.query(`select n from ${namespace}`)).length, values.length)
+      for (const partition of new Set([undefined, ...values.map((each) => each.partition)])) {
+        const seen = values.filter((each) => partition === undefined || each.partition === partition)
+        const sum = strict.query(`select sum(misfit) from ${namespace}`, [], { partition, allPartitions: !partition })
+        if (seen.some(({ value }) => cellsOf(value).team)) await assert.rejects(sum, /does not fit/)
+        else await sum
+      }
+    }
   }),
 
   /** @param killedAfter - the file is first left as a kill would leave it, after this many turns of the event loop. */
@@ -126,10 +139,15 @@ export async function checkViews(scene: Scene): Promise<void> {
 }
 
 /** Reads a live query beside all later steps. */
-function follow(view: SqlView, text: string, partition: string | undefined): Live {
-  const live: Live = { text, partition }
+function follow(view: SqlView, namespace: string, partition: string | undefined): Live {
+  // Writes to other tables do not run it again, so it shows each change that the view has failed to report.
+  const live: Live = {
+    namespace,
+    text: `select partition, value, position from ${namespace} order by position`,
+    partition,
+  }
   const read = async (): Promise<void> => {
-    for await (const rows of view.live(text, [], { partition, allPartitions: !partition, timeoutMs: 90_000 })) {
+    for await (const rows of view.live(live.text, [], { partition, allPartitions: !partition, timeoutMs: 90_000 })) {
       assert.notDeepEqual(rows, live.rows, 'a live query repeats its result')
       live.rows = rows
     }
@@ -138,17 +156,31 @@ function follow(view: SqlView, text: string, partition: string | undefined): Liv
   return live
 }
 
+const isTakenForEmpty = (error: unknown): boolean => codeOf(error) === 'ERR_SQL' && /for empty/.test(String(error))
+
+/** Whether a tenant's query is refused, which only a table without any partition may cause. */
+async function isRefused(query: Promise<unknown>, rows: readonly Row[]): Promise<boolean> {
+  const isShared = rows.length > 0 && rows.every(({ partition }) => partition === null)
+  await (isShared ? assert.rejects(query, isTakenForEmpty) : query)
+  return isShared
+}
+
 async function checkRunning(scene: Scene, log: Cipherlog): Promise<void> {
   const { view, live } = running.get(log)!
   await checkView(scene, view)
-  for (const each of live) {
-    const { text, partition } = each
+  for (const [i, { namespace, text, partition, error }] of live.entries()) {
+    // A tenant's query ends whenever only records without a partition are left.
+    if (isTakenForEmpty(error)) live[i] = follow(view, namespace, partition)
     await eventually(async () => {
-      const fresh = await view.query(text, [], { partition, allPartitions: !partition, linearizable: false })
-      if (each.error === undefined)
-        assert.deepEqual(each.rows, fresh, `the live query ${text} of ${partition ?? 'all'}`)
+      const { rows, error } = live[i]!
+      const options = { partition, allPartitions: !partition, linearizable: false }
+      const fresh = await view.query(text, [], options).catch((refusal: unknown) => assert.ok(isTakenForEmpty(refusal)))
+      if (fresh === undefined) return assert.notEqual(error, undefined, `the live query ${text} is not refused`)
+      if (isTakenForEmpty(error)) live[i] = follow(view, namespace, partition)
+      else if (error !== undefined) return
+      assert.deepEqual(rows, fresh, `the live query ${text} of ${partition ?? 'all'}`)
     })
-    assert.ifError(each.error)
+    if (!isTakenForEmpty(live[i]!.error)) assert.ifError(live[i]!.error)
   }
 }
 
@@ -191,13 +223,13 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
   )
   // The retention of a record can end between two queries.
   const isKept = (row: Row): boolean => !appends.some((each) => each.position === row.position && !isOwed(each))
+  // The records that cannot leave decide whether a table has partitions.
+  const tableOf = (namespace: string) => rows.filter((row) => row.namespace === namespace)
+  const shared = namespaces.filter((name) => !tableOf(name).some((row) => row.partition !== null && isKept(row)))
   for (const partition of new Set(['nobody', ...rows.flatMap((row) => row.partition ?? [])])) {
-    const own = await view.query<Row>(everyRow, [], { partition, linearizable: false })
-    assert.deepEqual(
-      inOrder(own.filter(isKept)),
-      inOrder(rows.filter((row) => row.partition === partition && isKept(row))),
-      `the rows of ${partition} in a view`,
-    )
+    const own = await view.query<Row>(everyRow, [], { partition, shared, linearizable: false })
+    const seen = rows.filter((row) => row.partition === partition || shared.some((name) => name === row.namespace))
+    assert.deepEqual(inOrder(own.filter(isKept)), inOrder(seen.filter(isKept)), `the rows of ${partition} in a view`)
   }
   for (const namespace of namespaces) {
     const found = await view.search<Row>(namespace, 'RED', { linearizable: false })
@@ -214,19 +246,35 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
       .sort((a, b) => a - b)
     const paged = (await pageByTime(view, namespace)).filter(isKept).map(({ n }) => n)
     assert.deepEqual(paged, byTime, `the pages of ${namespace} by time`)
+    await checkComparisons(view, namespace, tableOf(namespace), isKept)
     const streamed: Row[] = []
     const add = ([position]: readonly unknown[]) => streamed.push({ position } as Row)
     await view.each(`select position from ${namespace}`, [], add, { linearizable: false })
     const all = rows.filter((row) => row.namespace === namespace)
     assert.deepEqual(positionsOf(streamed), positionsOf(all), `the streamed rows of ${namespace}`)
     const partition = red[0]?.partition ?? 'nobody'
-    const own = await view.search<Row>(namespace, 'red', { partition, linearizable: false })
+    if (shared.includes(namespace) && !all.every(isKept)) continue
+    const own = view.search<Row>(namespace, 'red', { partition, linearizable: false })
+    if (await isRefused(own, all)) continue
     assert.deepEqual(
-      positionsOf(own),
+      positionsOf(await own),
       positionsOf(red.filter((row) => row.partition === partition)),
       `a search in ${partition}`,
     )
   }
+}
+
+/** Numeric text is compared as a number, and a time that SQLite cannot read is refused. */
+async function checkComparisons(view: SqlView, namespace: string, rows: Row[], isKept: (row: Row) => boolean) {
+  const where = (condition: string, parameter: string | number) =>
+    view.query<Row>(`select position from ${namespace} where ${condition}`, [parameter], { linearizable: false })
+  const positionsOf = (all: Row[]) => new Set(all.filter(isKept).map(({ position }) => position))
+  assert.deepEqual(
+    positionsOf(await where("json_object('n', n || '') ->> 'n' > ?", 10)),
+    positionsOf(rows.filter(({ n }) => n !== null && n > 10)),
+    `numeric text in ${namespace}`,
+  )
+  if (rows.some(isKept)) await assert.rejects(where("time > date('now', ?)", '-1 week'), TypeError)
 }
 
 async function pageByTime(view: SqlView, namespace: string): Promise<Row[]> {

@@ -100,10 +100,10 @@ test('simultaneous starts make each keyset and the client once, without a warnin
   await expect(db.search('people', 'ada')).rejects.toThrow('is partitioned')
 })
 
-test('a record from before a column keeps its row, with a warning', async () => {
+test('a record from before a column fails the queries of that column', async () => {
   const db = await (await opened(changed({ pay: { machine: 'kv', columns: { cents: 'integer' } } }))).sql()
-  expect(await db.query('select name, cents from pay')).toEqual([{ name: 'ada', cents: null }])
-  expect(warnings).toEqual(['record-misfit'])
+  await expect(db.query('select sum(cents) from pay')).rejects.toThrow('onMisfit')
+  expect([await db.query('select name from pay'), warnings]).toEqual([[{ name: 'ada' }], []])
 })
 
 test('the validator judges the commands of a replicated machine', async () => {

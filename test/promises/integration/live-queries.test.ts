@@ -123,7 +123,7 @@ test('a live query outlasts an outage, and throws what a query would throw', asy
   expect(() => db.live('select 1', [], { colour: 1 } as never)).toThrow('live() has no option colour')
 })
 
-test('every way of querying takes a partition, and a partitioned table warns once without one', async () => {
+test('every way of querying takes a partition, and a partitioned table refuses a query without one', async () => {
   const { db, kv, warnings } = await start('users')
   const tenants = ['acme', 'acme" OR "x', '2027-01-15', '2027-01-15T00:00:00Z', '2027-01-15T01:00+01:00', '1', '1.0']
   for (const partition of tenants) await kv({ partition }).put('ada', { plan: 'gold' })
@@ -138,26 +138,85 @@ test('every way of querying takes a partition, and a partitioned table warns onc
   expect(await db.query(text, [], { allPartitions: true })).toHaveLength(tenants.length)
   expect(await db.search('users', 'gold', { allPartitions: true })).toHaveLength(tenants.length)
   await db.query('select * from orders')
-  expect(warnings.splice(0)).toEqual([])
-  for (const each of [text, `${text} limit 99`]) expect(await db.query(each)).toHaveLength(tenants.length)
-  expect(warnings.splice(0)).toEqual(['all-partitions'])
-  await world.log.kv('orders').put('o-2', {})
-  for (let run = 0; run < 2; run++) expect(await db.query('select 1 from users, orders', [], acme)).toEqual([])
-  expect(warnings).toEqual(['no-partitions'])
+  for (const ask of [
+    () => db.query(text),
+    () => db.query('select 1 from orders where exists (select 1 from USERS)', [], { allPartitions: false }),
+    () => db.table(text),
+    () => db.each(text, [], () => expect.unreachable()),
+    () => db.live(text).next(),
+    () => db.search('users', 'gold'),
+  ])
+    await expect(ask()).rejects.toThrow('users is partitioned')
+  expect(warnings).toEqual([])
   await expect(db.query(text, [], { ...acme, allPartitions: true })).rejects.toThrow(TypeError)
   await expect(db.query(text, [], { partition: '' })).rejects.toThrow(RangeError)
   await expect(db.query(text, [], { partition: null as never })).rejects.toThrow(TypeError)
   await expect(db.query(`select * from "search users"('gold')`, [], acme)).rejects.toMatchObject({ code: 'ERR_SQL' })
 })
 
-test('the error for a record that does not fit does not name it to another tenant', async () => {
+test('a table without partitions fails the query of a tenant, unless it is shared', async () => {
+  const { app, kv } = await start('carts')
+  await world.operator.createNamespace({
+    name: 'prices',
+    machine: 'kv',
+    suite: suites.hpkeXwing,
+    keyset: world.keysets.values,
+  })
+  await using db = await app.sql(['carts', 'prices'], { search: { prices: ['label'] }, onWarning() {} })
+  const due = "select total(prices.value->>'cents') due from carts join prices using (name)"
+  await kv(acme).put('lamp', {})
+  await kv(globex).put('desk', {})
+  expect(await db.query(due, [], acme)).toEqual([{ due: 0 }])
+  await world.log.kv('prices').put('lamp', { cents: 1999, label: 'Lamp' })
+  await world.log.kv('prices').put('desk', { cents: '500' })
+  const refusal = { code: 'ERR_SQL', details: { namespace: 'prices' } }
+  for (const ask of [
+    () => db.query(due, [], acme),
+    () => db.live(due, [], acme).next(),
+    () => db.search('prices', 'lamp', acme),
+  ])
+    await expect(ask()).rejects.toMatchObject(refusal)
+
+  const options = { ...acme, shared: ['prices'] }
+  const live = db.live(due, [], options)
+  expect((await live.next()).value).toEqual([{ due: 1999 }])
+  expect(await db.search('prices', 'lamp', options)).toHaveLength(1)
+  const cheap: unknown[] = []
+  await db.each("select name from prices where value->>'cents' < 1000", [], (row) => cheap.push(row), options)
+  expect(cheap).toEqual([['desk']])
+  await world.log.kv('prices', globex).put('lamp', { cents: 1 })
+  expect((await live.next()).value).toEqual([{ due: 2000 }])
+  expect(await db.query(due, [], acme)).toEqual([{ due: 0 }])
+
+  await expect(db.query(due, [], { ...acme, shared: ['carts'] })).rejects.toThrow('carts is partitioned')
+  await expect(db.query(due, [], { ...acme, shared: ['price'] })).rejects.toThrow('no table price')
+  await expect(db.query(due, [], { shared: ['prices'] })).rejects.toThrow('needs the option partition')
+})
+
+test('a record that does not fit fails only the queries of its column and its tenant', async () => {
   const { kv } = await start('misfits')
-  await kv(globex).put('confidential', { n: 'many' })
-  await using db = await world.log.sql(['misfits'], { columns: { misfits: { n: 'integer' } } })
-  await expect(db.query('select n from misfits')).rejects.toThrow('confidential')
-  await expect(db.query('select n from misfits', [], acme)).rejects.toThrow(
-    /^A record of misfits does not fit its table\./,
-  )
+  await kv(globex).put('confidential', { n: 'many', m: 1, plan: 'gold' })
+  await kv({ partition: 'initech' }).put('other', { n: 3, m: 'few' })
+  await kv(acme).put('ours', { n: 2, m: 1, plan: 'gold' })
+  const declared = { columns: { misfits: { n: 'integer', m: 'integer' } }, search: { misfits: ['plan'] } } as const
+  await using db = await world.log.sql(['misfits'], declared)
+  for (const text of [
+    'select sum(N) from misfits',
+    'select name from misfits order by n',
+    'select count(*) from misfits a join misfits b using (n)',
+    'select 1 from misfits a where exists (select 1 where a.n > 0)',
+    'with m as (select n from misfits) select count(n) from m',
+  ])
+    for (const options of [{}, globex]) await expect(db.query(text, [], options), text).rejects.toThrow('confidential')
+  await expect(db.search('misfits', 'gold', globex)).rejects.toThrow('confidential')
+  await expect(db.query('select sum(m) from misfits')).rejects.toThrow('"other"')
+  expect(await db.query('select count(plan) n from misfits')).toEqual([{ n: 2 }])
+  expect(await db.query('select m from misfits', [], globex)).toEqual([{ m: 1 }])
+  expect(await db.search('misfits', 'gold', acme)).toMatchObject([{ n: 2 }])
+  const live = db.live('select sum(n) n from misfits', [], acme)
+  expect((await live.next()).value).toEqual([{ n: 2 }])
+  await kv(acme).put('half', { n: 0.5 })
+  await expect(live.next()).rejects.toThrow('"half"')
 })
 
 test('a partition that is undefined opens no rows', async () => {

@@ -185,9 +185,11 @@ test('a record of the wrong type fails queries until it is replaced, and the vie
   await expect(view.search('stock', 'm8')).rejects.toMatchObject({ code: 'ERR_SQL', details: { position } })
   await view.close()
   const onProblem = vi.fn()
-  view = await log.sql(['stock'], { ...options, onProblem })
-  expect(await view.search('stock', 'm8')).toMatchObject([{ name: 'bolt', count: 12 }])
+  await using lenient = await world.log.sql(['stock'], { ...options, file: undefined, onProblem })
+  expect(await lenient.search('stock', 'm8')).toMatchObject([{ name: 'bolt', count: 12 }])
   expect(onProblem.mock.calls).toMatchObject([[{ position }]])
+  view = await log.sql(['stock'], options)
+  await expect(view.query('select sum(count) from stock')).rejects.toMatchObject({ details: { position } })
   await stock.put('nut', { count: 3, label: 'M8 nut' })
   await view.close()
   view = await log.sql(['stock'], options)
@@ -200,7 +202,7 @@ test('a record of the wrong type fails queries until it is replaced, and the vie
   await view.close()
 })
 
-test('a misfit fails only the queries that read its table, and onMisfit keeps its row', async () => {
+test('a misfit fails only the queries that read its column, and onMisfit keeps its row', async () => {
   await Promise.all([(await create('scales')).put('a', { grams: 'heavy', label: 'flour' }), create('shelves')])
   const schema = `create view weights as select grams from scales; create table copies (id);
     create trigger a after insert on scales begin insert into copies values (new.id); end;
@@ -213,8 +215,10 @@ test('a misfit fails only the queries that read its table, and onMisfit keeps it
   } as const
   const strict = await world.log.sql(['scales', 'shelves'], options)
   expect(await strict.query('select name as scales from shelves')).toEqual([])
-  for (const source of ['SCALES', 'weights', 'copies', '"search scales"', 'shelves where id in weights'])
+  for (const source of ['SCALES where grams > 1', 'weights', 'copies', 'shelves where id in weights'])
     await expect(strict.query(`select count(*) from ${source}`)).rejects.toThrow('onMisfit')
+  for (const source of ['scales', `"search scales"('flour')`])
+    expect(await strict.query(`select count(*) n from ${source}`)).toEqual([{ n: 1 }])
   await strict.close()
   const [onMisfit, onProblem] = [vi.fn(), vi.fn()]
   await using view = await world.log.sql(['scales', 'shelves'], { ...options, onMisfit, onProblem })

@@ -53,6 +53,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
     { refuse: ['--sql-expiry-rewrite'], without: ['--sql-file'] },
   ],
+  sql: [{ refuse: ['--shared'], without: ['--partition'] }],
   apply: [
     { refuse: ['--secret', '--request'], with: ['--plan'], advice: 'Give one of the two.' },
     {

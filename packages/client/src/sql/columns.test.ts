@@ -17,13 +17,13 @@ function open(
   records: readonly Value[],
   options: Pick<SqlOptions, 'columns' | 'search' | 'schema'>,
   cutsText = false,
-  keepsMisfits = false,
+  misfits?: 'kept' | 'skipped',
 ) {
   const database = Object.assign(new Database(undefined, () => undefined), cutsText && { cutsText })
   onTestFinished(() => database.close())
   const store = new Store(database, systemClock)
   const columns = declaredColumns(['cars'], options)
-  const layouts = [{ namespace: 'cars', isLog: false, columns: columns.get('cars')!, keepsMisfits }]
+  const layouts = [{ namespace: 'cars', isLog: false, columns: columns.get('cars')!, misfits }]
   store.reset(layouts, options.schema ?? '', 'basis')
   const table = store.tables.get('cars')!
   const rows = records.map((value, i) => ({
@@ -160,7 +160,7 @@ test.each<[ColumnType, Value[]]>([
 test('a record that does not fit has a problem that names it, until it is removed', () => {
   const records = Array.from({ length: 130 }, (_, km) => ({ km: km === 70 ? 'n/a' : km }))
   const { store, table, select } = open(records, { columns: { cars: { km: 'integer' } } })
-  expect(select('select count(*), count(km) from cars')).toEqual([[129, 129]])
+  expect(select('select count(*), count(km) from cars')).toEqual([[130, 129]])
   const error = {
     code: 'ERR_SQL',
     details: { column: 'km' },
@@ -518,7 +518,7 @@ test('a misfit that is kept has null only where it does not fit', () => {
     ],
     { columns },
     true,
-    true,
+    'kept',
   )
   expect(select('select km, used, note from cars')).toEqual([
     [null, 1, null],

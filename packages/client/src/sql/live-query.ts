@@ -19,6 +19,8 @@ export interface LiveSource {
   readonly running: Set<LiveQuery>
   /** The spellings of the query's partition. */
   readonly partitions: readonly string[] | undefined
+  /** The namespaces that it sees whole. */
+  readonly shared: readonly string[]
   readonly signal: AbortSignal | undefined
   /** @param onRun - is called at the moment of the statement, with the namespaces that decide its rows. */
   run(isFirst: boolean, signal: AbortSignal, onRun: (namespaces: readonly string[]) => void): Promise<SqlTable>
@@ -48,9 +50,10 @@ export class LiveQuery {
 
   /** @param change - default: any row may have changed. */
   notice(change?: Change): void {
-    const { partitions } = this.#source
+    const { partitions, shared } = this.#source
     if (change !== undefined && !this.#namespaces.includes(change.namespace)) return
-    if (change?.partition !== undefined && partitions?.includes(change.partition) === false) return
+    const isOfOthers = change?.partition !== undefined && partitions?.includes(change.partition) === false
+    if (isOfOthers && !shared.includes(change.namespace)) return
     this.#isStale = true
     this.#wake()
   }

@@ -2,8 +2,8 @@
  * Confines a statement to one partition (docs/internals/sql-parameters.md#partitions).
  *
  * An authorizer could not filter rows. But SQLite looks for a name among the common tables first,
- * unless the name has a schema. So each word of the statement becomes a common table: a namespace has the rows of the partition, and
- * any other word cannot be read.
+ * unless the name has a schema. So each word of the statement becomes a common table: a namespace has the rows of the partition,
+ * or all rows if it is shared, and any other word cannot be read.
  *
  * Invariant: no row escapes through a mistake of the planner. A stored table that it has overlooked is filtered, or fails the statement.
  */
@@ -51,7 +51,7 @@ export class PartitionFilter {
    *   condition on a row of another partition before it discards that row.
    * @throws CipherlogError `ERR_SQL`; NotUnderstood
    */
-  apply(text: string, declared: DeclaredColumns, isFenced: boolean): string {
+  apply(text: string, declared: DeclaredColumns, isFenced: boolean, shared: readonly string[] = []): string {
     const tokens = tokensOf(text)
     // SQLite also takes a text in single quotes for a name.
     const names = tokens.map((each) => foldCase(unquoted(each.text)))
@@ -59,13 +59,16 @@ export class PartitionFilter {
     if (schema !== undefined) throw cannotFilter(`a name with ${schema} before a dot`)
     // These already hide the tables of their names in the whole statement.
     const own = new Set(parse(text).commonTables!.map(({ name }) => name))
-    const filtered = (table: string): string =>
-      isFenced
-        ? `materialized (select * from main.${table} where partition in (_partition(0), _partition(1)))`
-        : `not materialized (select * from main.${table} where partition = _partition(0))`
+    const filtered = (name: string): string => {
+      const rows = `select * from main.${quoted(name)}`
+      if (shared.includes(name)) return `not materialized (${rows})`
+      return isFenced
+        ? `materialized (${rows} where partition in (_partition(0), _partition(1)))`
+        : `not materialized (${rows} where partition = _partition(0))`
+    }
     const tables = [...new Set(names.filter((_, i) => /^[^\d?]/.test(tokens[i]!.text)))]
       .filter((name) => !own.has(name) && !(isJsonTable(name) && !this.#catalog.has(name)))
-      .map((name) => `${quoted(name)} as ${isNamespace(name, declared) ? filtered(quoted(name)) : unreadable}`)
+      .map((name) => `${quoted(name)} as ${isNamespace(name, declared) ? filtered(name) : unreadable}`)
     const first = names.findIndex((name) => !['explain', 'query', 'plan'].includes(name))
     const hasWith = names[first] === 'with'
     const { start } = tokens[first + (hasWith ? 1 + Number(/^recursive$/i.test(tokens[first + 1]!.text)) : 0)]!

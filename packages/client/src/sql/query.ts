@@ -24,6 +24,8 @@ export interface CheckedQuery {
   readonly isExplain: boolean
   /** If the query sees only one partition: its spellings. */
   readonly partitions?: Partitions | undefined
+  /** With `partitions`: the tables that it sees whole, in lower case. */
+  readonly shared?: readonly string[] | undefined
 }
 
 /** A partition in NFC, and as it was given, which is how early versions stored it. */

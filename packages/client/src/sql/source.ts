@@ -11,7 +11,7 @@ import type { SqlOptions } from './sql-view.ts'
 import type { TableLayout } from './table.ts'
 
 /** Raise it when the tables change. A file of another version is loaded again. */
-const layoutVersion = 5
+const layoutVersion = 6
 
 /** Rows of one table have changed. */
 export interface Change {
@@ -48,8 +48,11 @@ export function canBeTable({ registry }: ProvenView, { name, machine, applicatio
   return (machine === 'kv' || machine === 'log') && application === undefined && !holdsIndexes
 }
 
-/** Undefined if a record that does not fit must fail the queries of its table. */
+/** Undefined if a record that does not fit must fail the queries that read its column. */
 export const misfitHandlerOf = ({ onMisfit, onProblem }: Source): Source['onMisfit'] => onMisfit ?? onProblem
+
+const misfitsOf = ({ onMisfit, onProblem }: Source): TableLayout['misfits'] =>
+  onMisfit !== undefined ? 'kept' : onProblem !== undefined ? 'skipped' : undefined
 
 export function definitionsOf({ context, namespaces }: Source): NamespaceDefinition[] {
   return namespaces.map((name) => context.view.current.registry.namespace(name)!)
@@ -60,7 +63,7 @@ export function layoutsOf(source: Source): TableLayout[] {
     namespace: name,
     isLog: machine === 'log',
     columns: source.columns.get(name)!,
-    keepsMisfits: source.onMisfit !== undefined,
+    misfits: misfitsOf(source),
   }))
 }
 
@@ -92,7 +95,7 @@ export function basisOf(source: Source): string {
     client: self && toHex(self),
     schema: source.schema,
     cutsText: source.cutsText,
-    keepsMisfits: source.onMisfit !== undefined,
+    misfits: misfitsOf(source),
     // The runtime's tables divide the words of a text index.
     unicode:
       [...source.columns.values()].some((columns) => columns.some(({ isSearched }) => isSearched)) &&

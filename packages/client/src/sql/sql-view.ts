@@ -30,7 +30,7 @@ export interface SqlOptions extends CallOptions {
   readonly schema?: string | undefined
   /**
    * Called for a value that cannot be opened or does not fit the columns, which then has no row. Without this callback, the first
-   * kind fails all queries, and the second kind those of its table.
+   * kind fails all queries, and the second kind those that read such a column, unless they name another partition.
    */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
   /** Called instead of `onProblem` for a value that does not fit the columns. It keeps its row, with null in those cells. */
@@ -53,11 +53,16 @@ export interface QueryOptions extends CallOptions {
   readonly linearizable?: boolean | undefined
   /**
    * The tables of the namespaces have only the rows of this partition, also in joins and subqueries. A query that reads any other
-   * table or view fails with `ERR_SQL`. Default: the rows of all partitions.
+   * table or view fails with `ERR_SQL`. Without it, the query sees the rows of all partitions.
    */
   readonly partition?: string | undefined
-  /** Says that the query is meant to see all tenants. Without it or `partition`, a table that a schema calls `partitioned` warns. */
+  /** Says that the query is meant to see all tenants. A table that a schema calls `partitioned` needs this or `partition`. */
   readonly allPartitions?: boolean | undefined
+  /**
+   * With `partition`: the tables that the query sees whole, such as a price list. Any other table whose records all lack a partition
+   * fails the query with `ERR_SQL`, unless a schema calls it `partitioned`.
+   */
+  readonly shared?: readonly string[] | undefined
   /** Gets the warnings about this query's times in every call. Default: the view's `onWarning` gets each of them once. */
   readonly onWarning?: ((warning: Warning) => void) | undefined
 }
@@ -83,7 +88,7 @@ export interface SqlView extends AsyncDisposable {
   /**
    * Runs one `select` on the calling thread, and returns an object for each row. `Row` is checked only by the compiler.
    * @param parameters - one for each `?` in the text.
-   * @throws TypeError if a time cannot be compared as one.
+   * @throws TypeError if a time cannot be read or compared as one, or if a `partitioned` table lacks its partition.
    * @throws CipherlogError `ERR_SQL` if the statement is wrong or does not only read; `ERR_CLOSED`, `ERR_FILE`; otherwise as
    *   `list` of a `kv` handle.
    */

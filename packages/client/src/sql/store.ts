@@ -7,6 +7,7 @@
 import type { TimedClock } from '@cipherlog/core'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Database } from './database.ts'
+import type { Partitions } from './query.ts'
 import { Table, type TableLayout } from './table.ts'
 
 /** After a rewrite of the file, the next one waits this many times as long as that one took. */
@@ -62,12 +63,15 @@ export class Store {
     })
   }
 
-  /** The records that do not fit their tables. @param limit - for each table; default: all. */
-  problems(limit?: number): UnreadableValue[] {
-    if (this.#known.hasProblems === false) return []
-    const found = this.#database.use('read', () => [...this.tables.values()].flatMap((table) => table.problems(limit)))
-    this.#known.hasProblems = found.length > 0
-    return found
+  /** The records that do not fit their tables. */
+  problems(): UnreadableValue[] {
+    return this.#database.use('read', () => [...this.tables.values()].flatMap((table) => table.problems()))
+  }
+
+  /** As {@link Table.findMisfit}. */
+  findMisfit(namespace: string, columns: readonly string[], partitions?: Partitions): UnreadableValue | undefined {
+    this.#known.hasProblems ??= [...this.tables.values()].some((table) => table.problems(1).length > 0)
+    return this.#known.hasProblems ? this.tables.get(namespace)!.findMisfit(columns, partitions) : undefined
   }
 
   /** Replaces all that the database has with empty tables. */

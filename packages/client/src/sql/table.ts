@@ -17,7 +17,7 @@ import { columnTypes } from './column-types.ts'
 import { builtInOf, cellsOf, requireFreeNames, type Column } from './columns.ts'
 import { isFaultOfSql } from './connection.ts'
 import type { Database } from './database.ts'
-import { quoted } from './query.ts'
+import { quoted, type Partitions } from './query.ts'
 import type { SqlValue } from './sql-view.ts'
 import { textIndexOf } from './text-search.ts'
 
@@ -25,8 +25,8 @@ export interface TableLayout {
   readonly namespace: string
   readonly isLog: boolean
   readonly columns: readonly Column[]
-  /** A record that does not fit has a row, with null in the cells concerned. */
-  readonly keepsMisfits?: boolean
+  /** What the caller has chosen for a record that does not fit. Unless it is skipped, its row has null in the cells concerned. */
+  readonly misfits?: 'kept' | 'skipped' | undefined
 }
 
 export interface Row {
@@ -44,6 +44,9 @@ interface Problem extends Pick<CipherlogError, 'code' | 'message' | 'details'> {
   /** In hex. */
   readonly client: string
   readonly position: string
+  /** The columns that lack their field. Empty if the whole record is affected. */
+  readonly unfit: readonly string[]
+  readonly partition: string | null
 }
 
 /** The cells of one record in both tables. */
@@ -62,6 +65,8 @@ const rowsPerInsertMax = 64
 /** SQLite's limit for one statement. */
 const parametersMax = 32_766
 const keyWidth = 7
+
+const [unfitOf, partitionOf] = ["problem ->> 'unfit'", "problem ->> 'partition'"]
 
 const repeated = (text: string, count: number): string => new Array<string>(count).fill(text).join()
 
@@ -103,6 +108,7 @@ export class Table {
       create table ${gone} (subject primary key) without rowid;
       create trigger ${named('delete')} after delete on ${keys}
         begin delete from ${rows} where id = old.id; ${noteSubject} end;
+      create index ${named('unfit')} on ${keys} (${unfitOf}, ${partitionOf}) where problem not null;
       ${textIndexOf(namespace, columns)}`)
     for (const column of ['earlier', 'subject', 'expires', 'problem'])
       database.exec(`create index ${named(column)} on ${keys} (${column}) where ${column} not null`)
@@ -144,6 +150,12 @@ export class Table {
         `select exists (select 1 from ${rows}) and not exists (select 1 from ${rows} where partition >= '') lacks`,
       ),
       problems: database.prepare(`select problem from ${keys} where problem not null limit ?`),
+      nextUnfit: database.prepare(
+        `select ${unfitOf} unfit, problem from ${keys} where problem not null and ${unfitOf} > ? order by 1 limit 1`,
+      ),
+      unfitInPartition: database.prepare(
+        `select problem from ${keys} where problem not null and ${unfitOf} = ? and ${partitionOf} in (?, ?) limit 1`,
+      ),
     }
     this.unseen = new Set(unseen)
     this.#layout = layout
@@ -183,6 +195,18 @@ export class Table {
   problems(limit = -1): UnreadableValue[] {
     const found = this.#statements.problems.all(limit)
     return found.map(({ problem }) => unreadableOf(JSON.parse(problem as string) as Problem))
+  }
+
+  /** A record that a query of these columns would misread. It costs one lookup for each set of columns that some record misfits. */
+  findMisfit(columns: readonly string[], partitions?: Partitions): UnreadableValue | undefined {
+    const { nextUnfit, unfitInPartition } = this.#statements
+    for (let row = nextUnfit.get(''); row !== undefined; row = nextUnfit.get(row['unfit']!)) {
+      const unfit = JSON.parse(row['unfit'] as string) as string[]
+      if (unfit.length > 0 && !unfit.some((name) => columns.includes(name))) continue
+      const found = partitions === undefined ? row : unfitInPartition.get(row['unfit']!, ...partitions)
+      if (found !== undefined) return unreadableOf(JSON.parse(found['problem'] as string) as Problem)
+    }
+    return undefined
   }
 
   /** Whether the table has rows, and none of them has a partition. */
@@ -248,7 +272,7 @@ export class Table {
   #cellsOf(row: Row): Cells {
     const { key, otherKey = null, record, time, expires = null } = row
     const { name, tags = {}, partition = null, value, position, subjectId = null } = record
-    const { namespace, isLog, columns, keepsMisfits = false } = this.#layout
+    const { namespace, isLog, columns, misfits: choice } = this.#layout
     const id = ++this.#lastId
     const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
     const { cells, misfits } = cellsOf(columns, value, (column) => this.unseen.delete(column.name))
@@ -263,14 +287,14 @@ export class Table {
       ...cells,
     ]
     const advise = (remedy: string): string =>
-      keepsMisfits ? 'Its row has null there.' : `${remedy}, ${howToSkip}, or ${howToKeep}.`
+      choice === 'kept' ? 'Its row has null there.' : `${remedy}, ${howToSkip}, or ${howToKeep}.`
     let error: CipherlogError | undefined
+    let unfit = misfits.map((column) => column.name)
     if (misfits.length > 0) {
-      const names = misfits.map((column) => column.name)
       const which = misfits.map((column) => `the column ${column.name}, which takes ${columnTypes[column.type].takes}`)
       const message = `${this.#describe(row)} does not fit ${which.join(', nor ')}. ${advise('Correct the type, replace or erase the record')}`
       error = new CipherlogError('ERR_SQL', message, {
-        details: { position, namespace, column: names[0], columns: names },
+        details: { position, namespace, column: unfit[0], columns: unfit },
       })
     }
     if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags]) + json)) {
@@ -278,15 +302,18 @@ export class Table {
       error = new CipherlogError('ERR_UNSUPPORTED_RUNTIME', message, {
         details: { ...error?.details, position, namespace },
       })
+      unfit = []
       ofRow = ofRow.map((cell) => (typeof cell === 'string' && (cell.includes('\0') || hasNul(cell)) ? null : cell))
     }
-    const hasRow = error === undefined || keepsMisfits
+    const hasRow = error === undefined || choice !== 'skipped'
     const problem = error && {
       code: error.code,
       message: error.message,
       details: error.details,
       client: toHex(record.client),
       position,
+      unfit,
+      partition,
     }
     const origin = subjectId && position.slice(0, position.lastIndexOf('#'))
     const ofKey = [

@@ -73,11 +73,15 @@ async function queryView(shop: Shop): Promise<void> {
   const view = await shop.sql(['bills'], { file })
   try {
     const due = '2027-03-01T09:30:00.000Z'
-    same('the rows', await view.query('select partition, name, cents, due from bills order by cents'), [
-      { partition: 'globex', name: 'b-4', cents: 80, due },
-      { partition: 'acme', name: 'b-3', cents: 700, due },
-      { partition: 'acme', name: 'b-1', cents: 1999, due },
-    ])
+    same(
+      'the rows',
+      await view.query('select partition, name, cents, due from bills order by cents', [], { allPartitions: true }),
+      [
+        { partition: 'globex', name: 'b-4', cents: 80, due },
+        { partition: 'acme', name: 'b-3', cents: 700, due },
+        { partition: 'acme', name: 'b-1', cents: 1999, due },
+      ],
+    )
     const search = async (words: string, partition: string) =>
       (await view.search('bills', words, { partition })).map((row) => row['name']).sort()
     same(

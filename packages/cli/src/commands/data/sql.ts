@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import type { ReadStream } from 'node:tty'
 import type { Schema } from '@cipherlog/app'
-import type { SqlOptions, SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
+import type { Cipherlog, QueryOptions, SqlOptions, SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
 import { csvCell } from '@cipherlog/client/fields/output'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -37,6 +37,7 @@ interface SqlFlags {
   readonly keepMisfits?: true
   readonly acceptLoss?: readonly string[]
   readonly partition?: string
+  readonly shared?: readonly string[]
 }
 
 const importQueries = () => import('@cipherlog/client/sql/query')
@@ -60,6 +61,11 @@ export function addSql(program: CliCommand): void {
     .option('--search <column>', searchHelp, collect)
     .option('--words <words>', 'instead of a query: print the rows that have all these words, the best match first')
     .option('--partition <name>', 'see only the rows of this partition, in every table; default: all')
+    .option(
+      '--shared <namespace>',
+      'with --partition: a table that is seen whole, such as a price list; repeatable',
+      collect,
+    )
     .option('--format <format>', `${formats.join(', ')}; default: table`, (text) => oneOf(text, formats, 'format'))
     .option('--file <file>', 'keep the copy in this file, which is not encrypted, so that the next run starts faster')
     .option(
@@ -85,49 +91,37 @@ async function runSql(context: Context, query: string | undefined, texts: string
   const namespaces = flags.namespace ?? (await (await import('./sql-tables.ts')).findTables(context))
   const given = columnOptionsOf(namespaces, flags.column, flags.search)
   const { columns, search = {} } = module === undefined ? given : await withSchema(module, namespaces, given)
-  const shared = namespaces.filter((name) => module?.namespaces[name]?.partitioned === true)
-  if (shared.length > 0 && flags.partition === undefined)
-    output.note(`Without --partition, queries see all tenants of ${shared.join(', ')}.`)
-  let parameters = texts.map((text) => parameterOf(text, realParameter))
-  if (flags.words !== undefined) {
-    const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
-    if (query !== undefined || searched.length !== 1)
-      throw new UsageError(
-        'With --words, give no query, and search one table: name its columns with --search, or choose it with --namespace.',
-      )
-    ;[query, parameters] = searchQueryOf(searched[0]!, flags.words, { partition: flags.partition })
-  }
+  const { partition, shared, words, skipUnreadable, keepMisfits } = flags
+  const partitioned = namespaces.filter((name) => module?.namespaces[name]?.partitioned === true)
+  if (partitioned.length > 0 && partition === undefined)
+    output.note(`Without --partition, queries see all tenants of ${partitioned.join(', ')}.`)
+  const parameters = texts.map((text) => parameterOf(text, realParameter))
+  const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
+  if (words !== undefined && (query !== undefined || searched.length !== 1))
+    throw new UsageError(
+      'With --words, give no query, and search one table: name its columns with --search, or choose it with --namespace.',
+    )
   // A slip is reported before the load, which can take minutes.
+  if (words !== undefined) searchQueryOf(searched[0]!, words)
   if (query !== undefined) checkQuery(query, parameters)
-  if (flags.partition !== undefined) spellingsOf(flags.partition)
-  // The query of a search has its own condition.
-  const partition = flags.words === undefined ? flags.partition : undefined
+  if (partition !== undefined) spellingsOf(partition)
   const schema = flags.schema === undefined || module !== undefined ? undefined : await readText(flags.schema)
   const { callbacksOf } = await import('@cipherlog/services/agent/sql/warnings')
-  // As in `app.sql`, a record from before a change of the schema keeps its row.
-  const { skipUnreadable, keepMisfits = module !== undefined && !skipUnreadable } = flags
   const callbacks = callbacksOf({ skipUnreadable, keepMisfits }, 'Skipped', (message) => output.warn(message))
   await withReadOnlyLog(context, async (log) => {
+    if (module !== undefined) await bindSchema(log, module)
     output.progress('Loading …')
     const acceptedLosses = await longLosses(log, flags.acceptLoss)
     const view = await log.sql(namespaces, { file: flags.file, columns, search, schema, acceptedLosses, ...callbacks })
     output.progress(undefined)
     // Excel takes CSV without a byte order mark for Windows-1252. Programs that read `csv` expect none.
     if (flags.format === 'excel') context.stdout.write('\ufeff')
-    const run = (text: string) =>
-      print(
-        context,
-        (visit) =>
-          view
-            .each(text, parameters, visit, {
-              partition,
-              allPartitions: partition === undefined,
-              onWarning: callbacks.onWarning,
-            })
-            .catch(blameParameters),
-        flags,
-      ).finally(() => output.flush())
-    await (query === undefined ? readStatements(context, run) : run(query))
+    const options = { partition, shared, allPartitions: partition === undefined, onWarning: callbacks.onWarning }
+    const show = (rows: Rows) =>
+      print(context, (visit) => rows(visit).catch(blameParameters), flags).finally(() => output.flush())
+    const run = (text: string) => show((visit) => view.each(text, parameters, visit, options))
+    if (words !== undefined) await show(rowsOfSearch(view, searched[0]!, words, options))
+    else await (query === undefined ? readStatements(context, run) : run(query))
     await view.close()
   })
 }
@@ -136,6 +130,27 @@ async function withSchema(schema: Schema, tables: readonly string[], given: Pick
   const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
   const { withColumnsOf } = await import('@cipherlog/app/view')
   return withColumnsOf(checkSchema(schema).namespaces, tables, given)
+}
+
+/** Tells the view which tables are partitioned. */
+async function bindSchema(log: Cipherlog, schema: Schema): Promise<void> {
+  const { Cipherlog } = await import('@cipherlog/client')
+  const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
+  const { declarationsOf } = await import('@cipherlog/app/schema/declarations')
+  Cipherlog.safeguardsOf(log).declarations = declarationsOf(checkSchema(schema), () => undefined)
+}
+
+function rowsOfSearch(view: SqlView, table: string, words: string, options: QueryOptions): Rows {
+  return async (visit) => {
+    // A search that finds nothing still has a header.
+    const { columns } = await view.table(`select * from "${table}" limit 0`, [], options)
+    for (const row of await view.search(table, words, options))
+      visit(
+        columns.map((name) => row[name]!),
+        columns,
+      )
+    return columns
+  }
 }
 
 /** The SDK refuses a parameter with a TypeError, which the command would show as a fault of its own. */

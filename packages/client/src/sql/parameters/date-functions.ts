@@ -57,31 +57,57 @@ function readTime(draft: Draft, [time, ...modifiers]: readonly Operand[], forms?
     else draft.wrap(time, 'conversion', (text) => `(${text}) / 864e5 + 2440587.5`)
   } else if (facts.forms.has('milliseconds') && !hasUnit) draft.convert(time, 'argumentOfMilliseconds')
   else if (!suitsDateFunctions(facts)) draft.convert(time, 'argument')
-  if (!isReadable(draft, { ...time, facts }, modifiers, hasUnit)) draft.warnings.add('time-not-read')
+  checkTime(draft, time, hasUnit)
+  for (const each of modifiers) checkModifier(draft, each)
   const isUtc = hasWord(draft, modifiers, /^utc$/i) || !(lacksZone(facts) || hasWord(draft, modifiers, /^localtime$/i))
   return { ...factsOf(forms, facts.timeParameter), isUtc }
 }
 
-/** SQLite answers null, and no error, for a time or a modifier that it does not know. */
-function isReadable(draft: Draft, time: Operand, modifiers: readonly Operand[], hasUnit: boolean): boolean {
+/**
+ * SQLite answers null, and no error, for a time that it does not know. The query's own is refused. A stored one only warns,
+ * because one writer's record must not stop a query.
+ */
+function checkTime(draft: Draft, time: Operand, hasUnit: boolean): void {
   // Empty text, like null, usually means that a filter is not in use.
   const isTime = (value: SqlValue): boolean =>
     value === null ||
     value === '' ||
     isSpelling(formOf(value) ?? '') ||
     draft.givesTime(value, hasUnit ? 'auto' : '+0 days')
-  const isModifier = (value: SqlValue): boolean => value === null || draft.givesTime(julianDayOf2000, value)
-  const isKnown = (modifier: Operand): boolean => {
-    const end =
-      modifier.node.kind === 'call' && modifier.node.name === 'concat' ? modifier.parts?.at(-1)?.node : undefined
-    // The unit of a computed modifier, as in `n || ' weeks'`.
-    if (end?.kind === 'literal' && /^ [a-z]+$/i.test(String(end.value))) return isModifier(`1${end.value}`)
-    return draft.askConstant(modifier, isModifier) ?? true
-  }
-  const { forms } = time.facts
-  const lacksUnit = forms.has('number') && !hasUnit && !forms.has('milliseconds')
-  return (draft.askConstant(time, isTime) ?? !(lacksUnit || forms.has('otherDate'))) && modifiers.every(isKnown)
+  const { forms } = examine(time.facts)
+  const isSuspect = (forms.has('number') && !hasUnit && !forms.has('milliseconds')) || forms.has('otherDate')
+  const verdict = askGiven(draft, time, isTime)
+  if (verdict === false || (verdict === undefined && isSuspect && isOfConstants(time)))
+    draft.refuse(time, unreadableTime, (value) => !isTime(value))
+  else if (verdict === undefined && isSuspect) draft.warnings.add('time-not-read')
 }
+
+function checkModifier(draft: Draft, modifier: Operand): void {
+  const isModifier = (value: SqlValue): boolean => value === null || draft.givesTime(julianDayOf2000, value)
+  const end =
+    modifier.node.kind === 'call' && modifier.node.name === 'concat' ? modifier.parts?.at(-1)?.node : undefined
+  // The unit of a computed modifier, as in `n || ' weeks'`.
+  const unit = end?.kind === 'literal' && /^ [a-z]+$/i.test(String(end.value)) ? end.value : ' days'
+  if (!(askGiven(draft, modifier, isModifier) ?? isModifier(`1${unit}`)))
+    draft.refuse(modifier, unreadableModifier, (value) => !isModifier(value))
+}
+
+const unreadableTime =
+  "a date function of the query cannot read its time; pass a Date or text in ISO 8601, or give a number in seconds the modifier 'unixepoch'"
+const unreadableModifier =
+  "a date function of the query cannot read a modifier; use those of SQLite, such as '-7 days' for a week"
+
+/** Whether the values that the query itself gives the operand pass a test. Undefined if that is not known. */
+function askGiven(draft: Draft, operand: Operand, test: (value: SqlValue) => boolean): boolean | undefined {
+  const { parameters, lookups, forms } = operand.facts
+  // In `coalesce(due, ?)`, the parameter may be a stand-in that is meant to give null.
+  const isStored = lookups.size > 0 || forms.has('date') || forms.has('milliseconds')
+  const hasWrongParameter = () => !isStored && [...parameters].some((index) => !draft.ask(index, test))
+  return draft.askJoined(operand, test) ?? (hasWrongParameter() ? false : undefined)
+}
+
+const isOfConstants = ({ node, parts }: Operand): boolean =>
+  node.kind === 'literal' || node.kind === 'parameter' || (parts?.every(isOfConstants) ?? false)
 
 /** Every modifier applies to this number, also those that name a unit. */
 const julianDayOf2000 = 2_451_545

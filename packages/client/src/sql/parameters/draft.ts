@@ -51,7 +51,7 @@ export const warnings = {
   'time-not-compared':
     'A query compares a time with a number, with other text, or with spellings that the view cannot convert there. Check the parameters, or declare a column of the type date.',
   'time-not-read':
-    "A date function of a query gives null, because SQLite cannot read its time or a modifier. Write times in ISO 8601, give a number its unit with 'unixepoch', and write '-7 days' for a week.",
+    "A date function of a query gives null for some stored values, because SQLite cannot read them as times. Store times in ISO 8601, and give a number its unit with 'unixepoch'.",
 }
 export type WarningCode = keyof typeof warnings
 
@@ -75,6 +75,9 @@ export class Draft {
   /** For each operand that has any. */
   readonly refusals: Refusal[][] = []
   readonly assumptions: ((query: CheckedQuery) => boolean)[] = []
+  /** The keys of the lookups of fields: those by which rows are sorted, and those that a parameter may divide into pages. */
+  readonly sorted = new Set<string>()
+  readonly paged = new Set<string>()
   readonly #refused = new Map<Operand, Refusal[]>()
   readonly #query: CheckedQuery
   readonly #spellings: Spellings
@@ -98,6 +101,16 @@ export class Draft {
     return node.kind === 'literal' ? question(node.value) : undefined
   }
 
+  /** As {@link Draft.askConstant}, but the operand may also join constants with `||`. */
+  askJoined<T>(operand: Operand, question: (value: SqlValue) => T): T | undefined {
+    const nodes = joinedConstantsOf(operand)
+    if (nodes === undefined || nodes.length === 1) return this.askConstant(operand, question)
+    return this.#assume(({ values }) => {
+      const parts = nodes.map((node) => (node.kind === 'literal' ? node.value : values[node.index]!))
+      return question(parts.includes(null) ? null : parts.join(''))
+    })
+  }
+
   isDate(parameter: number | undefined): boolean {
     return parameter !== undefined && this.#assume(({ dates }) => dates.has(parameter))
   }
@@ -112,7 +125,9 @@ export class Draft {
   stored(kind: 'text' | 'field' | 'unknown', source: Source): Facts {
     const key = JSON.stringify([source.table, source.through, source.sql])
     // Tenants whose times are spelled alike share a plan.
-    const lookUp = () => this.#assume(({ partitions }) => this.#spellings.of(key, source, partitions), haveSameMembers)
+    const formsFor = ({ partitions, shared }: CheckedQuery) =>
+      this.#spellings.of(key, source, shared?.includes(source.table) ? undefined : partitions)
+    const lookUp = () => this.#assume(formsFor, haveSameMembers)
     return { ...withLookup(factsOf(kind), key, lookUp), source }
   }
 
@@ -164,6 +179,12 @@ export class Draft {
     this.assumptions.push((query) => areSame(question(query), answer))
     return answer
   }
+}
+
+function joinedConstantsOf({ node, parts }: Operand): (Expression & { kind: 'literal' | 'parameter' })[] | undefined {
+  if (node.kind === 'literal' || node.kind === 'parameter') return [node]
+  const all = node.kind === 'call' && node.word === '||' ? parts!.flatMap(joinedConstantsOf) : [undefined]
+  return all.every((each) => each !== undefined) ? all : undefined
 }
 
 const haveSameMembers = <T>(a: ReadonlySet<T>, b: ReadonlySet<T>): boolean =>

@@ -6,7 +6,7 @@ import type { StatementSync } from 'node:sqlite'
 import { isBytes } from '../../model/realm.ts'
 import type { Catalog } from '../catalog.ts'
 import { columnTypes } from '../column-types.ts'
-import { foldCase } from '../columns.ts'
+import { foldCase, type Column } from '../columns.ts'
 import { isFaultOfSql, type Connection } from '../connection.ts'
 import { cannotFilter, isNamespace, PartitionFilter } from '../partition-filter.ts'
 import { cacheOfQueries, weightOf, type CheckedQuery } from '../query.ts'
@@ -24,6 +24,9 @@ import type { Binding } from './rewrite.ts'
 import { Spellings } from './spellings.ts'
 import { NotUnderstood } from './syntax.ts'
 
+/** The namespaces whose records can decide the rows, each with the declared columns that can. */
+export type Reads = ReadonlyMap<string, readonly string[]>
+
 export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions'> {
   readonly statement: StatementSync
   /** With a partition: a slower statement that evaluates nothing on the rows of other partitions. */
@@ -31,8 +34,7 @@ export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions
   readonly bindings: readonly Binding[]
   /** The names of the results in the query as it was written. */
   readonly columns: readonly string[]
-  /** The namespaces whose records can decide the rows. All of them if the tables of the query are not known. */
-  readonly namespaces: readonly string[]
+  readonly reads: Reads
   readonly textIndexes: TextIndexes
   readonly wordForm: WordForm
   /** SQLite may ask for the conversion of one value many times. */
@@ -43,7 +45,8 @@ export interface Plan extends Pick<Draft, 'warnings' | 'refusals' | 'assumptions
 const plansPerQueryMax = 4
 
 /** No query has the character U+0000. */
-const keyOf = ({ text, partitions }: CheckedQuery): string => (partitions === undefined ? text : `\0${text}`)
+const keyOf = ({ text, partitions, shared = [] }: CheckedQuery): string =>
+  partitions === undefined ? text : `${shared.join(' ')}\0${text}`
 
 export const valuesFor = ({ bindings }: Plan, { values }: CheckedQuery): SqlValue[] =>
   bindings.map(({ index, conversions }) =>
@@ -92,15 +95,11 @@ export class Planner {
     const columns = original.columns().map(({ name }) => name)
     const isFiltered = query.partitions !== undefined
     for (const name of isFiltered ? new Set(tokensOf(query.text).map(({ text }) => foldCase(unquoted(text)))) : [])
-      if (isNamespace(name, query.columns)) this.#filter.addIndex(name, query.columns)
-    const finish = (
-      { rewrite, warnings, refusals, assumptions }: Draft,
-      tables?: ReadonlySet<string>,
-      hasJoins = false,
-    ): Plan => {
+      if (isNamespace(name, query.columns) && !query.shared?.includes(name)) this.#filter.addIndex(name, query.columns)
+    const finish = ({ rewrite, warnings, refusals, assumptions }: Draft, flow?: Flow, hasJoins = false): Plan => {
       const { text, bindings } = rewrite.finish()
       const prepare = (isFenced: boolean): StatementSync => {
-        const sql = isFiltered ? this.#filter.apply(text, query.columns, isFenced) : text
+        const sql = isFiltered ? this.#filter.apply(text, query.columns, isFenced, query.shared) : text
         const prepared = sql === query.text ? original : this.#connection.prepare(sql)
         prepared.setReadBigInts(true)
         prepared.setReturnArrays(true)
@@ -109,17 +108,14 @@ export class Planner {
       const statement = prepare(false)
       let slow: StatementSync | undefined
       const fenced = isFiltered ? () => (slow ??= prepare(true)) : undefined
-      const textIndexes = this.catalog.textIndexesAmong(tables)
-      const namespaces = [...query.columns.keys()].filter(
-        (name) => tables === undefined || [...tables].some((table) => this.catalog.dependsOn(table, foldCase(name))),
-      )
+      const textIndexes = this.catalog.textIndexesAmong(flow && new Set(flow.tables.keys()))
       const wordForm = wordFormIn(rewrite.allWritten)
       return {
         statement,
         fenced,
         bindings,
         columns,
-        namespaces,
+        reads: this.#readsOf(query, flow),
         textIndexes,
         wordForm,
         hasJoins,
@@ -133,7 +129,7 @@ export class Planner {
       const joinKeys = new JoinKeys(draft, reliesOnTwins)
       const flow = new Flow(draft, this.catalog, query.columns, joinKeys)
       flow.statement(parse(query.text))
-      const plan = finish(draft, flow.tables, joinKeys.hasJoins)
+      const plan = finish(draft, flow, joinKeys.hasJoins)
       const { size } = joinKeys.leftToTwins
       return size === 0 || size <= this.#countLookupsInTwins(plan) ? plan : this.plan(query, false)
     } catch (cause) {
@@ -148,6 +144,26 @@ export class Planner {
       asWritten.assumptions.push(() => false)
       return finish(asWritten)
     }
+  }
+
+  /** @param flow - undefined if the view cannot follow the query, which may then read anything. */
+  #readsOf({ columns }: CheckedQuery, flow: Flow | undefined): Reads {
+    const reads = new Map<string, string[]>()
+    for (const [namespace, declared] of columns) {
+      const own = foldCase(namespace)
+      const tables = flow && [...flow.tables].filter(([table]) => this.catalog.dependsOn(table, own))
+      if (tables?.length === 0) continue
+      // A trigger can have copied any column into a table of the application.
+      const isRead = ({ name, isSearched }: Column): boolean =>
+        tables?.some(([table, uses]) =>
+          table === own ? uses.some(({ read }) => read.has(foldCase(name))) : isSearched || table !== `search ${own}`,
+        ) ?? true
+      reads.set(
+        namespace,
+        declared.filter(isRead).map(({ name }) => name),
+      )
+    }
+    return reads
   }
 
   /** If another version of SQLite words its plans differently, joins become slower, but stay right. */

@@ -50,6 +50,22 @@ export function useAsNumbers(draft: Draft, operands: readonly Operand[], isDiffe
   }
 }
 
+const besideField =
+  'the query compares a number with a field that has only times; pass a Date or text in ISO 8601, or apply unixepoch() to the field'
+
+/** SQLite would call each time greater. A field that also has numbers may hold amounts, so it stops no query. */
+export function refuseNumbersAmongTimes(draft: Draft, [first, ...others]: readonly Operand[]): void {
+  for (const [number, { facts }] of others.flatMap((each) => [[first!, each] as const, [each, first!] as const])) {
+    if (!hasOnly(number.facts, 'number', 'epoch') || !hasOnly(facts, 'field', 'unknown')) continue
+    const found = examine(facts)
+    const isMixed = (['number', 'zero', 'numeral', 'unseen'] as const).some((form) => found.forms.has(form))
+    // Zero and below stand in for "no time".
+    const applies = (value: SqlValue): boolean => Number(value) > 0
+    if (hasTimes(found) && !isMixed && draft.askConstant(number, applies) !== false)
+      draft.refuse(number, besideField, applies)
+  }
+}
+
 /** Warns where times meet a value that only its writer takes for one: a date in another form, or a number in another unit. */
 export function checkLookalikes(draft: Draft, operands: readonly Operand[], isOrdered: boolean): void {
   const stored = operands.filter(({ facts }) => facts.lookups.size > 0 && !hasOnly(facts, 'text'))

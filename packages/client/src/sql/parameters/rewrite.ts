@@ -15,6 +15,7 @@ const layers = [
   'call',
   'choice',
   'conversion',
+  'number',
   'check',
   'key',
   'alias',

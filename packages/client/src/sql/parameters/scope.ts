@@ -58,6 +58,7 @@ export function resolve(table: string | undefined, name: string, innermost: Scop
   if (['true', 'false'].includes(name)) return { name, facts: factsOf() }
   // The repeated names of a join in parentheses are numbered too.
   const candidates = innermost.columns.filter((each) => each.name === name.replace(/:\d+$/, ''))
+  for (const each of candidates) each.use?.read.add(each.name)
   if (candidates.length > 0) return { name, facts: unite(candidates.map(({ facts }) => facts)) }
   throw new NotUnderstood(name)
 }

@@ -1,5 +1,5 @@
 /** The messages between the agent and the process of its view: first the settings, and then one query at a time. */
-import type { SqlOptions, SqlParameter, SqlValue } from '@cipherlog/client'
+import type { QueryOptions, SqlOptions, SqlParameter, SqlValue } from '@cipherlog/client'
 import type { Credentials } from '../credentials.ts'
 import type { Failure } from '../errors.ts'
 import type { Tolerance } from './warnings.ts'
@@ -12,14 +12,11 @@ export interface ViewSettings {
 }
 
 export interface ViewQuery {
-  readonly statement:
-    | { readonly text: string; readonly parameters: readonly SqlParameter[]; readonly partition?: string | undefined }
-    | {
-        readonly table: string
-        readonly words: string
-        readonly limit: number
-        readonly partition?: string | undefined
-      }
+  readonly statement: Pick<QueryOptions, 'partition' | 'shared'> &
+    (
+      | { readonly text: string; readonly parameters: readonly SqlParameter[] }
+      | { readonly table: string; readonly words: string; readonly limit: number }
+    )
   readonly linearizable: boolean | undefined
   readonly timeoutMs: number | undefined
 }

@@ -10,6 +10,10 @@ const query = z.strictObject({
   ...callQuery,
   linearizable: flag.describe('With `false`, the query does not wait for the newest writes.'),
 })
+const shared = z
+  .array(z.string())
+  .optional()
+  .describe('With `partition`: the tables that are seen whole, such as a price list.')
 const answer = z.strictObject({ rows: z.array(z.looseObject({})) })
 
 async function ask(sql: ViewProcess | undefined, request: ViewQuery) {
@@ -31,6 +35,7 @@ export const sqlRoutes = [
         .string()
         .optional()
         .describe('The query sees only the rows of this partition, in every table. Default: those of all partitions.'),
+      shared,
     }),
     answer: answer.extend({
       warnings: z
@@ -40,8 +45,8 @@ export const sqlRoutes = [
           'Why the rows may be wrong: `time-without-zone`, `time-not-compared` or `time-not-read`. Absent if there is no warning.',
         ),
     }),
-    handle({ sql, query: { timeoutMs, linearizable }, body }) {
-      const statement = { text: body.query, parameters: body.parameters as SqlParameter[], partition: body.partition }
+    handle({ sql, query: { timeoutMs, linearizable }, body: { query: text, parameters, partition, shared } }) {
+      const statement = { text, parameters: parameters as SqlParameter[], partition, shared }
       return ask(sql, { statement, timeoutMs, linearizable })
     },
   }),
@@ -62,6 +67,7 @@ export const sqlRoutes = [
         .string()
         .optional()
         .describe('Finds only the rows of this partition. Default: those of all partitions.'),
+      shared,
       limit: z.int().min(1).default(100).describe('The maximum number of rows. The best match comes first.'),
     }),
     answer,

@@ -50,20 +50,12 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
     if (!printed.has(code)) warn(message)
     printed.add(code)
   }
+  const { partition, shared } = statement
+  const options = { partition, shared, allPartitions: partition === undefined, linearizable: false }
   try {
     const rows = await ('text' in statement
-      ? view.query(statement.text, statement.parameters, {
-          partition: statement.partition,
-          allPartitions: statement.partition === undefined,
-          linearizable: false,
-          onWarning,
-        })
-      : view.search(statement.table, statement.words, {
-          limit: statement.limit,
-          partition: statement.partition,
-          allPartitions: statement.partition === undefined,
-          linearizable: false,
-        }))
+      ? view.query(statement.text, statement.parameters, { ...options, onWarning })
+      : view.search(statement.table, statement.words, { ...options, limit: statement.limit }))
     let bytes = 0
     if (rows.every((row) => (bytes += Buffer.byteLength(toStrictJson(row))) <= answerBytesMax))
       return warnings.length === 0 ? { rows } : { rows, warnings }
