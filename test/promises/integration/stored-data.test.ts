@@ -444,6 +444,48 @@ test('--after removes nothing while the old version still writes, also in a sign
   expect((await owner.kv('notes').get('b'))?.value).toEqual({ isRead: false })
 })
 
+test('a backfill that returns only its new field is refused, and one that removes a field by name is not', async () => {
+  const stored = { first: 'Ada', last: 'King', age: 36 }
+  await fill('names', { a: stored })
+  const problemsOf = async (change: (value: Partial<typeof stored>) => unknown) =>
+    (await checkData(owner, { namespaces: { names: { machine: 'kv', backfill: change } } })).problems.map(
+      ({ about }) => about,
+    )
+  expect(await problemsOf(() => ({ language: 'en' }))).toEqual([
+    expect.stringContaining('drops a field that it never reads'),
+  ])
+  expect(await problemsOf(({ first }) => ({ first }))).toHaveLength(1)
+  expect(await problemsOf(({ age: _, ...value }) => value)).toEqual([])
+  expect(await problemsOf((value) => (delete value.age, value))).toEqual([])
+})
+
+test('a record without an expiry gets the declared one neither from a backfill nor from an import, until it is asked for', async () => {
+  await fill('drafts', { template: { title: 'Offer' } })
+  const drafts = owner.kv('drafts')
+  await drafts.put('note', { title: 'Note' }, { subject: 'ada', expiresIn: '2d' })
+  const source = `{ namespaces: { drafts: { machine: 'kv', expiresIn: '30d', backfill: (draft) => ({ language: 'en', ...draft }) } } }`
+  const days = async () => {
+    const reads = await Promise.all(['template', 'note'].map((name) => drafts.get(name)))
+    return reads.map((read) => read!.expiresAt && Math.round((read!.expiresAt - Date.now()) / 86_400_000))
+  }
+  const daysAfter = async (line: string) => {
+    expect(await command(source, line)).toMatchObject({ code: 0 })
+    return days()
+  }
+  expect(await daysAfter('apply FILE --after --yes')).toEqual([undefined, 2])
+  const file = join(cluster.directory, 'drafts.jsonl')
+  await daysAfter(`export drafts --out ${file}`)
+  const load = `import drafts ${file} --schema FILE --name-field cipherlog.name`
+  expect((await command(source, load)).err).toContain('--missing-expiry none')
+  expect(await daysAfter(`${load} --missing-expiry declared`)).toEqual([30, 2])
+  expect(await daysAfter(`${load} --missing-expiry none`)).toEqual([undefined, 2])
+  expect((await command(source, 'apply FILE --after --expire-existing')).err).toContain(
+    'Give the declared expiry to 1 record',
+  )
+  expect(await days()).toEqual([undefined, 2])
+  expect(await daysAfter('apply FILE --after --expire-existing --yes')).toEqual([30, 2])
+})
+
 test('the command ends with 0 only if the data fits, and backfills only with consent', async () => {
   await fill('plans', { 'secret-name': { mail: 'a' } })
   const version = (plan: string) =>

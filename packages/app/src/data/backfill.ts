@@ -1,7 +1,7 @@
 /**
  * Rewrites the records of a namespace in their new form, while others write (docs/reference/deployments.md).
  *
- * Invariant: each rewrite is an `update`, which reads again and writes under a condition. So it loses no other write, and brings no
+ * Invariant: each rewrite reads again and writes under a condition. So it loses no other write, and brings no
  * erased record back. No progress is stored, because the records show what is left.
  */
 import type { Cipherlog, Listed, Value } from '@cipherlog/client'
@@ -38,8 +38,8 @@ const codesOfRecord = new Set([
 ])
 
 /**
- * Writes the result of a namespace's `backfill` to every record that it changes. Each keeps its subject and its expiry. Run it once
- * the old version has stopped. If the call ends early, repeat it.
+ * Writes the result of a namespace's `backfill` to every record that it changes. Each keeps its subject and its lifetime, as in `update`.
+ * Run it once the old version has stopped. If the call ends early, repeat it.
  * @param log - a connection that can read and write the namespace. Consumers see each rewrite as a put of its client.
  * @throws RangeError if the namespace declares no backfill; otherwise as `list` and `update`. A refused record is only reported.
  */
@@ -63,15 +63,77 @@ export async function backfill(
   )
 }
 
-export async function rewriteAll(
+type RewriteOptions = Omit<DataOptions, 'timeoutMs'>
+
+interface Rewrite {
+  /** @returns the new value of a listed record, or undefined if it needs no rewrite. @throws BackfillFault */
+  readonly plan: (record: Listed) => Value | undefined
+  /** @returns undefined if nothing was written. */
+  readonly run: (record: Place, findings: Findings) => Promise<unknown>
+}
+
+export function rewriteAll(
   log: Cipherlog,
   schema: CheckedSchema,
   namespace: string,
-  { signal, onProgress, onRecord }: Omit<DataOptions, 'timeoutMs'>,
+  options: RewriteOptions,
 ): Promise<BackfillReport> {
   const fill = schema.namespaces.get(namespace)!.backfill!
   // The fields that the validator strips are already stored, so they are no news.
   const declarations = declarationsOf(schema, () => undefined)
+  return rewriteEach(log, namespace, options, {
+    plan: ({ value }) => newFormOf(fill, value),
+    run(record, findings) {
+      let wasSent = false
+      const change = (value: Value | undefined): Value | undefined => {
+        if (value === undefined && wasSent) findings.note('gone-during-rewrite', '', record)
+        const next = value === undefined ? undefined : newFormOf(fill, value)
+        wasSent ||= next !== undefined
+        return next
+      }
+      const kv = Kv.declare(plainKv(log, namespace, record.partition), declarations)
+      return kv.update(record.name, change, { signal: options.signal })
+    },
+  })
+}
+
+/** Gives the declared expiry to each record that has none. Its value and its subject stay. */
+export function expireAll(
+  log: Cipherlog,
+  schema: CheckedSchema,
+  namespace: string,
+  options: RewriteOptions,
+): Promise<BackfillReport> {
+  const [{ expiresIn }, { signal }] = [schema.namespaces.get(namespace)!, options]
+  return rewriteEach(log, namespace, options, {
+    plan: ({ value, expiresAt }) => (expiresAt === undefined ? value : undefined),
+    async run({ name, partition }) {
+      const kv = Kv.declare(plainKv(log, namespace, partition), new Map())
+      // An `update` could not leave alone a record that has got an expiry since the list.
+      for (;;) {
+        const read = await kv.get(name, { signal })
+        if (read === undefined || read.expiresAt !== undefined) return undefined
+        try {
+          return await kv.put(name, read.value, {
+            subjectId: read.subjectId,
+            expiresIn,
+            ifPosition: read.position,
+            signal,
+          })
+        } catch (error) {
+          if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+        }
+      }
+    },
+  })
+}
+
+async function rewriteEach(
+  log: Cipherlog,
+  namespace: string,
+  { signal, onProgress, onRecord }: RewriteOptions,
+  { plan, run }: Rewrite,
+): Promise<BackfillReport> {
   const findings = new Findings(namespace, onRecord)
   const report = { records: 0, rewritten: 0 }
   const noteRefusal = (error: unknown, record: Place): void => {
@@ -80,17 +142,8 @@ export async function rewriteAll(
     else throw error
   }
   const rewrite = async (record: Place) => {
-    const { name, partition } = record
-    let wasSent = false
-    const change = (value: Value | undefined): Value | undefined => {
-      if (value === undefined && wasSent) findings.note('gone-during-rewrite', '', record)
-      const next = value === undefined ? undefined : newFormOf(fill, value)
-      wasSent ||= next !== undefined
-      return next
-    }
     try {
-      const kv = Kv.declare(plainKv(log, namespace, partition), declarations)
-      if ((await kv.update(name, change, { signal })) !== undefined) report.rewritten++
+      if ((await run(record, findings)) !== undefined) report.rewritten++
     } catch (error) {
       noteRefusal(error, record)
     }
@@ -111,7 +164,7 @@ export async function rewriteAll(
         onProgress?.({ work: 'backfill', namespace, records: report.records })
       let next: Value | undefined
       try {
-        next = newFormOf(fill, record.value)
+        next = plan(record)
       } catch (error) {
         noteRefusal(error, record)
       }

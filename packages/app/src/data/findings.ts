@@ -78,7 +78,8 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
   'subject-differs': () =>
     'the subject is not the declared one, so eraseSubject() with that one misses them. If that is not intended, write them again with the option subject.',
   'subject-fails': () => 'the function subject fails, and so would a write that needs it. Correct the function.',
-  'expiry-missing': () => 'the declared expiry is missing, so they stay until their next write gives them one.',
+  'expiry-missing': () =>
+    'the declared expiry is missing, so they stay until a put replaces them. If that is not intended, run `cipherlog apply --after --expire-existing`.',
   'field-absent': (what) => `none has ${what}. Unless that is new, check the spelling and the letter case.`,
   'other-machine': (machine) => `the cluster gives it the machine ${machine}. Check the schema and the cluster.`,
   'not-checked': (reason) => `${reason}, so nothing was checked there.`,

@@ -1,5 +1,6 @@
 /** Runs the function `backfill` of a namespace on one value. */
 import type { Value } from '@cipherlog/client'
+import { isFields } from '@cipherlog/client/fields'
 import { isSameValue } from '@cipherlog/client/schema'
 
 /** The function is at fault. The message completes "the backfill …", and has nothing of the value. */
@@ -11,7 +12,28 @@ export function newFormOf(backfill: (value: Value) => unknown, value: Value): Va
   if (isSame(next, value)) return undefined
   // A repeated run, or two at once, would otherwise convert a value twice.
   if (!isSame(resultOf(backfill, next), next)) throw new BackfillFault('changes its own result')
+  if (dropsUnreadField(backfill, value, next))
+    throw new BackfillFault(
+      'drops a field that it never reads. It must return the whole record, as in { ...value, added }, and remove a field by name, as in ({ old, ...value }) => value',
+    )
   return next
+}
+
+/** Migrations of some other products return only the changed fields. A function that means to remove a field reads or deletes it. */
+function dropsUnreadField(backfill: (value: Value) => unknown, value: Value, next: Value): boolean {
+  if (!isFields(value) || !isFields(next)) return false
+  const unread = new Set(Object.keys(value).filter((field) => !Object.hasOwn(next, field)))
+  if (unread.size === 0) return false
+  const watched = structuredClone(value)
+  for (const field of unread) {
+    const stored = watched[field]
+    Object.defineProperty(watched, field, {
+      get: () => (unread.delete(field), stored),
+      set: () => unread.delete(field),
+    })
+  }
+  backfill(watched)
+  return [...unread].some((field) => Object.hasOwn(watched, field))
 }
 
 function resultOf(backfill: (value: Value) => unknown, value: Value): Value {

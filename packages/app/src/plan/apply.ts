@@ -14,7 +14,7 @@ import { indexFieldWarnings } from '../schema/index-fields.ts'
 import type { Schema } from '../schema/types.ts'
 import { dataError, obstaclesOf } from './phases.ts'
 import { findNewerRegistry, planOptionKinds, planPhase, planTasks, type PlanOptions } from './plan.ts'
-import { listOf, stepOf, type Plan, type Step, type Task } from './step.ts'
+import { listOf, rewritesRecords, stepOf, type Plan, type Step, type Task } from './step.ts'
 
 export interface ApplyOptions extends PlanOptions, OperatorOptions {
   /** Consents to all destructive steps, or only to those of a plan that somebody has reviewed. */
@@ -115,7 +115,7 @@ function stagesOf(due: readonly Task[]): Task[][] {
   const stages: Task[][] = [[]]
   for (const [i, task] of due.entries()) {
     const before = due[i - 1]
-    const isBesideBackfill = task.action === 'backfill' || before?.action === 'backfill'
+    const isBesideBackfill = rewritesRecords(task) || (before !== undefined && rewritesRecords(before))
     const isAfterCircuits = before?.action === 'register-circuit' && task.action !== before.action
     if (isBesideBackfill || isAfterCircuits || (task.removal !== undefined && before?.indexed !== undefined))
       stages.push([])
@@ -145,7 +145,7 @@ function requireApplicable(steps: readonly Task[], consent: boolean | readonly S
     throw new CipherlogError('ERR_SCHEMA_CONFLICT', message, { details: { steps: impossible.map(stepOf) } })
   }
   // The count of a backfill changes while the service writes.
-  const nameOf = ({ action, target, message }: Step) => (action === 'backfill' ? `${action} ${target}` : message)
+  const nameOf = (step: Step) => (rewritesRecords(step) ? `${step.action} ${step.target}` : step.message)
   const isAllowed = (step: Step) =>
     typeof consent === 'boolean' ? consent : consent.some((each) => nameOf(each) === nameOf(step))
   const refused = steps.filter((step) => step.risk === 'destructive' && !isAllowed(step))

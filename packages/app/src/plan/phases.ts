@@ -19,11 +19,12 @@ export interface Deployment extends Pick<DataOptions, 'onProgress'> {
   readonly phase: Phase | undefined
   /** Undefined if the data is not checked. */
   readonly data: DataReport | undefined
+  readonly expireExisting: boolean
 }
 
 export function arrange(tasks: readonly Task[], deployment: Deployment): { steps: Task[]; later: Task[] } {
   const { phase } = deployment
-  const backfills = phase === undefined ? [] : planBackfills(deployment)
+  const backfills = phase === undefined ? [] : [...planBackfills(deployment), ...planExpiries(deployment)]
   const created = tasks.flatMap(({ action, target }) => (action === 'create-namespace' ? [target] : []))
   const indexed = tasks.flatMap((task) => task.indexed ?? [])
   // Otherwise no step depends on the data or needs a new right, and each client gets its keys after its grants.
@@ -87,10 +88,25 @@ function planBackfills(deployment: Deployment): Task[] {
     }
     const { pending = 0 } = data.namespaces.find(({ namespace }) => namespace === target) ?? {}
     if (pending === 0) return []
-    const expiry = declared.expiresIn === undefined ? '' : ' A record without an expiry gets the declared one.'
-    const message = `Rewrite ${counted(pending, 'record')} of ${target} with its backfill. The old version must have stopped, and may be unable to read the result. Consumers get each record again, with this client as its writer and a new position.${expiry}`
+    const message = `Rewrite ${counted(pending, 'record')} of ${target} with its backfill. The old version must have stopped, and may be unable to read the result. Consumers get each record again, with this client as its writer and a new position.`
     return [{ ...step, risk: 'destructive', message, run: backfilling(deployment, declared) }]
   })
+}
+
+function planExpiries({ log, schema, data, expireExisting, onProgress }: Deployment): Task[] {
+  const lacking = expireExisting ? data!.warnings.filter(({ kind }) => kind === 'expiry-missing') : []
+  return lacking.map(({ namespace: target, count }) => ({
+    action: 'expire-existing',
+    target,
+    risk: 'destructive',
+    eventsMax: 0,
+    message: `Give the declared expiry to ${counted(count, 'record')} of ${target} without one, including any that should last for ever. Consumers get each record again, with this client as its writer and a new position.`,
+    async run(_, { signal }) {
+      const { expireAll } = await import('../data/backfill.ts')
+      const { problems } = await expireAll(log, schema, target, { signal, onProgress })
+      if (problems.length > 0) throw dataError(`Some records of ${target} have not got their expiry`, problems)
+    },
+  }))
 }
 
 function backfilling({ log, schema, onProgress }: Deployment, declared: CheckedNamespace): Task['run'] {

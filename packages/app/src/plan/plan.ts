@@ -24,6 +24,8 @@ export interface PlanOptions extends Pick<DataOptions, 'onProgress'> {
   readonly phase?: Phase | undefined
   /** In a phase: false leaves out the check and the backfills. The `data` of a plan saves a second check. */
   readonly data?: false | DataReport | undefined
+  /** In the phase `after`: gives the declared expiry to each value that has none, even on purpose. That step is destructive. */
+  readonly expireExisting?: boolean | undefined
   readonly signal?: AbortSignal | undefined
 }
 
@@ -31,6 +33,7 @@ export const planOptionKinds: OptionKinds<PlanOptions> = {
   keyrings: ['object'],
   phase: ['string'],
   data: ['boolean', 'object'],
+  expireExisting: ['boolean'],
   onProgress: ['function'],
   signal: ['object'],
 }
@@ -51,12 +54,14 @@ export async function planSchema(log: Cipherlog, schema: Schema, options: PlanOp
 
 /** Plans on the newest registry, and puts the steps in their order. */
 export async function planPhase(log: Cipherlog, schema: CheckedSchema, options: PlanOptions): Promise<PhaseTasks> {
-  const { phase, data: given, onProgress, signal } = options
+  const { phase, data: given, expireExisting = false, onProgress, signal } = options
   if (phase !== undefined && phase !== 'before' && phase !== 'after')
     throw new RangeError('phase must be before or after')
   if (given !== undefined && phase === undefined) throw new TypeError('data applies only to a phase; pass phase too')
   if (given !== undefined && given !== false && !Array.isArray(given.problems))
     throw new TypeError('data must be false, or the data of a plan')
+  if (expireExisting && (phase !== 'after' || given === false))
+    throw new TypeError('expireExisting applies only to the phase after, and needs its check of the data')
   await findNewerRegistry(log)
   let data = given || undefined
   if (phase !== undefined && given === undefined) {
@@ -64,7 +69,7 @@ export async function planPhase(log: Cipherlog, schema: CheckedSchema, options: 
     data = await checkForPhase(log, [...schema.namespaces.values()], { onProgress, signal })
   }
   const { steps: tasks, undeclared } = await planTasks(log, schema, options)
-  const { steps, later } = arrange(tasks, { log, schema, phase, data, onProgress })
+  const { steps, later } = arrange(tasks, { log, schema, phase, data, expireExisting, onProgress })
   return {
     steps,
     undeclared,

@@ -18,6 +18,7 @@ export interface Step {
     | 'set-grants'
     | 'give-older-keys'
     | 'backfill'
+    | 'expire-existing'
     | 'register-circuit'
   /** A namespace by its name on the log, a client, a circuit, or `NAMESPACE:INDEX`. */
   readonly target: string
@@ -71,6 +72,9 @@ export interface Tasks {
   readonly steps: Task[]
   readonly undeclared: Plan['undeclared'][number][]
 }
+
+/** Whether a step rewrites records, and sends no key event. */
+export const rewritesRecords = ({ action }: Step): boolean => action === 'backfill' || action === 'expire-existing'
 
 export const stepOf = ({ action, target, risk, message }: Task): Step => ({ action, target, risk, message })
 

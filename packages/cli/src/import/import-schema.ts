@@ -10,6 +10,10 @@ export interface ImportSchema {
   bind(log: Cipherlog): void
 }
 
+/** The lifetime of an exported value without an expiry, in a namespace that declares one. */
+export const missingExpiries = ['none', 'declared'] as const
+export type MissingExpiry = (typeof missingExpiries)[number]
+
 const issuesShownMax = 5
 
 /** @throws UsageError unless the schema declares the namespace with this machine. */
@@ -17,6 +21,7 @@ export async function loadImportSchema(
   file: string,
   namespace: string,
   machine: 'kv' | 'log',
+  missingExpiry: MissingExpiry | undefined,
   onWarning: (message: string) => void,
 ): Promise<ImportSchema> {
   const schema = await loadSchema(file)
@@ -43,7 +48,16 @@ export async function loadImportSchema(
     return `the record does not fit the schema: ${issues.join(', ')}. Correct it, or give its fields their types with --number-field, --date-field and --null.${machine === 'kv' ? ' The value lacks the field of --name-field, unless you give --keep-name-field.' : ''}`
   }
   return {
-    check({ name, value, partition, about, location }, source) {
+    check({ name, value, partition, about, location, expiresAt, isExported }, source) {
+      if (
+        isExported === true &&
+        expiresAt === undefined &&
+        declared.expiresIn !== undefined &&
+        missingExpiry === undefined
+      )
+        throw new UsageError(
+          `${source}, ${location}: the exported record has no expiry, and ${namespace} declares one. To keep such records for ever, give --missing-expiry none. To let them expire, give --missing-expiry declared.`,
+        )
       if (declared.partitioned === true && partition === undefined)
         throw new UsageError(
           `${source}, ${location} names no partition, and ${namespace} is partitioned. Give --partition.`,

@@ -65,6 +65,8 @@ export interface PlannedRecord extends SourceRecord {
   /** Milliseconds since 1970. */
   readonly expiresAt?: number | undefined
   readonly about?: SubjectOptions
+  /** Whether an export has written it, so that it was stored before. */
+  readonly isExported?: boolean
 }
 
 /** Names of values and cells, in bytes. */
@@ -155,6 +157,7 @@ export async function* plannedRecords(
         tags: (tags ?? plan.tag) && { ...tags, ...plan.tag },
         expiresAt,
         about: subjectIn(value, subjectId, plan, where),
+        ...(isExported(value) && { isExported: true }),
         key: keyField && keyOfRecord(value, keyField, where),
         value: importedValue(
           nameField === undefined || plan.keepNameField === true ? typed : withoutField(typed, nameField),

@@ -23,6 +23,7 @@ interface ApplyFlags {
   readonly before?: true
   readonly after?: true
   readonly data: boolean
+  readonly expireExisting?: true
   readonly yes?: true
   readonly secret?: string
   readonly out?: string
@@ -59,6 +60,7 @@ export function addApply(program: CliCommand): void {
       '--no-data',
       'with --before or --after: neither check nor rewrite records, for a client that may not read them',
     )
+    .option('--expire-existing', 'with --after: give the declared expiry to each value that has none, even on purpose')
     .option('--yes', 'do not ask before steps that can lose data or access')
     .option('--secret <client>', 'add this declared client, and print its keys as one line, for CIPHERLOG_SECRET')
     .option('--out <file>', 'with --secret: write the line to this new file; a repeated command keeps the file')
@@ -91,6 +93,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
     keyrings: keyrings(),
     phase,
     data: skipped,
+    expireExisting: flags.expireExisting,
     onProgress: dataProgress(output),
   })
   const has = (risk: string): boolean => plan.steps.some((step) => step.risk === risk)
@@ -121,6 +124,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
       keyrings: keyrings(),
       phase,
       data: skipped ?? plan.data,
+      expireExisting: flags.expireExisting,
       allowDestructive: agrees && plan.steps,
       draft: requestFile !== undefined,
       onStep: (step) => {

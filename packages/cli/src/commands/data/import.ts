@@ -8,7 +8,7 @@ import type { CliCommand } from '../../session/context.ts'
 import { dateOrders, parseTimeZone } from '../../import/date-text.ts'
 import { checkTypePlan, typeOptionsOf } from '../../import/field-types.ts'
 import { runImport } from '../../import/import-run.ts'
-import { loadImportSchema } from '../../import/import-schema.ts'
+import { loadImportSchema, missingExpiries, type MissingExpiry } from '../../import/import-schema.ts'
 import { decimalMarks } from '../../import/number-text.ts'
 import {
   decimalsMax,
@@ -27,6 +27,7 @@ import { withPartitionAndTags } from './partition.ts'
 interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
   readonly sumBy?: string
   readonly schema?: string
+  readonly missingExpiry?: MissingExpiry
   readonly cell?: string
   readonly fromRecord?: number
   readonly idempotencyKey?: string
@@ -73,6 +74,11 @@ export function addImport(program: CliCommand): void {
       '--schema <file>',
       'a module with a schema, which declares statistics, or checks each record and gives it its subject and expiry',
     )
+    .option(
+      '--missing-expiry <which>',
+      'kv, with --schema: whether an exported record without an expiry keeps none, or gets the declared one',
+      (text) => oneOf(text, missingExpiries, 'expiry'),
+    )
     .option('--cell <name>', 'statistics: the cell that gets the rows, such as a month')
     .option('--skip-files', 'leave out the records of files in an export, instead of failing')
     .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
@@ -114,7 +120,7 @@ export function addImport(program: CliCommand): void {
       const schema =
         options.schema === undefined || machine === 'counter'
           ? undefined
-          : await loadImportSchema(options.schema, namespace, machine, onWarning)
+          : await loadImportSchema(options.schema, namespace, machine, options.missingExpiry, onWarning)
       const subjectClusters = new Set<string>()
       const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
         namespace,
@@ -123,7 +129,14 @@ export function addImport(program: CliCommand): void {
         first: options.fromRecord,
         id: options.idempotencyKey,
         countsOnce: machine === 'counter' && plan.keyField === undefined,
-        types: [typeOptionsOf(plan), schema && '--schema'].filter(Boolean).join(' ') || undefined,
+        types:
+          [
+            typeOptionsOf(plan),
+            schema && '--schema',
+            options.missingExpiry && `--missing-expiry ${options.missingExpiry}`,
+          ]
+            .filter(Boolean)
+            .join(' ') || undefined,
         async *read(chunks, name) {
           for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
@@ -143,12 +156,13 @@ export function addImport(program: CliCommand): void {
           noteProvingTime(output, count, plan)
           return 1
         },
-        write: async (log, { value, name, cell, amount, partition, tags, expiresAt, about }, keyed) => {
+        write: async (log, { value, name, cell, amount, partition, tags, expiresAt, about, isExported }, keyed) => {
           if (machine === 'counter') return log.counter(namespace).add(amount, { ...keyed, cell })
           // Standard input is not read ahead.
           if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
           if (machine === 'log') return log.log(namespace, { partition }).append(value, { ...keyed, ...about, tags })
-          return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
+          const expiry = expiresAt ?? (isExported === true && options.missingExpiry === 'none' ? null : undefined)
+          return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt: expiry })
         },
       })
       const what = plan.isSummed === true ? 'sum' : 'record'
