@@ -2,11 +2,12 @@
  * Bundles the entries for browsers with their libraries, so that an application's bundler needs no plugin, no polyfill and
  * no file beside its scripts. Code that only some programs use stays in chunks that load on first use.
  */
-import { readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { rolldown, type Plugin } from 'rolldown'
 import { noticesOf } from './bundle.ts'
 import { browserFolder, fileOf, publicEntries, root } from './entries.ts'
+import { sealInside } from './seal.ts'
 
 /** @param out - the folder `dist` of the package. */
 export async function writeBrowserBundle(out: string): Promise<void> {
@@ -25,24 +26,6 @@ export async function writeBrowserBundle(out: string): Promise<void> {
   await build.close()
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
   await writeFile(join(folder, 'NOTICES.txt'), await noticesOf(modules))
-}
-
-const sealBuilds: Readonly<Record<string, string>> = { 'node-seal': 'seal_throws', 'node-seal/allows': 'seal_allows' }
-
-/** The BFV library fetches its WebAssembly from beside itself. A bundled script, or one from a Blob, has nothing beside it. */
-export const sealInside: Plugin = {
-  name: 'seal-inside',
-  resolveId: (name) => (Object.hasOwn(sealBuilds, name) ? `\0${name}` : null),
-  async load(id) {
-    if (!id.startsWith('\0node-seal')) return null
-    const library = join(root, 'node_modules/node-seal/dist', sealBuilds[id.slice(1)]!)
-    const wasm = await readFile(`${library}.wasm`, 'base64')
-    return `import create from ${JSON.stringify(`${library}.js`)}
-      const wasmBinary = () => Uint8Array.from(atob('${wasm}'), (character) => character.charCodeAt(0))
-      export default () => create({ wasmBinary: wasmBinary(), locateFile: (path) => path })`
-  },
-  // A bundler would look for the file that the library names.
-  transform: (code, id) => (id.includes('node-seal') ? code.replaceAll('import.meta.url', '"file:///"') : null),
 }
 
 /** Libraries import these modules only under Node, but a bundler for browsers refuses their names. */

@@ -10,6 +10,7 @@ import http from 'node:http'
 import { isAbsolute, join, relative, resolve } from 'node:path'
 import { rolldown, type Plugin } from 'rolldown'
 import { bundleFolder, pathTo } from './entries.ts'
+import { sealInside } from './seal.ts'
 
 /**
  * The libraries that go into the bundle; all others are imported from `node_modules`. A library belongs here only if it
@@ -35,12 +36,13 @@ const bundledLibraries = [
  * @param out - the folder with the separate modules, which receives the bundle
  * @param inputs - for each file of the bundle, without its ending, the module that it stands for, from `out`
  * @param into - the folder of the bundle, from `out`
+ * @param libraries - by default with node-seal, in chunks that load on first use, because an application's bundler would lose its WebAssembly
  */
 export async function writeBundle(
   out: string,
   inputs: Readonly<Record<string, string>>,
   into: string = bundleFolder,
-  libraries: readonly string[] = bundledLibraries,
+  libraries: readonly string[] = [...bundledLibraries, 'node-seal'],
 ): Promise<void> {
   const folder = join(out, into)
   const isOwn = (file: string): boolean => file.startsWith(join(out, 'packages'))
@@ -55,7 +57,7 @@ export async function writeBundle(
       isOwn(importer) &&
       !/^(?:[.#]|node:)/.test(specifier) &&
       !libraries.some((name) => specifier === name || specifier.startsWith(`${name}/`)),
-    plugins: [keepLocations(folder, isOwn), httpWithoutWebSocket],
+    plugins: [keepLocations(folder, isOwn), httpWithoutWebSocket, sealInside],
   })
   const { output } = await build.write({
     dir: folder,

@@ -6,7 +6,8 @@ import { createHash } from 'node:crypto'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { rolldown } from 'rolldown'
-import { sealInside, withoutNode } from './browser.ts'
+import { withoutNode } from './browser.ts'
+import { sealInside } from './seal.ts'
 import { root } from './entries.ts'
 
 const folder = join(root, 'packages/web')

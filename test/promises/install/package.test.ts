@@ -187,6 +187,32 @@ test('the manual lists exactly the libraries that a node bundles', async () => {
   expect(new Set(Array.from(table.matchAll(/`(.+?)`/g), ([, name]) => name))).toEqual(bundled)
 })
 
+test('statistics work in a bundle that is deployed without node_modules', async () => {
+  const flights = { measures: { delay: { min: 0, max: 100 } } }
+  const schema = {
+    namespaces: { flights: { machine: 'statistics', ...flights } },
+    clients: { site: { write: ['flights'], read: ['flights'] } },
+  }
+  const program = `import { Cipherlog } from 'cipherlog'
+    const log = await Cipherlog.fromSecret()
+    const flights = log.statistics('flights', ${JSON.stringify(flights)})
+    await flights.add([{ delay: 5 }, { delay: 7 }])
+    console.log('sum', (await flights.read()).of('delay').sum)
+    await log.close()`
+  await writeFile(join(app, 'flights.mjs'), `export default ${JSON.stringify(schema)}`)
+  await writeFile(join(app, 'report.mjs'), program)
+  await using build = await rolldown({ input: join(app, 'report.mjs'), platform: 'node', logLevel: 'silent' })
+  await build.write({ dir: join(app, '../deployed'), entryFileNames: 'report.mjs', chunkFileNames: '[hash].mjs' })
+  const [port] = await freePorts(1)
+  const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=flights
+    npx cipherlog init --nodes 1 --base-port ${Math.min(port!, 65_000)}
+    trap 'npx cipherlog down' EXIT
+    npx cipherlog up --detach
+    npx cipherlog apply flights.mjs --secret site --out ../deployed/site.secret
+    (cd ../deployed && env -u CIPHERLOG_DIR CIPHERLOG_SECRET_FILE=site.secret node report.mjs)`)
+  expect(out).toMatch(/^sum 12$/m)
+})
+
 test('a bundler for browsers finds the build that needs no Node', async () => {
   for (const name of ['cipherlog', 'cipherlog/verify']) {
     const input = join(app, 'web.mjs')

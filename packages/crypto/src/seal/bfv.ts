@@ -72,6 +72,9 @@ export function loadBfvClient(suite: BfvSuiteNumber): Promise<BfvClient> {
     instance ??= import('node-seal').then(({ default: initializeSeal }) => initializeSeal())
     client = instance.then((seal) => createClient(seal, suite))
     clients.set(suite, client)
+    // A failure may pass, such as a lack of memory or a lost download.
+    instance.catch(() => (instance = undefined))
+    client.catch(() => clients.delete(suite))
   }
   return client
 }

@@ -41,6 +41,9 @@ export function loadBfvEvaluator(suite: BfvSuiteNumber): Promise<BfvEvaluator> {
     instance ??= import('node-seal/allows').then(({ default: initializeSeal }) => initializeSeal())
     evaluator = instance.then((seal) => createEvaluator(seal, suite))
     evaluators.set(suite, evaluator)
+    // A failure may pass, such as a lack of memory or a lost download.
+    instance.catch(() => (instance = undefined))
+    evaluator.catch(() => evaluators.delete(suite))
   }
   return evaluator
 }
