@@ -2,18 +2,18 @@ import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { csvCell, withFormulas, withoutFormulas } from './csv-cells.ts'
 
-test.each(['=1+1', '+49 30 1234', '-cmd|x', '@SUM(A1)', '＝1', '\t=1', '\r=1', 'a;=1+1', 'a\n-b'])(
+test.each(['=1+1', '+49 30 1234', '-cmd|x', '@SUM(A1)', '＝1', '\t=1', '\r=1', 'a;=1+1', 'a\n-b', '\0=1', 'a;\0\0@b'])(
   'no part of %j runs as a formula',
   (text) => {
     const cell = withoutFormulas(text)
-    expect(cell).not.toMatch(/(?:^|[;\r\n])[=+\-@＝]/)
+    expect(cell.replaceAll('\0', '')).not.toMatch(/(?:^|[;\r\n])[=+\-@＝]/)
     expect(csvCell(text)).toMatch(/^"/)
     expect(withFormulas(cell)).toBe(text)
   },
 )
 
 test('any text survives a round trip, including its tabs', async () => {
-  const text = fc.string({ unit: fc.constantFrom('=', '-', '\t', ';', '\n', '\r', '1', 'a', '.') })
+  const text = fc.string({ unit: fc.constantFrom('=', '-', '\t', ';', '\n', '\r', '\0', '1', 'a', '.') })
   await fc.assert(
     fc.property(text, (text) => {
       expect(withFormulas(withoutFormulas(text))).toBe(text)

@@ -7,10 +7,10 @@ import { toStrictJson } from './json-text.ts'
 
 /**
  * Where a spreadsheet may see the start of a formula: at the start of a text, and after a character that separates
- * cells in locales with decimal commas. Some locales also accept full-width characters.
+ * cells in locales with decimal commas. Some locales also accept full-width characters. Spreadsheets drop U+0000 before they read a line.
  */
-const formula = String.raw`(^|[;\r\n])(\t*[=+\-@\uff1d\uff0b\uff0d\uff20])`
-const [unguarded, guarded] = [new RegExp(formula, 'g'), new RegExp(formula.replace('(\\t*', '\\t(\\t*'), 'g')]
+const formula = String.raw`(^|[;\r\n])([\t\0]*[=+\-@\uff1d\uff0b\uff0d\uff20])`
+const [unguarded, guarded] = [new RegExp(formula, 'g'), new RegExp(formula.replace(')(', ')\\t('), 'g')]
 
 const isNumber = (text: string): boolean => /^[-+]?\d+(?:[.,]\d+)?(?:e[-+]?\d+)?$/i.test(text)
 
