@@ -123,6 +123,8 @@ export const writes = {
       await scene.cluster.command('namespaces', 'create', 'latency', '--machine', 'vector', ...limits)
       scene.history.hasVectors = true
     }
+    const short = (await scene.handle('admin')).vector('latency').addSample([], { cell: step.cell })
+    await assert.rejects(short, RangeError, 'a sample without its measurement')
     await contribute(scene, { ...step, namespace: 'latency', values: [step.sample, step.sample ** 2] }, (log) =>
       log.vector('latency').addSample([step.sample], { cell: step.cell, idempotencyKey: step.key }),
     )

@@ -60,6 +60,14 @@ export class Vector {
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
     if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
     checkOptions('add', options, addOptionKinds)
+    return this.#add(values, options)
+  }
+
+  async #add(
+    values: readonly number[],
+    options: WriteOptions & { readonly cell?: string },
+    isSample = false,
+  ): Promise<Done> {
     // Any other vector would spoil a cell of statistics for ever.
     if (this.#holdsStatistics) throw holdsStatistics(this.namespace)
     const { writer, names } = this.#context
@@ -67,7 +75,10 @@ export class Vector {
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')
     const name = checkedCellName(options.cell ?? '')
     const { idempotencyKey } = options
-    const contribution = { ...vectorContribution(this.#context, this.namespace, values, idempotencyKey), name }
+    const contribution = {
+      ...vectorContribution(this.#context, this.namespace, values, idempotencyKey, isSample),
+      name,
+    }
     return withDeadline(writer.clock, options, (deadline) =>
       names.contribute(contribution, { deadline, idempotencyKey }),
     )
@@ -91,8 +102,8 @@ export class Vector {
 
   /**
    * Adds measurements together with their squares, so that {@link Vector.statistics} can compute mean and variance. The
-   * namespace needs two slots for each measurement, and a `maxAbs` that is at least its square. A missing
-   * measurement counts as 0, so a short sample warns with `short-sample`. Throws as {@link Vector.add}.
+   * namespace needs two slots for each measurement, and a `maxAbs` that is at least its square.
+   * @throws RangeError unless the sample has all measurements, which are half of `length`; otherwise as {@link Vector.add}.
    */
   async addSample(
     measurements: readonly number[],
@@ -100,16 +111,9 @@ export class Vector {
   ): Promise<Done> {
     checkArgument('the measurements of addSample()', measurements, 'Array')
     checkOptions('addSample', options, addOptionKinds)
-    // `flatMap` skips holes, which would move the later measurements. `add` refuses the undefined of the copy.
+    // `flatMap` skips holes, which would move the later measurements. The undefined of the copy is refused.
     const values = Array.from(measurements).flatMap((value) => [value, value * value])
-    const done = await this.add(values, options)
-    const { view, writer } = this.#context
-    const expected = Math.floor(view.current.registry.namespace(this.namespace)!.vector!.length / 2)
-    if (values.length < 2 * expected) {
-      const message = `A sample of ${this.namespace} has fewer than its ${expected} measurements. The missing ones count as 0, which falsifies their means and variances. Give all of them, or keep an optional measurement in a namespace of its own.`
-      writer.safeguards.warn({ code: 'short-sample', message })
-    }
-    return done
+    return this.#add(values, options, true)
   }
 
   /**
@@ -173,11 +177,20 @@ export function vectorContribution(
   namespace: string,
   values: readonly number[],
   idempotencyKey: string | undefined,
+  isSample = false,
 ): Omit<Contribution, 'name'> {
   return {
     place: { namespace, machine: 'vector', op: 'add' },
     content: idempotencyKey === undefined ? undefined : utf8(JSON.stringify(values)),
-    seal: (key, context, args) => sealVector(values, key, context, { random, args }),
+    seal: async (key, context, args) => {
+      const expected = Math.floor(context.namespace.vector!.length / 2)
+      if (isSample && values.length < 2 * expected) {
+        throw new RangeError(
+          `a sample of ${namespace} needs all ${expected} measurements, because a missing one would count as 0; pad it with zeros if the others are unused`,
+        )
+      }
+      return sealVector(values, key, context, { random, args })
+    },
   }
 }
 

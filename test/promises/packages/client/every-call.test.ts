@@ -222,7 +222,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Counter.list': (options) => next(log.counter('usage').list(options)),
   'Counter.page': (options) => log.counter('usage').page(options),
   'Vector.add': (options) => log.vector('times').add([1], options),
-  'Vector.addSample': (options) => log.vector('times').addSample([1], options),
+  'Vector.addSample': (options) => log.vector('times').addSample([1, 2], options),
   'Vector.read': (options) => log.vector('times').read(options),
   'Vector.statistics': (options) => log.vector('times').statistics(options),
   'Vector.list': (options) => next(log.vector('times').list(options)),

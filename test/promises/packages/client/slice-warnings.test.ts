@@ -80,13 +80,12 @@ test('a full part of statistics makes no key due, and a rekey moves it', async (
   expect(await rekey(true)).toMatchObject({ moved: 1, left: [] })
 })
 
-test('addSample() warns once of a short sample, and refuses a hole', async () => {
-  const { warnings, vector } = await scene(10)
+test('addSample() refuses a short sample and a hole, and adds nothing of them', async () => {
+  const { vector } = await scene(10)
   await vector.addSample([4, 6])
-  expect(warnings).toEqual([])
-  for (const sample of [[4], []]) await vector.addSample(sample)
-  expect(warnings).toMatchObject([{ code: 'short-sample' }])
+  for (const sample of [[4], []]) await expect(vector.addSample(sample)).rejects.toThrow('needs all 2 measurements')
   await expect(vector.addSample(Object.assign([], { 1: 6 }))).rejects.toThrow(RangeError)
+  expect(await vector.statistics()).toMatchObject({ count: 1, means: [4, 6] })
 })
 
 test.for([
