@@ -207,6 +207,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'addRows',
     'raceRows',
     'interruptRows',
+    'importRows',
     'addBadRow',
     'readStatistics',
     'rotateStatistics',

@@ -31,6 +31,7 @@ export function answersOf(rows: readonly Flight[]) {
     n < 2 ? null : (n * sumOf(a.map((each, i) => each * b[i]!)) - sumOf(a) * sumOf(b)) / (n * (n - 1))
   return {
     rows: rows.length,
+    relatedRows: n,
     missing: rows.length - n,
     mean: n === 0 ? null : sumOf(delays) / n,
     variance: spread(delays, delays),

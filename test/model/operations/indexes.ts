@@ -10,7 +10,8 @@ import { by, codeOf, killedAfter, kvNamespace, kvOf, names, oneOf, operation, pi
 import { skipped, subject, target } from './operation.ts'
 import { key, putOf, record, send, writes } from './writes.ts'
 
-const mails = ['ada@example.org', 'bob@example.org'] as const
+/** The second has a long run of marks in the wrong order, which the SDK sorts before it normalizes them. */
+const mails = ['ada@example.org', `bob${'\u0301\u0316'.repeat(130)}@example.org`] as const
 const mail = oneOf(...mails)
 const indexName = oneOf<IndexName>('team', 'mail', 'mail', 'tags')
 

@@ -1,5 +1,7 @@
 /** Statistics. Each acknowledged row counts exactly once, whatever happens to keys, groups and writers. */
 import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { Cipherlog, inMemory, type Summary } from '@cipherlog/client'
 import { statisticsNamespace } from '@cipherlog/client/schema'
 import type { Scene } from '../scene.ts'
@@ -23,6 +25,7 @@ const badFields = {
   'too exact': { miles: 0.125 },
   absent: { origin: undefined },
   misspelt: { origin: 'lax' },
+  'with a full stop': { origin: 'LAX.' },
 }
 
 export const statistics = {
@@ -83,6 +86,38 @@ export const statistics = {
       await checkStatistics(scene, await scene.handle('fresh'), [cell])
     },
   ),
+
+  /** A file as R saves it, first with a row of totals. Then it is imported twice, and once more from a copy. */
+  importRows: operation('alone', 2, {}, async (scene) => {
+    const { cluster, model } = scene
+    if (model.stored.addedRows === undefined) return skipped
+    const [rows, schema] = [newRows(scene, 3), join(cluster.directory, 'flights.mjs')]
+    const lines = rows.map(({ delay, miles, origin }) => `${delay ?? 'NA'},${miles},${origin ? `"${origin}"` : 'NA'}`)
+    const text = ['"delay","miles","origin"', ...lines].join('\n')
+    const namespaces = { flights: { machine: 'statistics', ...flightsDeclaration } }
+    writeFileSync(schema, `export default ${JSON.stringify({ namespaces })}`)
+    const [file, copy] = ['jan.csv', 'jan (1).csv'].map((name) => join(cluster.directory, name)) as [string, string]
+    const importing = (path: string) =>
+      cluster.command<{ records: number }>(
+        'import',
+        'flights',
+        path,
+        '--schema',
+        schema,
+        '--cell',
+        'jan',
+        '--null',
+        'NA',
+      )
+    writeFileSync(file, `${text}\nNA,${rows.reduce((sum, { miles }) => sum + miles, 0)},NA`)
+    await assert.rejects(importing(file), /--keep-last-row/, 'a row of totals')
+    for (const path of [file, copy]) writeFileSync(path, text)
+    assert.equal((await importing(file)).records, 3, 'the rows of a file')
+    model.stored.addedRows.push({ cell: 'jan', rows })
+    assert.equal((await importing(file)).records, 0, 'the rows of a repeated import')
+    await assert.rejects(importing(copy), /--idempotency-key/, 'a copy of a file')
+    await checkStatistics(scene, await scene.handle('admin'), ['jan'])
+  }),
 
   /** One bad row between good ones. The call must add nothing, and must not use up its key. */
   addBadRow: operation(
@@ -191,6 +226,7 @@ function answersIn(summary: Summary<typeof flightsDeclaration>): ReturnType<type
   const { missing, mean, variance, histogram } = summary.of('delay')
   return {
     rows: summary.rows,
+    relatedRows: summary.relatedRows,
     missing,
     mean,
     variance,
