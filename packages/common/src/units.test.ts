@@ -42,7 +42,7 @@ test.each([
   ['2h', '2026-12-24T10:00:00.000Z'],
   ['7d', '2026-12-17T12:00:00.000Z'],
 ])('%s is %s', (text, time) => {
-  expect(new Date(parseMoment(text, now)).toISOString()).toBe(time)
+  expect(new Date(parseMoment(text, now, () => 0)).toISOString()).toBe(time)
 })
 
 test.each([
@@ -58,6 +58,16 @@ test.each([
   '3w',
 ])('%j is a usage error', (text) => {
   expect(() => parseMoment(text, now)).toThrow(expect.objectContaining({ code: 'ERR_USAGE' }) as Error)
+})
+
+test('a time of day without a zone is refused unless the machine is on UTC, and a plain day is in UTC', () => {
+  const newYork = (ms: number) => (ms < Date.UTC(2026, 2, 8, 7) ? -300 : -240)
+  expect(() => parseMoment('2026-01-24 18:00', now, newYork)).toThrow(
+    'Write 2026-01-24T18:00:00Z for UTC, or 2026-01-24T18:00:00-05:00 for the time of this machine.',
+  )
+  expect(() => parseMoment('2026-03-08T04:00', now, newYork)).toThrow('2026-03-08T04:00:00-04:00')
+  for (const text of ['2026-01-24', '2026-01-24T00:00Z', '2026-01-23T19:00-05'])
+    expect(parseMoment(text, now, newYork)).toBe(Date.UTC(2026, 0, 24))
 })
 
 test('sizes are parsed in their usual notations, and other text is refused', () => {

@@ -1,6 +1,6 @@
 /**
- * Durations (`60s`), times (`2026-12-24T18:00`, or `2h` for two hours ago) and sizes (`10GB`) on the command line.
- * Times are in UTC unless they name an offset. Size units are powers of 1000.
+ * Durations (`60s`), times (`2026-12-24T18:00Z`, or `2h` for two hours ago) and sizes (`10GB`) on the command line.
+ * A day is in UTC, and a time of day needs its zone unless the machine is on UTC. Size units are powers of 1000.
  */
 import { durationMs, unitMs } from '@cipherlog/core'
 import { UsageError } from './exit-codes.ts'
@@ -41,42 +41,52 @@ export function formatDuration(ms: number): string {
 }
 
 const dateAndTime =
-  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?:(:\d\d)(?:[.,](\d{1,9}))?)? ?(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?)?)?$/i
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?:(:\d\d)(?:[.,](\d{1,9}))?)? ?(Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?)?)?$/i
+
+const localOffsetMinutesAt = (ms: number): number => -new Date(ms).getTimezoneOffset()
 
 /**
  * Milliseconds since 1970.
  * @param now - the current time, for relative times.
- * @throws UsageError `ERR_USAGE`
+ * @throws UsageError `ERR_USAGE`, also for a time of day without a zone, unless this machine's clock shows UTC then.
  */
-export function parseMoment(text: string, now: number): number {
+export function parseMoment(text: string, now: number, offsetMinutesAt = localOffsetMinutesAt): number {
   if (/^\d{1,12}[a-z]/.test(text)) {
     const parts = text.replace(/ ago$/, '').split(/(?<=[a-z]) ?(?=\d)/)
     return now - parts.reduce((sum, part) => sum + parseDuration(part), 0)
   }
-  const [, date, time = '00:00', seconds = ':00', fraction = '', hours = '+00', minutes = '00'] =
+  const [, date, time, seconds = ':00', fraction = '', zone, hours = '+00', minutes = '00'] =
     dateAndTime.exec(text) ?? []
-  const ms = Date.parse(`${date}T${time}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${hours}:${minutes}`)
+  const ms = Date.parse(
+    `${date}T${time ?? '00:00'}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${hours}:${minutes}`,
+  )
   // JavaScript takes 30 February for 2 March.
   const isDay = date !== undefined && new Date(`${date}T00:00Z`).toJSON()?.startsWith(date) === true
-  if (isDay && !Number.isNaN(ms)) return ms
-  throw new UsageError(`${JSON.stringify(text)} is not a time; write it like 2026-12-24, 2026-12-24T18:00 or 2h (ago).`)
+  if (!isDay || Number.isNaN(ms))
+    throw new UsageError(
+      `${JSON.stringify(text)} is not a time; write it like 2026-12-24, 2026-12-24T18:00Z or 2h (ago).`,
+    )
+  return time === undefined || zone !== undefined ? ms : withoutZone(text, ms, offsetMinutesAt)
 }
 
 /**
  * As {@link parseMoment}, for a time that must mean one instant to everybody, and again in a repetition of the command. It refuses an
- * age, and a time without a zone unless this machine's clock shows UTC then.
+ * age, and a plain day unless this machine's clock shows UTC then.
  */
-export function parseInstant(
-  text: string,
-  offsetMinutesAt = (ms: number) => -new Date(ms).getTimezoneOffset(),
-): number {
-  const ms = parseMoment(text, Date.now())
+export function parseInstant(text: string, offsetMinutesAt = localOffsetMinutesAt): number {
+  const ms = parseMoment(text, Date.now(), offsetMinutesAt)
   if (!dateAndTime.test(text))
     throw new UsageError(
       `${text} is an age, which means another time in each run. Write ${new Date(ms).toISOString()}.`,
     )
-  const offset = offsetMinutesAt(ms)
-  if (offset === 0 || /:\d\d(?:[.,]\d+)? ?[ZUG+-]/i.test(text)) return ms
+  return text.includes(':') ? ms : withoutZone(text, ms, offsetMinutesAt)
+}
+
+/** @param ms - the text, read as UTC. @throws UsageError if this machine's clock would show it at another instant. */
+function withoutZone(text: string, ms: number, offsetMinutesAt: (ms: number) => number): number {
+  // Near a change of the clocks, the local reading has another offset than the one in UTC.
+  const offset = offsetMinutesAt(ms - offsetMinutesAt(ms) * 60_000)
+  if (offset === 0) return ms
   const wall = new Date(ms).toISOString().replace(/(?:\.000)?Z$/, '')
   const zone = `${offset < 0 ? '-' : '+'}${new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16)}`
   throw new UsageError(`${text} has no zone. Write ${wall}Z for UTC, or ${wall}${zone} for the time of this machine.`)

@@ -1,7 +1,17 @@
 /** Checks arguments of commands while they are read. A wrong one is a usage error that says what is expected. */
 import { parseExactJson, syntaxProblem, type TextPosition } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import type { Reporter } from '@cipherlog/common/reporter'
 import { fromHex } from '@cipherlog/core'
+
+/** Shows the instants that the command has made of its times, so that a wrong reading is seen. A position is no time. */
+export function noteTimes(
+  output: Pick<Reporter, 'note'>,
+  times: Readonly<Record<string, Date | number | string | undefined>>,
+): void {
+  for (const [option, time] of Object.entries(times))
+    if (time !== undefined && typeof time !== 'string') output.note(`--${option} is ${new Date(time).toISOString()}.`)
+}
 
 /** @returns a parser for commander: a whole number from `min` to `max`. */
 export function integer(min: number, max: number): (text: string) => number {

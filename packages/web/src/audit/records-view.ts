@@ -1,4 +1,5 @@
 /** The records of an audited trail, with filters, a jump to a position or time, and the details of one record. */
+import { readTime } from '@cipherlog/client/fields'
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { countOfText, countText } from '../shell/text.ts'
 import { LongList } from './long-list.ts'
@@ -79,8 +80,9 @@ export class RecordsView {
   /** `532`, `532.17`, a position as applications print it, or a time. */
   async #find(input: HTMLInputElement): Promise<void> {
     const position = /^(?:.*#)?(\d+)(?:\.(\d+))?$/.exec(input.value.trim())
-    const time = position === null ? Date.parse(`${input.value.trim().replace(/ UTC$/, '')}Z`) : undefined
-    const isBad = time !== undefined && Number.isNaN(time)
+    // The page shows times in UTC, so one without a zone is in UTC too.
+    const time = position === null ? readTime(input.value.trim())?.ms : undefined
+    const isBad = position === null && time === undefined
     input.setCustomValidity(isBad ? 'Enter a position such as 532.17, or a time such as 2026-12-24 14:10.' : '')
     if (!input.reportValidity()) return
     if (time !== undefined) return this.#goTo(time)

@@ -1,4 +1,5 @@
 /** The filter of the Log tab, and its form in the URL's fragment: `#log/namespace=orders&verdict=rejected`. */
+import { readTime } from '@cipherlog/client/fields'
 import { verdictName, verdicts } from '@cipherlog/format'
 
 const fields = ['namespace', 'client', 'verdict', 'from', 'until', 'log'] as const
@@ -29,7 +30,7 @@ export function fragmentOf(filter: Filter): string {
 /** The first and the last millisecond; NaN for a time that is malformed. */
 export function spanOf({ from, until }: Filter): { readonly from: number; readonly until: number } {
   const parse = (time: string): number =>
-    /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d)?$/.test(time) ? Date.parse(`${time}Z`) : NaN
+    /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d)?$/.test(time) ? (readTime(time)?.ms ?? NaN) : NaN
   return { from: from === undefined ? 0 : parse(from), until: until === undefined ? Infinity : parse(until) + 999 }
 }
 

@@ -8,7 +8,7 @@ import { shortPosition } from '@cipherlog/common/positions'
 import { parseMoment } from '@cipherlog/common/units'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
 import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
-import { collect, hexBytes } from '../../arguments/arguments.ts'
+import { collect, hexBytes, noteTimes } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
@@ -84,6 +84,7 @@ export function addAuditExport(audit: CliCommand): void {
         )
       }
       const { partitionId, namespace, since, until, trustWriter, writerKey: writerKeys } = options
+      noteTimes(output, { since, until })
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       const policyChain = options.policyChain === undefined ? undefined : await readPolicyChain(options.policyChain)
       const demands = { trustPolicy, partitionId, namespace, since, until, trustWriter, writerKeys, policyChain }

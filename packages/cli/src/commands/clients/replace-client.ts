@@ -6,7 +6,7 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseMoment } from '@cipherlog/common/units'
 import { counted, errorCode, fromHex, toHex } from '@cipherlog/core'
-import { collect } from '../../arguments/arguments.ts'
+import { collect, noteTimes } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { clientNamed } from '../../session/lookups.ts'
@@ -108,6 +108,7 @@ async function replaceKeyring(outer: Context, client: Uint8Array, options: Repla
   const { reason, keep, yes = false } = options
   const since = options.since === undefined ? undefined : parseMoment(options.since, Date.now())
   if (since !== undefined && since > Date.now()) throw new UsageError('--since must be a time before the theft.')
+  noteTimes(output, { since })
   if (options.out !== undefined) output.warn('--out has no effect, because your own keyring is renewed in place.')
   const { context, theft } = await renewed(outer, client, options)
   const { describeAddition, describeKeyset, isFromKit, replaceOwnKeyring, Replacement } =

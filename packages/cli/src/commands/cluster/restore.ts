@@ -5,7 +5,7 @@ import { hostList, requireHosts } from '@cipherlog/cluster/hosts'
 import { parseMoment } from '@cipherlog/common/units'
 import { generationMax, restoredNodesMax } from '@cipherlog/recovery/restore/generation'
 import type { RestoreRequest } from '@cipherlog/recovery/restore/restore-from'
-import { integer } from '../../arguments/arguments.ts'
+import { integer, noteTimes } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { displayOn } from '../../terminal/recovery-display.ts'
@@ -35,7 +35,7 @@ export function addRestore(program: CliCommand): void {
     )
     .option(
       '--until <time>',
-      'leave out what was written later, such as 2026-12-24T18:00 (UTC) or 2h (ago); erasures and revocations stay',
+      'leave out what was written later, such as 2026-12-24T18:00Z or 2h (ago); erasures and revocations stay',
       (text: string) => parseMoment(text, Date.now()),
     )
     .option('--dry-run', 'print the plan, and change nothing')
@@ -57,6 +57,7 @@ export function addRestore(program: CliCommand): void {
     )
     .option('--yes', 'restore although no source knows the later erasures and revocations, so that they are undone')
     .handle(async (context, paths: string[], request: RestoreRequest) => {
+      noteTimes(context.output, { until: request.until })
       const profile = await readProfile(context.directory)
       const hosts = request.hosts?.map((name) => ({ name }))
       if (hosts !== undefined) await requireHosts(hosts, request.nodes)

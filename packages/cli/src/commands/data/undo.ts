@@ -3,7 +3,7 @@ import type { UndoOptions, UndoPlan, UndoProgress } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { parseInstant } from '@cipherlog/common/units'
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
-import { collect, oneOf } from '../../arguments/arguments.ts'
+import { collect, noteTimes, oneOf } from '../../arguments/arguments.ts'
 import { noteCluster } from '../../session/chosen-cluster.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
@@ -43,6 +43,7 @@ async function undo(context: Context, namespace: string, flags: Flags): Promise<
   const { output } = context
   const { since, until, partition, later, skipMissing, dryRun = false } = flags
   await noteCluster(context)
+  noteTimes(output, { since, until })
   const onPlan = async (plan: UndoPlan): Promise<void> => {
     if (dryRun || flags.yes === true || plan.changes.length === 0) return
     const work = `In ${namespace}, the undo would ${summaryOf(plan)}.`

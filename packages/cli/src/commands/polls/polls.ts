@@ -6,7 +6,7 @@ import { readTrustPolicy } from '@cipherlog/common/files'
 import { shortPosition } from '@cipherlog/common/positions'
 import { parseDuration, parseMoment } from '@cipherlog/common/units'
 import { counted, decodeFileText, toHex } from '@cipherlog/core'
-import { collect, integer } from '../../arguments/arguments.ts'
+import { collect, integer, noteTimes } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../session/lookups.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { withAnonymousClient, withLog, withOperator } from '../../session/session.ts'
@@ -123,8 +123,8 @@ function addCreate(polls: CliCommand): void {
     .option('--question <text>', 'the question, which is public')
     .requiredOption('--option <text>', 'an option, which is public; repeat it for each', collect)
     .option('--choose <n>', 'how many options a ballot chooses: a number, or a range such as 0-3', '1')
-    .option('--opens <time>', 'a time such as 2027-01-24T18:00, or a duration from now; default: at once')
-    .requiredOption('--closes <time>', 'a time such as 2027-01-31T18:00, or a duration from now such as 2d')
+    .option('--opens <time>', 'a time such as 2027-01-24T18:00Z, or a duration from now; default: at once')
+    .requiredOption('--closes <time>', 'a time such as 2027-01-31T18:00Z, or a duration from now such as 2d')
     .requiredOption('--ballots-min <n>', 'the fewest ballots with which it is opened', integer(1, 0xffff_ffff))
     .addHelpText('after', aboutGrants)
     .handle(async (context, name: string, options: CreateOptions) => {
@@ -134,6 +134,7 @@ function addCreate(polls: CliCommand): void {
         const { keysetNamed } = await import('../../arguments/keysets.ts')
         const keyset = keysetNamed(view.current.registry, options.keyset)
         const opensAt = opens === undefined ? undefined : futureMoment(opens, clock.now())
+        noteTimes(context.output, { opens: opensAt })
         const poll = { name, keyset, question, options: option, choose, opensAt, ballotsMin }
         const closesAt = futureMoment(closes, clock.now())
         return { ...(await operator.createPoll({ ...poll, closesAt })), closesAt }
