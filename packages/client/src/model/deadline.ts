@@ -138,28 +138,79 @@ export async function cancellable<T>(
 }
 
 /**
- * Iterates under the timeout and the signal of a call.
+ * Lets `return()` and `throw()` end a stream at once. A generator takes these calls only after a pending `next()`, which may
+ * wait for ever. Each generator that the SDK hands out needs this, because one that wraps another does not pass them on.
+ * @param start - its generator must finish when the signal aborts. That happens only while a `next()` is pending.
+ */
+export function interruptible<T, R>(start: (interrupted: AbortSignal) => AsyncGenerator<T, R>): AsyncGenerator<T, R> {
+  const interrupted = new AbortController()
+  const stream = start(interrupted.signal)
+  const [next, finish, fail] = [stream.next.bind(stream), stream.return.bind(stream), stream.throw.bind(stream)]
+  let pending = 0
+  const interrupt = (): void => void (pending > 0 && interrupted.abort())
+  stream.next = () => (pending++, next().finally(() => pending--))
+  stream.return = (value) => (interrupt(), finish(value))
+  stream.throw = (error) => (interrupt(), fail(error))
+  return stream
+}
+
+/** An {@link interruptible} stream that waits only for another one. */
+export function deriveStream<S, T>(
+  source: AsyncGenerator<S>,
+  derive: (source: AsyncGenerator<S>) => AsyncGenerator<T>,
+): AsyncGenerator<T> {
+  return interruptible((interrupted) => {
+    // The pending `next()` gets any error.
+    interrupted.addEventListener('abort', () => void source.return(undefined).catch(() => undefined))
+    return derive(source)
+  })
+}
+
+interface Ending {
+  /** The iteration waits for new entries, and ends without an error when the caller's signal aborts. */
+  readonly endsQuietly?: boolean
+  /** The time allowed for cleaning up after a timeout or an abort. */
+  readonly endMsMax?: number
+}
+
+/**
+ * Iterates under the timeout and the signal of a call. The iteration is {@link interruptible}.
  * @param start - starts the iteration. Its signal aborts when the caller no longer waits for entries.
- * @param how.endsQuietly - the iteration waits for new entries, and ends without an error when the caller's signal aborts.
- * @param how.endMsMax - the time allowed for cleaning up after a timeout or an abort.
  * @throws as {@link withDeadline}.
  */
-export async function* eachWithDeadline<T>(
+export function eachWithDeadline<T>(
   clock: TimedClock,
   options: CallOptions,
   start: (left: AbortSignal) => AsyncGenerator<T>,
-  { endsQuietly = false, endMsMax = 1 }: { readonly endsQuietly?: boolean; readonly endMsMax?: number } = {},
+  ending: Ending = {},
 ): AsyncGenerator<T> {
-  const { timeoutMs, signal } = options
+  return interruptible((interrupted) => iterate(clock, options, start, ending, interrupted))
+}
+
+async function* iterate<T>(
+  clock: TimedClock,
+  { timeoutMs, signal }: CallOptions,
+  start: (left: AbortSignal) => AsyncGenerator<T>,
+  { endsQuietly = false, endMsMax = 1 }: Ending,
+  interrupted: AbortSignal,
+): AsyncGenerator<T> {
   const left = new AbortController()
   const entries = start(left.signal)
   const leave = (): void => left.abort()
   const waitsFor = endsQuietly ? () => 'the next entry' : undefined
   let isWaiting = false
+  let giveUp: ((nothing: undefined) => void) | undefined
+  interrupted.addEventListener('abort', () => giveUp?.(undefined))
+  const nextUnlessInterrupted = () =>
+    new Promise<IteratorResult<T> | undefined>((resolve, reject) => {
+      giveUp = resolve
+      entries.next().then(resolve, reject)
+    })
   try {
-    for (;;) {
+    while (!interrupted.aborted) {
       isWaiting = true
-      const next = await withDeadline(clock, { timeoutMs, signal, waitsFor }, () => entries.next())
+      const next = await withDeadline(clock, { timeoutMs, signal, waitsFor }, nextUnlessInterrupted)
+      if (next === undefined) return
       isWaiting = false
       if (next.done === true) return
       // A caller that aborts between two entries may never ask again, and its watch must still free its place.

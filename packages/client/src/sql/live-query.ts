@@ -4,6 +4,7 @@
  * Invariant: no result waits in a queue, so a slow reader gets only the newest one, and costs nothing meanwhile.
  */
 import { equalBytes, errorCode, type TimedClock } from '@cipherlog/core'
+import { interruptible } from '../model/deadline.ts'
 import { isBytes } from '../model/realm.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import { objectsOf } from './query.ts'
@@ -40,12 +41,10 @@ export class LiveQuery {
   }
 
   results(): AsyncGenerator<Rows, void> {
-    const results = this.#results()
-    const [finish, fail] = [results.return.bind(results), results.throw.bind(results)]
-    // A generator takes these calls only after a pending `next`, which may wait for ever.
-    results.return = (value) => (this.end(), finish(value))
-    results.throw = (error) => (this.end(), fail(error))
-    return results
+    return interruptible((interrupted) => {
+      interrupted.addEventListener('abort', this.end)
+      return this.#results()
+    })
   }
 
   /** @param change - default: any row may have changed. */

@@ -3,7 +3,7 @@
  * read has many steps, and each of them may give up early. Only this layer knows the caller's deadline.
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
-import { eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { deriveStream, eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import { faultOf, isLoneClaim } from './faults.ts'
 import type { Replicas } from './replicas.ts'
@@ -120,18 +120,21 @@ export function readEachWithDeadline<T>(
 }
 
 /** As {@link readEachWithDeadline}, for entries that come in runs, none of which is empty. */
-export async function* readRunsWithDeadline<T>(
+export function readRunsWithDeadline<T>(
   replicas: Replicas,
   options: CallOptions & { readonly limit?: number | undefined },
   start: (progress: Progress<T>) => AsyncGenerator<Iterable<T>>,
 ): AsyncGenerator<T> {
   let progress: Progress<T> = { last: undefined, limit: options.limit }
-  for await (const run of readEachWithDeadline(replicas, options, () => start(progress))) {
-    for (const entry of run) {
-      progress = { last: entry, limit: progress.limit && progress.limit - 1 }
-      yield entry
-      // The request for the next run throws the error of the abort.
-      if (options.signal?.aborted === true) break
+  const runs = readEachWithDeadline(replicas, options, () => start(progress))
+  return deriveStream(runs, async function* () {
+    for await (const run of runs) {
+      for (const entry of run) {
+        progress = { last: entry, limit: progress.limit && progress.limit - 1 }
+        yield entry
+        // The request for the next run throws the error of the abort.
+        if (options.signal?.aborted === true) break
+      }
     }
-  }
+  })
 }

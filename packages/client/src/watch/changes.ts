@@ -3,6 +3,7 @@ import type { Keyring } from '../keys/keyring.ts'
 import type { NameScope } from '../keys/names.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedTags, type Tags, type Value } from '../model/content.ts'
+import { interruptible } from '../model/deadline.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Kv } from '../values/kv.ts'
 import { consumeOptionKinds, type ConsumeOptions, type Consumers } from './consume.ts'
@@ -95,8 +96,9 @@ export function changesOf(
   } else if (offsets === undefined || offsets === namespace) {
     throw new TypeError('a consumer stores its offset in another kv namespace; name that one in the option offsets')
   } else if (caughtUp === true) throw new TypeError('a consumer yields no marker; leave out caughtUp or consumer')
-  return (async function* () {
+  return interruptible(async function* (interrupted) {
+    const signal = options.signal ? AbortSignal.any([options.signal, interrupted]) : interrupted
     const { followChanges } = await import('./proven/change-stream.ts')
-    yield* followChanges(context, { namespace, partition, machine, tags, options })
-  })()
+    yield* followChanges(context, { namespace, partition, machine, tags, options: { ...options, signal } })
+  })
 }
