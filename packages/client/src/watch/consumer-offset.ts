@@ -13,7 +13,7 @@ import { parsePosition } from '../verify/positions.ts'
 import { noSubjectOrExpiry, subjectAndExpiryAfter } from '../write/update-options.ts'
 import { everything, type Consumer } from './consumer-entries.ts'
 import { joinPositions } from './cursor.ts'
-import { millisecondsOf } from './log-time.ts'
+import { looksLikeSeconds, millisecondsOf } from './log-time.ts'
 import { follow, requireNamespace } from './watch.ts'
 
 /** Where a consumer continues. Until an entry is processed, this is the start that its first process was given. */
@@ -274,6 +274,8 @@ export function startOf(
     const { origin } = parsePosition(stored!.position)
     if (view.logs.root.view.logAt(origin) !== undefined) return { after: `${origin}#${from - 1}` }
   }
+  // Up to 0.6.0, a start in Unix seconds was stored. As milliseconds, it lies before every entry.
+  if (since !== undefined && looksLikeSeconds(since)) return { after, from, since: 0 }
   return (after ?? from ?? since) === undefined ? undefined : { after, from, since }
 }
 
@@ -286,7 +288,8 @@ async function checkedStart(
     return since === undefined ? { from: 0 } : { since: millisecondsOf('since', since) }
   }
   const range = { namespace, waitForNamespace, after, from, since }
-  for await (const _first of follow(context, { ...range, caughtUp: true }, signal)) break
+  // No entry is used, so none needs a proof.
+  for await (const _first of follow(context, { ...range, caughtUp: true, proven: false }, signal)) break
   if (from === undefined || from === 0) return { after, from }
   // After a restore or a split, the same number is a leaf of another log.
   const logs = await context.view.logs.newestOf(namespace)

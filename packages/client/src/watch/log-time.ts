@@ -2,7 +2,6 @@
  * Finds a time on the log by binary search, which works because log time never decreases. Each leaf record that is
  * compared is proven, so a replica cannot mislead the search.
  */
-import { emitWarning } from '@cipherlog/core'
 import { isDate } from '../model/realm.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
@@ -11,19 +10,17 @@ import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
 export type Moment = Date | number
 
 /** Unix times in seconds since 2001. As milliseconds they end in March 1973, long before any log. */
-const looksLikeSeconds = (time: number): boolean => time >= 1e9 && time < 1e11
+export const looksLikeSeconds = (time: number): boolean => time >= 1e9 && time < 1e11
 
-/** @throws RangeError unless it is a time. */
+/** @throws RangeError unless it is a time, or if it looks like Unix seconds. */
 export function millisecondsOf(name: string, moment: Moment): number {
   const ms = isDate(moment) ? moment.getTime() : moment
   if (typeof ms !== 'number' || !Number.isFinite(ms))
     throw new RangeError(`${name} must be a Date, or a number of milliseconds since 1970`)
   if (looksLikeSeconds(ms))
-    emitWarning({
-      code: 'time-in-seconds',
-      severity: 'warning',
-      message: `The value of ${name} means ${new Date(ms).toISOString()}, because numbers count milliseconds. Multiply Unix seconds by 1000.`,
-    })
+    throw new RangeError(
+      `${name} is ${new Date(ms).toISOString()}, because numbers count milliseconds; multiply Unix seconds by 1000`,
+    )
   return ms
 }
 
