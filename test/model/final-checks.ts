@@ -1,7 +1,7 @@
 /** The checks that must pass after any sequence of steps. They run in this order. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readdirSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
 import { listNodes } from '@cipherlog/cluster'
@@ -18,7 +18,14 @@ import { acceptLossOptions } from './operations/lost-values.ts'
 import { checkTickets } from './operations/machines.ts'
 import { cells, counters, kvNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
-import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
+import {
+  checkAllPartitions,
+  checkContributions,
+  checkHistory,
+  checkSums,
+  checkValues,
+  isOwed,
+} from './operations/reads.ts'
 import { checkMachines } from './operations/replicated.ts'
 import { checkRights } from './operations/rights.ts'
 import { checkStatistics } from './operations/statistics.ts'
@@ -117,6 +124,20 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
 
   theft: answerOwnThefts,
 
+  /** The plain export of a log has every record that is owed, and none that is erased. */
+  async exportOfLog(scene) {
+    const { cluster, model } = scene
+    await cluster.start()
+    const file = join(scene.folder, 'events.jsonl')
+    await cluster.command('export', 'events', '--out', file, ...acceptLossOptions(scene))
+    const lines = readFileSync(file, 'utf8').split('\n').slice(0, -1)
+    const exported = new Set(lines.map((line) => (JSON.parse(line) as Record<string, string>)['cipherlog.position']))
+    for (const command of model.stored.commands.filter(({ namespace }) => namespace === 'events')) {
+      if (isOwed(command) || command.isErased)
+        assert.equal(exported.has(command.position), isOwed(command), `whether the export has ${command.position}`)
+    }
+  },
+
   /** The namespace with the most values is exported, and imported into a new one. */
   async export(scene) {
     const { cluster, model } = scene
@@ -173,7 +194,7 @@ async function checkReads(scene: Scene): Promise<void> {
   const log = await scene.handle('veteran')
   const { sharedSet } = scene.model.stored
   await checkRead(scene, log, {})
-  await checkCatchUp(scene, log, { proven: true })
+  await checkCatchUp(scene, log, {})
   for (const namespace of ['people', 'events']) await checkChanges(scene, log, { namespace, partition: 'all' })
   for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
   const targets = await checkValues(scene, log)

@@ -12,7 +12,7 @@ const provenExport = { op: 'provenExport', by, namespace: 'events', partition: '
 export const tour: readonly Step[] = [
   { op: 'raiseRules' },
   { op: 'watch' },
-  { op: 'watch', namespace: 'people', proven: true },
+  { op: 'watch', namespace: 'people', proven: false },
   { op: 'watchChanges', namespace: 'people' },
   { op: 'fill', by, namespace: 'people', subject: 'bob' },
   { op: 'createIndex', namespace: 'people', index: 'team' },

@@ -24,7 +24,7 @@ export const erasureOnFollower: Scenario = {
 
 const stops: Step[] = [
   { op: 'stopInHandler', by: 'veteran' },
-  { op: 'stopInHandler', by: 'fresh', finishOnAbort: true, proven: true },
+  { op: 'stopInHandler', by: 'fresh', finishOnAbort: true, proven: false },
 ]
 
 export const stoppedConsumers: Scenario = { nodes: 1, steps: [...stops, { op: 'split', at: 'notes' }, ...stops] }

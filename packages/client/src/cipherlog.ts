@@ -231,7 +231,7 @@ export class Cipherlog {
     if (options.onWarning !== undefined) safeguards.onWarning = options.onWarning
     const log = (this.#log = { view, replicas, reader, trustPolicy, clock, self: identity?.client, safeguards })
     const offsetsIn = (namespace: string, partition?: string) => this.kv<StoredOffset>(namespace, { partition })
-    this.#streams = { log, keyring, consumers: new Consumers(log), offsetsIn }
+    this.#streams = { log, keyring, consumers: new Consumers(log, keyring), offsetsIn }
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
     const due = options.onKeyDue && new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
     view.onProven = () => {
@@ -582,7 +582,7 @@ export class Cipherlog {
 
   /**
    * Yields commands in log order, first the existing ones and then new ones as they arrive, until the caller stops
-   * iterating or `signal` aborts. If a replica fails, the watch continues on another.
+   * iterating or `signal` aborts. Each command is proven. If a replica fails or lies, the watch continues on another.
    * @param options.caughtUp - also yields one {@link CaughtUp} among the entries, as soon as every command that was
    *   acknowledged before this call has been yielded.
    */
@@ -600,6 +600,8 @@ export class Cipherlog {
    *   without `standby`, it takes over, and this iteration fails with `ERR_CONSUMER_TAKEN`. For about a second, both may receive the same
    *   entries.
    * @param options.offsets - the `kv` namespace that stores the offsets of consumers.
+   * @throws CipherlogError `ERR_KEY_MISSING`, PolicyError `ERR_POLICY_READ` before a value whose key or grant this client lacks.
+   *   The next start begins at that value.
    */
   consume<T = Value>(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry<T>>
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {

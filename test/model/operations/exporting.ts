@@ -43,7 +43,7 @@ export const exporting = {
 async function exportAtTimes({ model }: Scene, log: Cipherlog, namespace: string): Promise<void> {
   // The model knows only hours, so the log gives the times. A transaction counts from its first part.
   const [times, starts] = [new Map<string, { logTime: number; id: string }>(), new Map<string, number>()]
-  for await (const entry of log.watch({ namespace, caughtUp: true })) {
+  for await (const entry of log.watch({ namespace, acceptedLosses: model.acceptedLosses(), caughtUp: true })) {
     if (entry.caughtUp) break
     const { position, logTime, transaction: id = position } = entry
     times.set(position, { logTime, id })

@@ -19,7 +19,7 @@ import { endInstances, open } from './replicated.ts'
 import { writes } from './writes.ts'
 
 const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
-const proven = oneOf(undefined, true)
+const proven = oneOf(undefined, undefined, false)
 /** `all` stands for `allPartitions`. */
 const followed = {
   namespace: oneOf('people', 'people', 'events', 'events', 'sorted', 'prices', 'recent'),
@@ -49,7 +49,7 @@ export const following = {
     checkCatchUp(scene, await scene.handle(by), options),
   ),
 
-  /** A proven stream works around a replica that lies. Without another replica it may fail. */
+  /** A default stream works around a replica that lies. Without another replica it may fail. */
   faultyStream: operation(
     'alone',
     3,
@@ -57,7 +57,7 @@ export const following = {
     async (scene, { namespace, lie }) => {
       const log = await scene.cluster.open(undefined, lyingStreams(lie, 'one'))
       try {
-        await checkCatchUp(scene, log, { namespace, proven: true })
+        await checkCatchUp(scene, log, { namespace })
       } catch (error) {
         const isAlone = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length === 1)
         if (!isAlone || !failureOf(lie).test(codeOf(error) ?? '')) throw error
@@ -67,10 +67,14 @@ export const following = {
     },
   ),
 
-  /** Begins a watch that runs beside all later steps. */
+  /** Begins a watch that runs beside all later steps, and that `return()` ends while it is idle. */
   watch: operation('write', 2, { namespace, proven }, async (scene, { namespace, proven }) => {
     const log = await scene.handle('veteran')
-    keepWatching(scene, namespace, (signal) => log.watch({ namespace, ...proofs(scene, proven), signal }))
+    keepWatching(scene, namespace, (signal) => {
+      const entries = log.watch({ namespace, ...proofs(scene, proven) })
+      signal.addEventListener('abort', () => void entries.return(undefined))
+      return entries
+    })
   }),
 
   /** A consumer takes some of its entries, and stops gracefully. None of them comes again, and none is left out. */
@@ -299,7 +303,7 @@ export async function endWatches(scene: Scene): Promise<void> {
 
 /** A proven reader continues past a hole only if its own user names the position. */
 function proofs({ model }: Scene, proven: boolean | undefined): Pick<WatchOptions, 'proven' | 'acceptedLosses'> {
-  return { proven, acceptedLosses: proven === true ? model.acceptedLosses() : undefined }
+  return { proven, acceptedLosses: proven === false ? undefined : model.acceptedLosses() }
 }
 
 async function readAll(log: Cipherlog, options: ReadOptions): Promise<WatchEntry[]> {

@@ -118,7 +118,8 @@ export const tenants = {
       const log = await scene.handle(step.by)
       await checkSelection(scene, log, step, step)
       const watched: WatchEntry[] = []
-      for await (const entry of handleOf(log, step).watch({ tags: step.tags, caughtUp: true })) {
+      const acceptedLosses = scene.model.acceptedLosses()
+      for await (const entry of handleOf(log, step).watch({ tags: step.tags, acceptedLosses, caughtUp: true })) {
         if (entry.caughtUp === true) break
         watched.push(entry)
       }

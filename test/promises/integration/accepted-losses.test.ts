@@ -1,8 +1,10 @@
-/** Readers get past a lost value: plain ones once the nodes have accepted the loss, and proven ones once their user has too. */
+/** Readers get past a lost value: unproven ones once the nodes have accepted the loss, and proven ones once their user has too. */
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import type { Warning, WatchEntry, CaughtUp } from '@cipherlog/client'
-import { expect, test } from 'vitest'
+import { utf8ToString } from '@cipherlog/core'
+import { feedStream } from '@cipherlog/services/bridge/feed-stream'
+import { expect, test, vi } from 'vitest'
 import { shortPosition } from '../../../packages/common/src/positions.ts'
 import { startAgent } from '../../support/agent.ts'
 import { clusterOf } from '../../support/lossy-cluster.ts'
@@ -48,15 +50,16 @@ test('every reader gets past lost appends of an older generation and of a group 
   const all = [1, 'ERR_DECODE_BODY', 3, 'ERR_DECODE_BODY', 5, 6]
   const stream = { namespace: 'events', caughtUp: true } as const
   const consumer = { namespace: 'events', offsets: 'offsets' }
-  expect(await contents(log.watch(stream))).toEqual(all)
-  expect(await contents(log.consume('plain', consumer), 6)).toEqual(all)
+  expect(await contents(log.watch({ ...stream, proven: false }))).toEqual(all)
+  expect(await contents(log.consume('plain', { ...consumer, proven: false }), 6)).toEqual(all)
   for (const backwards of [false, true]) {
     const seen = (await events.read({ backwards })).entries.map(({ problem, value }) => problem ?? value)
     expect(backwards ? seen.toReversed() : seen).toEqual(all)
   }
   expect(await cipherlog('log', '--namespace', 'events')).toContain('(not opened: ERR_DECODE_BODY)')
-  expect(await attempt('export', 'events')).toMatchObject({ code: 1, err: expect.stringContaining('cluster losses') })
-  expect((await attempt('export', 'events', '--skip-unreadable')).err).toContain('leaves out 2 records')
+  expect(await cipherlog('watch', '--namespace', 'events', '--no-proven', '--until', inGroup!)).toContain(
+    'ERR_DECODE_BODY',
+  )
 
   // The acceptance by the nodes permits a proven reader nothing.
   const failureAt = (position: string) => ({
@@ -70,15 +73,14 @@ test('every reader gets past lost appends of an older generation and of a group 
     expect(warnings.splice(0)).toMatchObject(
       acceptedLosses.map((position) => ({ code: 'loss-accepted', message: expect.stringContaining(position) })),
     )
-  const proven = { ...stream, proven: true }
-  await expect(contents(log.watch(proven))).rejects.toMatchObject(failureAt(beforeRestore!))
-  const onlyFirst = { ...proven, acceptedLosses: [beforeRestore!], onWarning: () => undefined }
+  await expect(contents(log.watch(stream))).rejects.toMatchObject(failureAt(beforeRestore!))
+  const onlyFirst = { ...stream, acceptedLosses: [beforeRestore!], onWarning: () => undefined }
   await expect(contents(log.watch(onlyFirst))).rejects.toMatchObject(failureAt(inGroup!))
-  expect(await contents(log.watch({ ...proven, after: inGroup }))).toEqual([5, 6])
+  expect(await contents(log.watch({ ...stream, after: inGroup }))).toEqual([5, 6])
   for (const entries of [
-    log.watch({ ...proven, ...accepting }),
-    events.watch({ proven: true, ...accepting }),
-    log.consume('proven', { ...consumer, proven: true, ...accepting }),
+    log.watch({ ...stream, ...accepting }),
+    events.watch(accepting),
+    log.consume('proven', { ...consumer, ...accepting }),
   ]) {
     expect(await contents(entries, 6)).toEqual(all)
     expectWarnings()
@@ -95,13 +97,31 @@ test('every reader gets past lost appends of an older generation and of a group 
   const flags = ['--accept-loss', shortPosition(beforeRestore!), '--accept-loss', inGroup!]
   const count = ['sql', 'select count(*) as n from events', '--namespace', 'events', '--format', 'csv']
   const proof = ['export', 'events', '--proof']
-  const watch = ['watch', '--namespace', 'events', '--proven', '--until', inGroup!]
-  for (const words of [count, proof, watch]) {
+  const watch = ['watch', '--namespace', 'events', '--until', inGroup!]
+  for (const words of [count, proof, watch, ['export', 'events']]) {
     expect(await attempt(...words)).toMatchObject({ code: 1, err: expect.stringContaining('--accept-loss') })
     expect(await attempt(...words, ...flags)).toMatchObject({ code: 0, err: expect.stringContaining(inGroup!) })
     expect((await attempt(...words, '--accept-loss', 'yesterday')).code).toBe(2)
   }
   expect(await cipherlog(...count, ...flags)).toBe('n\n4\n')
+  expect((await cipherlog('export', 'events', '--format', 'csv', ...flags)).trim().split('\n')).toHaveLength(5)
+  const plain = await cipherlog('export', 'events', '--out', join(folder, 'plain.csv'), '--json', ...flags)
+  expect(JSON.parse(plain)).toMatchObject({ records: 4, lost: 2, unreadable: 0 })
+  expect((await attempt('export', 'offsets', ...flags)).code).toBe(2)
+
+  const published: unknown[] = []
+  const stop = new AbortController()
+  async function publish(_id: string, data: Uint8Array): Promise<void> {
+    const { problem, value } = JSON.parse(utf8ToString(data)) as WatchEntry
+    if (published.push(problem ?? value) === all.length) stop.abort()
+  }
+  const publisher = { subject: 'out', identity: 'OUT', lastSequence: 0, dataBytesMax: 5000, publish }
+  const feeding = { ...consumer, signal: stop.signal, onPublished: vi.fn<() => void>(), onWarning: vi.fn<() => void>() }
+  await expect(feedStream(log, publisher, feeding)).rejects.toMatchObject(failureAt(beforeRestore!))
+  await feedStream(log, publisher, { ...feeding, acceptedLosses })
+  expect(published).toEqual(all)
+  expect(feeding.onWarning).toHaveBeenCalledTimes(2)
+
   const exported = join(folder, 'events.jsonl')
   await cipherlog(...proof, ...flags, '--out', exported)
   expect(fs.readFileSync(exported, 'utf8').match(/"unreadable":true/g)).toHaveLength(2)
@@ -110,7 +130,7 @@ test('every reader gets past lost appends of an older generation and of a group 
   try {
     const { json } = await agent.call('POST', '/v1/sql', { body: { query: 'select count(*) as n from events' } })
     expect(json).toMatchObject({ rows: [{ n: 4 }] })
-    const path = `/v1/watch?namespace=events&proven=true&acceptedLosses=${encodeURIComponent(acceptedLosses.join())}`
+    const path = `/v1/watch?namespace=events&acceptedLosses=${encodeURIComponent(acceptedLosses.join())}`
     const seen: unknown[] = []
     for await (const { data } of agent.events(path)) if (seen.push(data['problem'] ?? data['value']) === 6) break
     expect(seen).toEqual(all)

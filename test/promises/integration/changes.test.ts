@@ -42,6 +42,12 @@ async function invite(...grants: Grant[]) {
   return { client, keyring, connect: () => world.connect({ keyring, onWarning }) }
 }
 
+async function allOf<T>(stream: AsyncIterable<T>): Promise<T[]> {
+  const all: T[] = []
+  for await (const each of stream) all.push(each)
+  return all
+}
+
 const reading = (namespaces: string): Grant => ({ namespaces, operations: ['read'] })
 
 type Item = {
@@ -146,8 +152,8 @@ describe('a reader that cannot open a value', () => {
     expect(await values(own.kv(name), { allPartitions: true }).catch(errorCode)).toBe('ERR_KEY_MISSING')
   })
 
-  test('passes it in consume, with one warning that skipUnreadable silences', async () => {
-    const { name: namespace } = await create('log')
+  test('stops consume too, which passes only erased values, unless it has skipUnreadable', async () => {
+    const { name: namespace, keyset } = await create('log')
     const mailer = await invite()
     await log.log(namespace).append('gone', { subject: 'eve' })
     await log.eraseSubject('eve')
@@ -155,14 +161,41 @@ describe('a reader that cannot open a value', () => {
     await log.log(namespace).append(2)
     await operator.setGrants(mailer.client, [ofOffsets, reading(namespace)], { read: true })
     const { position: until } = await log.log(namespace).append(3)
-    const own = await mailer.connect()
-    for (const skipUnreadable of [true, undefined]) {
-      const seen: unknown[] = []
-      for await (const { value } of own.consume(`old-${skipUnreadable}`, { namespace, offsets, until, skipUnreadable }))
-        if (value !== undefined) seen.push(value)
-      expect([seen, warnings.length]).toEqual([[3], skipUnreadable ? 0 : 1])
+    async function run(name: string, more: object = {}): Promise<unknown[]> {
+      const entries = await allOf((await mailer.connect()).consume(name, { namespace, offsets, until, ...more }))
+      expect(entries.filter((entry) => 'stored' in entry)).toEqual([])
+      return entries.flatMap(({ value }) => value ?? [])
     }
-    expect(warnings).toMatchObject([{ code: 'value-passed', message: expect.stringContaining(position) as string }])
+    expect(await run('monitor', { skipUnreadable: true })).toEqual([3])
+    const failure = {
+      code: 'ERR_KEY_MISSING',
+      message: expect.stringContaining('skipUnreadable: true') as string,
+      details: { position },
+    }
+    for (const _start of [1, 2]) await expect(run('mailer')).rejects.toMatchObject(failure)
+    await log.rewrap(keyset)
+    expect([await run('mailer'), warnings]).toEqual([[1, 2, 3], []])
+  })
+
+  test('stops a consumer of all namespaces only in those that it may read', async () => {
+    const [foreign, closed, own] = [
+      await create('log'),
+      await create('log', { readPolicy: readPolicies.granted }),
+      await create('log'),
+    ]
+    const mailer = await invite()
+    const { position: after } = await log.log(foreign.name).append(0)
+    for (const { name } of [foreign, closed]) await log.log(name).append(1)
+    const { position } = await log.log(own.name).append(2)
+    await operator.setGrants(mailer.client, [ofOffsets, reading(own.name)], { read: true })
+    const reader = await mailer.connect()
+    const entries = reader.consume('all', { offsets, after })
+    for (const problem of ['ERR_KEY_MISSING', 'ERR_POLICY_READ'])
+      expect((await entries.next()).value).toMatchObject({ problem })
+    await expect(entries.next()).rejects.toMatchObject({ code: 'ERR_KEY_MISSING', details: { position } })
+    await expect(reader.consume('closed', { namespace: closed.name, offsets }).next()).rejects.toMatchObject({
+      code: 'ERR_POLICY_READ',
+    })
   })
 })
 
@@ -187,6 +220,8 @@ test('values that nobody can open are reported and passed', async () => {
   expect(await values(kv)).toEqual([1, 2])
   expect(warnings.map(({ code }) => code)).toEqual([...new Set(codes)].map(() => 'value-passed'))
   expect(warnings[0]!.message).toContain(problems[0]!.position)
+  const consumed = await allOf(log.consume('of faults', { namespace, offsets, until: last }))
+  expect(consumed.at(-1)).toMatchObject({ value: 2 })
 })
 
 test('a change has its facts, and rejected commands and checks are none', async () => {

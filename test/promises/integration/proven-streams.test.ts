@@ -35,7 +35,7 @@ beforeAll(async () => {
 afterAll(() => world?.close())
 
 async function contents(reader: Cipherlog, options: WatchOptions, seen: unknown[] = []): Promise<unknown[]> {
-  for await (const entry of reader.watch({ ...options, proven: true, caughtUp: true })) {
+  for await (const entry of reader.watch({ ...options, caughtUp: true })) {
     if (entry.caughtUp) break
     if (entry.op !== 'erase') seen.push(entry.problem ?? entry.value)
   }
@@ -61,14 +61,6 @@ describe.each(Object.keys(streamLies) as StreamLie[])('if a replica %s', (lie) =
   })
 })
 
-test('a consumer and the watch of a log take the option too', async () => {
-  const reader = await world.connect({ identity, dial: lyingStreams('hides a bundle', 'all') })
-  const code = 'ERR_VERIFY_STREAM'
-  await expect(reader.log('audit').watch({ proven: true }).next()).rejects.toMatchObject({ code })
-  const consumer = reader.consume('mailer', { namespace: 'audit', offsets: 'orders', proven: true })
-  await expect(consumer.next()).rejects.toMatchObject({ code })
-})
-
 describe('acceptedLosses', () => {
   const range = () => ({ namespace: 'audit', until: positions[2], onWarning: () => undefined })
 
@@ -85,8 +77,8 @@ describe('acceptedLosses', () => {
   })
 
   test('rejects an unproven stream, a malformed position, a whole leaf and a position of another cluster', () => {
-    const watching = (position: string) => () => log.watch({ proven: true, acceptedLosses: [position] })
-    expect(() => log.watch({ acceptedLosses: [] })).toThrow('pass proven: true')
+    const watching = (position: string) => () => log.watch({ acceptedLosses: [position] })
+    expect(() => log.watch({ proven: false, acceptedLosses: [] })).toThrow('leave out proven: false')
     expect(watching('17.0')).toThrow(RangeError)
     expect(watching(positions[0]!.replace(/\.\d+$/, ''))).toThrow('names a whole leaf')
     expect(watching(`other.${positions[0]}`)).toThrow(expect.objectContaining({ code: 'ERR_POLICY_ORIGIN' }))
@@ -146,7 +138,7 @@ test('a stream keeps to its range, and downloads no body of another namespace', 
 })
 
 test('a new entry arrives after leaves of other namespaces', async () => {
-  const entries = log.watch({ namespace: 'audit', after: positions[2], proven: true, caughtUp: true })
+  const entries = log.watch({ namespace: 'audit', after: positions[2], caughtUp: true })
   expect((await entries.next()).value).toMatchObject({ caughtUp: true })
   const next = entries.next()
   await log.kv('orders').put('other', 0)
@@ -186,6 +178,27 @@ test('a reader without the grant learns that, and not that the value is erased',
   const writer = await world.operator.addClient({ grants: [{ namespaces: 'notes', operations: ['put'] }] })
   const seen = await contents(await world.connect({ identity: writer }), { namespace: 'notes' })
   expect(new Set(seen)).toEqual(new Set(['ERR_POLICY_READ']))
+})
+
+test('a reader that gets its grant while a withheld value waits in its stream gets that value from the same replica', async () => {
+  const late = await world.operator.addClient({ grants: [everything] })
+  const { position: after } = await log.kv('notes').put('before', 0)
+  await log.kv('notes').put('late', 'granted')
+  let granting: Promise<unknown> | undefined
+  async function* delayed(leaves: AsyncIterable<WatchedLeaf>, isSigned: boolean) {
+    for await (const leaf of leaves) {
+      if (isSigned && leaf.withheld?.length) await (granting ??= grant())
+      yield leaf
+    }
+  }
+  const grant = () => world.operator.setGrants(late.client, [everything, { namespaces: 'notes', operations: ['read'] }])
+  const dial = interceptedDial(({ method, args }, send) =>
+    method === 'readLeaves' ? delayed(send() as never, args[2] !== undefined) : send(),
+  )
+  const reader = await world.connect({ identity: late, dial })
+  vi.spyOn(reader.replicas, 'addresses', 'get').mockReturnValue([reader.replicas.preferred])
+  expect(await contents(reader, { namespace: 'notes', after })).toEqual(['granted'])
+  expect(granting).toBeDefined()
 })
 
 test('retention explains a replaced value, but not the newest', async () => {

@@ -93,17 +93,10 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['NAMESPACE', '--partition', '--yes'], with: ['--status'] },
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
-  export: [
-    { warn: ['--allow-empty'], without: ['--partition'] },
-    {
-      refuse: ['--accept-loss'],
-      without: ['--proof', '--self-contained'],
-      advice: 'To leave out lost records, give --skip-unreadable.',
-    },
-  ],
+  export: [{ warn: ['--allow-empty'], without: ['--partition'] }],
   list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
   undo: [{ warn: ['--yes'], with: ['--dry-run'] }],
-  watch: [{ refuse: ['--accept-loss'], without: ['--proven'] }],
+  watch: [{ refuse: ['--accept-loss'], with: ['--no-proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
     {

@@ -13,9 +13,8 @@ export class UnreadableRecords {
   #firstFaulty: UnreadableRecord | undefined
   #firstOther: UnreadableRecord | undefined
 
-  /** @param count - the number of records with this problem, of which `record` is the first. */
-  add(record: UnreadableRecord, count = 1): void {
-    this.count += count
+  add(record: UnreadableRecord): void {
+    this.count++
     if (isFaultOfWriter(record.problem)) this.#firstFaulty ??= record
     else this.#firstOther ??= record
   }
@@ -31,10 +30,6 @@ export class UnreadableRecords {
   error(records: number): CipherlogError {
     const share = `${this.count} of ${counted(records + this.count, 'record')}`
     const details = { records, unreadable: this.count }
-    if (this.#firstOther?.problem === 'ERR_DECODE_BODY') {
-      const message = `The export is not complete: it cannot show ${share}, such as ${this.example}. No replica that answers has that value; run \`cipherlog cluster losses\`. Leave out lost records with --skip-unreadable.`
-      return new CipherlogError('ERR_EXPORT_INCOMPLETE', message, { details })
-    }
     if (this.#firstOther === undefined) {
       const message = `The export is not complete: it cannot show ${share}, such as ${this.example}. The cause is what was written, and not a missing key. Leave them out with --skip-unreadable, and check their writers.`
       return new CipherlogError('ERR_EXPORT_UNREADABLE', message, { details })

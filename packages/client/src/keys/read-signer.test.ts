@@ -58,14 +58,14 @@ test('a watch starts signing its requests at the first leaf whose content is wit
     if (call.method === 'watched') signed.push(isSigned(call))
     return withholdUnsigned(call, next)
   }
-  const { value: entry } = await log.watch({ from: 1 }).next()
+  const { value: entry } = await log.watch({ from: 1, proven: false }).next()
   expect(entry).toMatchObject({ value: 'nine', problem: undefined })
   expect(signed).toEqual([false, ...signed.slice(1).fill(true)])
 })
 
 test('a watch of a public namespace is never signed, even if other namespaces are withheld', async () => {
   world.testLog.intercept = withholdUnsigned
-  const { value: entry } = await log.watch({ namespace: 'orders' }).next()
+  const { value: entry } = await log.watch({ namespace: 'orders', proven: false }).next()
   expect(entry).toMatchObject({ value: undefined, problem: 'ERR_ERASED' })
 })
 

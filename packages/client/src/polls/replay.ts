@@ -54,7 +54,8 @@ async function readOnce(
   // The newest grants say who may have voted.
   const replay = new PollReplay((await view.refresh()).registry, poll)
   const openings = new Map<number, StoredEntry>()
-  const range = { namespace: poll.name, since: poll.poll!.opensAt, caughtUp: true }
+  // A trustee confirms its replay before it opens the tally, and its shares fit no other ballots.
+  const range = { namespace: poll.name, since: poll.poll!.opensAt, caughtUp: true, proven: false }
   for await (const each of follow(
     { ...context, withStored: true },
     range,

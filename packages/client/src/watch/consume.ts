@@ -5,11 +5,13 @@
  * stored within a second. So after a crash, about a second's worth of entries is delivered again. A handler that ends
  * after a stop may have given up, so its entry counts only with `finishOnAbort`.
  */
+import type { Keyring } from '../keys/keyring.ts'
 import type { OptionKinds } from '../model/arguments.ts'
-import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
+import { deriveStream, eachWithDeadline, withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
 import type { Consumer } from './consumer-entries.ts'
 import type { ConsumerOffset, StoredOffset } from './consumer-offset.ts'
+import type { Delivery } from './consumer-turns.ts'
 import type { Kv } from '../values/kv.ts'
 import { erased, type LogContext, type WatchEntry } from './log-entry.ts'
 import { lost } from './proven/accepted-losses.ts'
@@ -36,7 +38,10 @@ export interface ConsumeOptions extends WatchOptions {
    * leave the loop, or its entry is lost. By default, the next start gets that entry again.
    */
   readonly finishOnAbort?: boolean | undefined
-  /** If true, the consumer passes the values that it cannot open without a warning. `changes` of a handle stops before them. */
+  /**
+   * If true, the consumer also yields the entries whose key or grant it lacks, and never gets their values. By default, it throws
+   * before such an entry. A consumer without `namespace` always passes the namespaces for which it lacks the grant `read`.
+   */
   readonly skipUnreadable?: boolean | undefined
 }
 
@@ -61,16 +66,18 @@ export const takeoverMsMin = 6_000
 /** The consumers of one open log. */
 export class Consumers {
   readonly #context: LogContext
+  readonly #keyring: Keyring
   readonly #closing = new AbortController()
   readonly #running = new Set<ConsumerOffset>()
 
-  constructor(context: LogContext) {
+  constructor(context: LogContext, keyring: Keyring) {
     this.#context = context
+    this.#keyring = keyring
   }
 
   /**
    * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process takes over this name, unless this one is a standby;
-   *   `ERR_CONSUMER_NAMESPACE`; as `follow` and `Kv.put`.
+   *   `ERR_CONSUMER_NAMESPACE`; `ERR_KEY_MISSING` or `ERR_POLICY_READ` before a value that it cannot open yet; as `follow` and `Kv.put`.
    * @throws PolicyError `ERR_POLICY_RESTORED` once, if a restore has kept the offset and removed the entry that it names.
    */
   consume(
@@ -84,7 +91,11 @@ export class Consumers {
       if (standby !== true) throw new TypeError('takeoverMs applies only to a standby; pass standby: true')
       if (!(takeoverMs >= takeoverMsMin)) throw new RangeError(`takeoverMs must be at least ${takeoverMsMin}`)
     }
-    return this.#consume({ context: withLosses(context, options), offsets, name, options, selection })
+    const reading = {
+      ...withLosses(context, options),
+      ...(options.skipUnreadable !== true && { withStoredProblems: true as const }),
+    }
+    return this.#consume({ context: reading, keyring: this.#keyring, offsets, name, options, selection })
   }
 
   /** Ends all consumers, and stores their offsets. Undefined if none runs. */
@@ -100,7 +111,7 @@ export class Consumers {
     await withDeadline(this.#context.clock, { timeoutMs: closeMsMax }, () => ended).catch(noResult)
   }
 
-  async *#consume(consumer: Consumer): AsyncGenerator<WatchEntry> {
+  #consume(consumer: Consumer): AsyncGenerator<WatchEntry> {
     const [{ context, options }, running, closing] = [consumer, this.#running, this.#closing.signal]
     async function* start(left: AbortSignal) {
       // A page without consumers does not load this code.
@@ -108,6 +119,11 @@ export class Consumers {
       yield* takeTurns(consumer, running, { left, closing })
     }
     const deliveries = eachWithDeadline(context.clock, options, start, { endsQuietly: true, endMsMax })
+    return deriveStream(deliveries, () => this.#deliver(consumer, deliveries))
+  }
+
+  async *#deliver(consumer: Consumer, deliveries: AsyncIterable<Delivery>): AsyncGenerator<WatchEntry> {
+    const { options } = consumer
     for await (const { entry, offset } of deliveries) {
       yield entry
       const isAborted = options.signal?.aborted === true
@@ -124,12 +140,12 @@ export class Consumers {
 function warnOfPassed({ context, name, options }: Consumer, entry: WatchEntry): void {
   const { namespace, position, problem } = entry
   const { onWarning, proven, skipUnreadable } = options
-  if (skipUnreadable === true || problem === erased || (problem === lost && proven === true)) return
+  if (skipUnreadable === true || problem === erased || (problem === lost && proven !== false)) return
   context.safeguards.warn(
     {
       code: 'value-passed',
       cause: `${name} ${namespace} ${problem}`,
-      message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}), and will not get it again. Further such values are not reported. Use changes() of a handle, which stops before a value whose key or grant it lacks, or pass skipUnreadable: true.`,
+      message: `The consumer ${name} has passed the value at ${position} of ${namespace} without opening it (${problem}), and will not get it again. Either nobody can open it, or the consumer names no namespace and may not read this one. Further such values are not reported.`,
     },
     onWarning,
   )

@@ -1,6 +1,7 @@
 /** Decides which entries a consumer still has to process. The owner of a name and its standbys must agree on that. */
 import type { ConsumeOptions } from './consume.ts'
 import type { ConsumerStart, StoredOffset } from './consumer-offset.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import type { Kv } from '../values/kv.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { follow, type CaughtUp } from './watch.ts'
@@ -8,6 +9,7 @@ import { follow, type CaughtUp } from './watch.ts'
 /** One call of `consume`. */
 export interface Consumer {
   readonly context: LogContext
+  readonly keyring: Keyring
   readonly offsets: Kv<StoredOffset>
   readonly name: string
   readonly options: ConsumeOptions

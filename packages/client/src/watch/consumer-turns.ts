@@ -1,11 +1,13 @@
 /** Runs a consumer. A turn lasts from taking the name to losing it, and only a standby has more than one. */
 import { errorCode, PolicyError } from '@cipherlog/core'
-import { isTransient, retryTransient } from '../transport/read-retries.ts'
+import { isTransient, retryTransient, retryUntilAborted } from '../transport/read-retries.ts'
 import { entriesAfter, type Consumer } from './consumer-entries.ts'
 import { ConsumerOffset } from './consumer-offset.ts'
-import type { WatchEntry } from './log-entry.ts'
+import { erased, type StoredEntry, type WatchEntry } from './log-entry.ts'
+import { lost } from './proven/accepted-losses.ts'
 import { LostCursorError } from './restored-cursor.ts'
 import { Standby } from './standby.ts'
+import { opensForNobody, unopened } from './unreadable.ts'
 
 /** The receiver advances the offset, because it alone knows whether the application has finished the entry. */
 export interface Delivery {
@@ -71,6 +73,15 @@ async function* entriesOfTurn(
         offset.advance(entry.position)
         continue
       }
+      if (entry.problem !== undefined && options.skipUnreadable !== true) {
+        const passes = await retryUntilAborted(context.replicas, Infinity, signal, () =>
+          mayPass(consumer, entry as StoredEntry),
+        )
+        if (passes === undefined) return
+        const advice = ' To continue without such values, pass skipUnreadable: true.'
+        if (!passes) throw unopened(`The consumer ${name} stops`, entry, entry.problem, advice)
+        Reflect.deleteProperty(entry, 'stored')
+      }
       await persistently(() => offset.confirm())
       if (signal.aborted) return
       yield entry
@@ -86,4 +97,17 @@ async function* entriesOfTurn(
     const message = `A restore has removed entries that consumer ${name} had passed. Its offset is now the last entry that was kept; start it again to continue there.`
     throw new PolicyError(code, message, { cause: error, details })
   }
+}
+
+/** Whether a consumer may go past an entry with a problem: no key or grant would open it, or it is not meant for this client. */
+async function mayPass({ context, keyring, options }: Consumer, entry: StoredEntry): Promise<boolean> {
+  const { namespace, problem } = entry
+  if (problem === erased || problem === lost) return true
+  if (options.namespace === undefined) {
+    const { view, self, clock } = context
+    const hasGrant =
+      self !== undefined && view.current.registry.grantFor(self, namespace, 'read', clock.now()) !== undefined
+    if (!hasGrant) return true
+  }
+  return opensForNobody(context, keyring, entry)
 }

@@ -103,19 +103,20 @@ export async function* followLog<S extends Step>(
       }
       const query = { fromLeaf: next, generation, knownSize, ...reading.filters }
       const leaves = withEnvelopesAhead(context, namespace, signal, (left) => {
-        const claimed =
+        const open = (until: AbortSignal) =>
           treeSize === undefined && (tellsEnd || partEnd !== undefined)
             ? presentThenNew(
                 context,
                 connection,
                 { ...query, sizeMin: verifiedSize(view) },
                 partEnd && { lastLeaf: partEnd.lastLeaf },
-                left,
+                until,
               )
-            : connection.watch(query, left)
+            : connection.watch(query, until)
         const hasEnd = treeSize !== undefined || tellsEnd || partEnd !== undefined
         const silentMsMax = hasEnd && idleMsMax === Infinity ? silentMsMin * 2 ** Math.min(attempt, 6) : undefined
-        return reading.proven?.({ part, connection, fromLeaf: next, treeSize, silentMsMax, leaves: claimed }) ?? claimed
+        const source = { part, connection, fromLeaf: next, treeSize, silentMsMax, tellsEnd, signal: left, open }
+        return reading.proven?.(source) ?? open(left)
       })
       for await (const leaf of leaves) {
         const isInOrder =

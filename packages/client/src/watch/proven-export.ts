@@ -85,12 +85,7 @@ export async function* provenExport(
   yield added(headerLine(header))
   let [records, leftOut, unreadable] = [0, 0, 0]
   // An audit would blame the exporter for a record that one replica has left out.
-  for await (const entry of follow(
-    { ...log, losses },
-    { namespace, since, until, proven: true },
-    signal,
-    whole.readMsMax,
-  )) {
+  for await (const entry of follow({ ...log, losses }, { namespace, since, until }, signal, whole.readMsMax)) {
     if (entry.caughtUp === true || entry.op !== appendOperation) continue
     if (entry.verdict !== verdicts.applied) continue
     if (entry.problem !== undefined && entry.problem !== 'ERR_ERASED') {

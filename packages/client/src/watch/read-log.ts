@@ -81,7 +81,7 @@ async function pageForwards(
 ): Promise<LogPage> {
   const range = cursor === undefined ? whole : { after: cursor, until: whole.until }
   const entries: WatchEntry[] = []
-  for await (const entry of follow(context, { namespace, caughtUp: true, ...range }, signal, msMax)) {
+  for await (const entry of follow(context, { namespace, caughtUp: true, proven: false, ...range }, signal, msMax)) {
     if (entry.caughtUp === true) break
     // One more than wanted shows that there is a next page.
     if (entries.length === limit) return { entries, cursor: entries.at(-1)!.resume }

@@ -16,7 +16,12 @@ export interface LeafSource {
   readonly treeSize: number | undefined
   /** The time to wait for each leaf that exists already. Undefined if the stream does not say where those end. */
   readonly silentMsMax: number | undefined
-  readonly leaves: AsyncIterable<WatchedLeaf>
+  /** Whether the reader waits for the marker that follows the existing leaves. */
+  readonly tellsEnd: boolean
+  /** Aborts when the reader has left. */
+  readonly signal: AbortSignal
+  /** Sends the request, which ends when its signal aborts. */
+  open(signal: AbortSignal): AsyncIterable<WatchedLeaf>
 }
 
 export interface Reading<S extends Step> {

@@ -1,5 +1,5 @@
 /** Tells a record that nobody can open from one whose key this client lacks, so that an export gives the right advice, and a stream passes only the former. */
-import { errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, PolicyError } from '@cipherlog/core'
 import type { CommandHead } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { routingKeyOf, type Registry } from '@cipherlog/registry'
@@ -7,7 +7,7 @@ import { findSecret } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { valueText } from '../verify/disclosure/disclosure-text.ts'
 import { describeRecord } from '../verify/export-lines.ts'
-import type { LogContext, StoredEntry } from './log-entry.ts'
+import type { LogContext, StoredEntry, WatchEntry } from './log-entry.ts'
 
 /** The last of them is the fault of a replica that serves no body. */
 const problemsOfReader = new Set(['ERR_KEY_MISSING', 'ERR_POLICY_READ', 'ERR_DECODE_BODY'])
@@ -57,6 +57,18 @@ export async function opensForNobody(log: LogContext, keyring: Keyring, entry: S
     if (errorCode(error) === 'ERR_KEY_MISSING') return true
     throw error
   }
+}
+
+/** The error of a stream that stops before a value which a key or a grant would open. @param who - such as "The consumer stops". */
+export function unopened(who: string, entry: WatchEntry, problem: string, advice = ''): CipherlogError {
+  const { namespace, position, resume } = entry
+  const lacksGrant = problem === 'ERR_POLICY_READ'
+  const lack = lacksGrant ? 'the grant read' : 'the key, for which `cipherlog apply --plan` names the step'
+  return new (lacksGrant ? PolicyError : CipherlogError)(
+    problem,
+    `${who} before ${describeRecord(entry)}, which this client cannot open. Ask an operator for ${lack}, and start again.${advice}`,
+    { details: { namespace, position, resume } },
+  )
 }
 
 /** A value that a namespace had at a time, and that a list of that time lacks. */

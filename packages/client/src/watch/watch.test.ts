@@ -112,3 +112,53 @@ describe('the limit on watches', () => {
     await expect(log.watch().next()).rejects.toBe(full)
   })
 })
+
+describe.each(['return', 'throw'] as const)('%s() of an idle stream', (call) => {
+  const consumer = { consumer: 'mailer', offsets: 'orders' }
+  const streams = {
+    watch: () => log.watch({ namespace: 'audit' }),
+    'an unproven watch': () => log.watch({ namespace: 'audit', proven: false }),
+    'the watch of a log': () => log.log('audit').watch(),
+    consume: () => log.consume('mailer', { namespace: 'audit', offsets: 'orders' }),
+    changes: () => log.log('audit').changes({ signal: new AbortController().signal }),
+    'the changes of a consumer': () => log.log('audit').changes(consumer),
+  }
+  const failure = new Error('The client has left.')
+  async function end(entries: AsyncGenerator<unknown>): Promise<void> {
+    const waiting = entries.next()
+    await delay(20)
+    const ended = call === 'return' ? entries.return(undefined) : entries.throw(failure)
+    expect(await ended.catch((error: unknown) => error)).toEqual(call === 'return' ? { done: true } : failure)
+    expect(await waiting).toEqual({ done: true })
+  }
+
+  test.each(Object.entries(streams))('ends %s, and frees its place', async (_name, start) => {
+    await log.log('audit').append('one')
+    const entries = start()
+    expect((await entries.next()).value).toMatchObject({ value: 'one' })
+    await end(entries)
+    countWatch(log.view.logs, log.replicas.closed)(4096)
+  })
+
+  test.each(Object.entries({ ...streams, list: () => log.kv('orders').list({ timeoutMs: Infinity }) }))(
+    'ends %s while no replica answers',
+    async (_name, start) => {
+      world.testLog.intercept = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'gone'))
+      await end(start())
+    },
+  )
+})
+
+test('a consumer continues from a start in Unix seconds that 0.6.0 has stored, and refuses a new one', async () => {
+  const [since, options] = [Math.floor(Date.now() / 1000), { namespace: 'audit', offsets: 'orders' }]
+  await log.log('audit').append('one')
+  await log.kv('orders').put('old', { since, namespace: 'audit' })
+  await using entries = log.consume('old', { ...options, since })
+  expect((await entries.next()).value).toMatchObject({ value: 'one' })
+  const refused = [
+    log.consume('new', { ...options, since }).next(),
+    log.watch({ until: since }).next(),
+    log.read({ until: since }),
+  ]
+  await Promise.all(refused.map((each) => expect(each).rejects.toThrow('multiply Unix seconds by 1000')))
+})

@@ -26,8 +26,9 @@ export interface WatchOptions extends LogRange, LossOptions {
   /** If true, the namespace need not exist yet, and the watch waits until an operator creates it. */
   readonly waitForNamespace?: boolean | undefined
   /**
-   * If true, a checkpoint proves each entry before it is yielded, so no replica can leave out, repeat or reorder one, or
-   * change its verdict. The reader then also downloads the signed heads of the other namespaces in the same logs.
+   * By default, a checkpoint proves each entry before it is yielded, and the connection also downloads the signed heads of the
+   * other namespaces in the same logs. If false, the reader trusts one replica, which can then leave out, repeat or reorder
+   * entries, or change their verdicts.
    */
   readonly proven?: boolean | undefined
   /** Time to wait for each entry, in milliseconds. When it expires, the error is `ERR_TIMEOUT`. Default: no limit. */
@@ -48,7 +49,8 @@ export const watchOptionKinds: OptionKinds<WatchOptions> = {
 /** The context of a reader that has these options. @throws TypeError unless the reader is proven; as {@link AcceptedLosses.from}. */
 export function withLosses(context: LogContext, options: WatchOptions): LogContext {
   if (options.acceptedLosses === undefined) return context
-  if (options.proven !== true) throw new TypeError('acceptedLosses applies only to a proven stream; pass proven: true')
+  if (options.proven === false)
+    throw new TypeError('acceptedLosses applies only to a proven stream; leave out proven: false')
   return { ...context, losses: AcceptedLosses.from(context.view, options) }
 }
 
@@ -90,7 +92,7 @@ export function follow(
 ): AsyncGenerator<WatchEntry | CaughtUp> {
   const options = { ...given, namespace: followedName(whole.view, given.namespace) }
   const { namespace, proven } = options
-  if (proven !== true) return followWith(whole, plainReading(whole, namespace), options, stop, idleMsMax)
+  if (proven === false) return followWith(whole, plainReading(whole, namespace), options, stop, idleMsMax)
   return (async function* () {
     // A page that reads no proven stream does not load this code.
     const { provenReading } = await import('./proven/proven-reading.ts')

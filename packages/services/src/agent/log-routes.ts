@@ -148,13 +148,13 @@ const watch = route({
     since: moment('Start at'),
     partition: partition.describe('With a `log` namespace: only the records of this partition.'),
     tags: tagsQuery,
-    proven: flag.describe('With `true`, prove each entry and its order before it is sent.'),
+    proven: flag.describe(
+      'By default, each entry and its order are proven before it is sent. With `false`, the agent trusts one replica.',
+    ),
     acceptedLosses: z
       .string()
       .optional()
-      .describe(
-        'With `proven`: continue without the lost values at these positions, separated by commas. Write `#` as %23.',
-      ),
+      .describe('Continue without the lost values at these positions, separated by commas. Write `#` as %23.'),
   }),
   headers: ['last-event-id'],
   answer: {

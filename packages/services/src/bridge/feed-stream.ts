@@ -1,5 +1,5 @@
 /**
- * Publishes the applied commands of a namespace to a stream, at least once.
+ * Publishes the applied commands of a namespace to a stream, at least once. Each is proven, so no replica can leave one out.
  *
  * Invariant: the next entry is requested only after the broker has acknowledged the last one, so the stored offset never passes
  * an entry that the stream lacks.
@@ -26,6 +26,8 @@ export interface FeedOptions {
   readonly namespace: string
   /** The `kv` namespace that stores the offset. */
   readonly offsets: string
+  /** As for `log.consume`. The message of such an entry has no value. */
+  readonly acceptedLosses?: readonly string[] | undefined
   readonly signal: AbortSignal
   /** @param problem - the error code, if the message has no value. */
   readonly onPublished: (position: string, problem: string | undefined) => void
@@ -34,13 +36,13 @@ export interface FeedOptions {
 
 /** Runs until the signal aborts. @throws as the publisher and `log.consume`. */
 export async function feedStream(log: Cipherlog, publisher: Publisher, options: FeedOptions): Promise<void> {
-  const { namespace, offsets, signal, onPublished, onWarning } = options
+  const { namespace, offsets, acceptedLosses, signal, onPublished, onWarning } = options
   const consumer = `bridge ${namespace} ${publisher.subject}`
   const since = await noteStream(log, consumer, publisher, options)
-  const warnedOf = new Set([undefined, 'ERR_ERASED'])
-  // A publication that is given up throws, so a stop need not repeat a finished one. The library's warning advises programs.
-  const consuming = { namespace, offsets, signal, finishOnAbort: true, skipUnreadable: true }
-  for await (const entry of log.consume(consumer, consuming)) {
+  const warnedOf = new Set([undefined, 'ERR_ERASED', 'ERR_DECODE_BODY'])
+  // A publication that is given up throws, so a stop need not repeat a finished one. A message names its own problem.
+  const consuming = { namespace, offsets, acceptedLosses, signal, finishOnAbort: true, skipUnreadable: true }
+  for await (const entry of log.consume(consumer, { ...consuming, onWarning: ({ message }) => onWarning(message) })) {
     if (entry.verdictName !== 'applied') continue
     const { position, logTime, client, op, partition, tags, name, value, transaction } = entry
     const head = { position, logTime, client, namespace, op, transaction }

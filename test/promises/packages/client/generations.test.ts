@@ -288,7 +288,8 @@ describe('watch across restores', () => {
       const answer = await next()
       return method === 'watched' && args[0] === leaf ? { leaf, ...old } : answer
     }
-    expect((await failing(log, { from: leaf })).code).toBe('ERR_VERIFY_LEAF')
+    expect((await failing(log, { from: leaf })).code).toBe('ERR_VERIFY_STREAM')
+    expect((await failing(log, { from: leaf, proven: false })).code).toBe('ERR_VERIFY_LEAF')
   })
 
   test('ends with an error when the cluster is restored under a running reader', async () => {

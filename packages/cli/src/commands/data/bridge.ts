@@ -1,8 +1,10 @@
 /** `cipherlog bridge`: seals a NATS JetStream stream into a namespace, or feeds a namespace to a stream. */
 import type { Cipherlog } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { longLosses } from '@cipherlog/common/positions'
 import { formatDuration, parseDuration, parseMoment } from '@cipherlog/common/units'
 import type { Broker } from '@cipherlog/services/bridge/nats'
+import { acceptLossHelp, collect } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { withSidecarLog } from '../../session/session.ts'
 
@@ -23,6 +25,7 @@ interface InOptions extends BrokerOptions {
 
 interface OutOptions extends BrokerOptions {
   readonly offsets: string
+  readonly acceptLoss?: readonly string[]
 }
 
 export function addBridge(program: CliCommand): void {
@@ -44,6 +47,7 @@ export function addBridge(program: CliCommand): void {
     .argument('<namespace>', 'the namespace; its values reach the broker decrypted')
     .argument('<subject>', 'a subject that a JetStream stream captures')
     .requiredOption('--offsets <namespace>', 'another kv namespace, which stores how far the bridge has come')
+    .option('--accept-loss <position>', acceptLossHelp, collect)
     .handle(bridgeOut)
 }
 
@@ -96,6 +100,7 @@ async function bridgeOut(context: Context, namespace: string, subject: string, o
     await feedStream(log, publisher, {
       namespace,
       offsets,
+      acceptedLosses: await longLosses(log, options.acceptLoss),
       signal,
       onPublished,
       onWarning: (message) => progress.warn(message),

@@ -22,7 +22,7 @@ import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { writePrivateFile } from '../../export/private-file.ts'
-import type { UnreadableRecord, UnreadableRecords } from '../../export/unreadable-records.ts'
+import type { UnreadableRecords } from '../../export/unreadable-records.ts'
 import { readLines } from '../../import/lines.ts'
 import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
@@ -55,6 +55,8 @@ interface Found {
   unreadable: UnreadableRecords
   /** Records of a log that were erased, or dropped by its retention. Undefined for other namespaces. */
   erased?: number | undefined
+  /** Records of a log whose loss the user has accepted. */
+  lost?: number | undefined
   /** The cursor after the last record of a log. A position alone would leave out the partitions of other groups. */
   last: string | undefined
   hasFiles?: boolean
@@ -93,7 +95,7 @@ export function addExport(program: CliCommand): void {
       'leave out records that this client cannot open, or values of --until that are no longer kept, instead of failing; with --proof, list those that nobody can open',
     )
     .option('--allow-empty', 'with --partition: write the export even if the partition has never had data')
-    .option('--accept-loss <position>', `with --proof: ${acceptLossHelp}`, collect)
+    .option('--accept-loss <position>', `log: ${acceptLossHelp}`, collect)
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
@@ -113,7 +115,7 @@ export function addExport(program: CliCommand): void {
       }
       const { withBundleStore } = await import('../../export/bundle-store.ts')
       const found = await withBundleStore((bundleStore) => withReadOnlyLog(context, write, { bundleStore }))
-      const { records, last, erased, missing } = found
+      const { records, last, erased, lost, missing } = found
       const { describeMissing } = await import('@cipherlog/client/watch/unreadable')
       for (const each of missing ?? []) context.output.warn(`The export is not complete: ${describeMissing(each)}.`)
       const lacking = missing?.length ? `, and ${counted(missing.length, 'value')} of that time left out` : ''
@@ -128,7 +130,7 @@ export function addExport(program: CliCommand): void {
       }
       if (out !== undefined) {
         context.output.result(
-          { file: out, records, unreadable, erased, last, missing },
+          { file: out, records, unreadable, erased, lost, last, missing },
           `${counted(records, 'record')} written to ${out}${lacking}`,
         )
       }
@@ -244,6 +246,8 @@ async function rowsOf(
     throw new UsageError('--after, --since and --until are for logs. A counter is exported as it is now.')
   if (machine === 'kv' && (after ?? since) !== undefined)
     throw new UsageError('--after and --since are for logs. A kv is exported as it is now, or as it was at --until.')
+  if ((machine === 'counter' || machine === 'kv') && options.acceptLoss !== undefined)
+    throw new UsageError('--accept-loss is for a log.')
   if (after !== undefined && since !== undefined) throw new UsageError('Choose one of --after and --since.')
   if (machine === 'counter') {
     const onGap = (text: string): void => {
@@ -271,7 +275,9 @@ async function rowsOf(
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
   const range = await withLongPositions(log, rangeOf({ after, since, until }))
-  return (found, last) => records(log, namespace, options, { ...range, until: last ?? range.until, signal }, found)
+  const acceptedLosses = await longLosses(log, options.acceptLoss)
+  const reading = { ...range, acceptedLosses, onWarning: ({ message }: Warning) => warn(message), signal }
+  return (found, last) => records(log, namespace, options, { ...reading, until: last ?? range.until }, found)
 }
 
 /** Makes a pass fail at its end unless it has yielded every record that is not erased. */
@@ -306,14 +312,6 @@ function complete(
   }
 }
 
-/** Whether the client has the grant `read`, as far as it knows the log. */
-function mayRead({ view, identity }: Cipherlog, namespace: string): boolean {
-  return (
-    identity !== undefined &&
-    view.current.registry.grantFor(identity.client, namespace, 'read', Date.now()) !== undefined
-  )
-}
-
 async function linesOf(file: string): Promise<string[]> {
   const texts: string[] = []
   for await (const lines of readLines(await openStream(file), file)) texts.push(...lines.map(({ text }) => text))
@@ -327,29 +325,20 @@ async function* records(
   range: WatchOptions,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
-  const hadGrant = mayRead(log, namespace)
-  let withheld = 0
-  let firstWithheld: UnreadableRecord | undefined
   found.erased = 0
   for await (const entry of readerOf(log, namespace, selected).watch({ ...range, caughtUp: true })) {
     if (entry.caughtUp === true) break
     const { verdictName, op, position, logTime, client, value, problem, partition, tags, subjectId } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
-    if (problem === 'ERR_ERASED' && !hadGrant) found.erased++
-    else if (problem === 'ERR_ERASED' || problem === 'ERR_POLICY_READ') {
-      withheld++
-      firstWithheld ??= { position, client, logTime, problem: 'ERR_POLICY_READ' }
-    } else if (problem !== undefined) found.unreadable.add({ position, client, logTime, problem })
+    if (problem === 'ERR_ERASED') found.erased++
+    // A proven stream delivers only those losses that the user has accepted.
+    else if (problem === 'ERR_DECODE_BODY') found.lost = (found.lost ?? 0) + 1
+    else if (problem !== undefined) found.unreadable.add({ position, client, logTime, problem })
     if (value === undefined) continue
     found.records++
     found.last = entry.resume
     yield exportedFields({ position, time: new Date(logTime).toISOString(), partition, tags, subjectId }, value)
   }
-  if (firstWithheld === undefined) return
-  // A reader can notice the end of its grant a second late. Until then, a withheld record looks like an erased one.
-  await log.view.refresh()
-  if (hadGrant && mayRead(log, namespace)) found.erased += withheld
-  else found.unreadable.add(firstWithheld, withheld)
 }
 
 const problemsTo =
@@ -436,6 +425,7 @@ async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
   // The second pass ends at the last record, so it may not meet all that are left out.
   if (first.unreadable.count > found.unreadable.count) found.unreadable = first.unreadable
   if (columns.size === 0 && first.missing !== undefined) found.missing = first.missing
+  found.lost = first.lost
   found.erased = first.erased === undefined ? undefined : Math.max(found.erased ?? 0, first.erased)
 }
 

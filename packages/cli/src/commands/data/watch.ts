@@ -37,8 +37,9 @@ const pageEntries = 1000
 export function addWatch(program: CliCommand): void {
   withRange(program.command('watch').description('print commands as they are written, until Ctrl-C'))
     .option('--wait', 'wait for the namespace if it does not exist yet')
-    .option('--proven', 'prove each command and its order before it is printed')
-    .option('--accept-loss <position>', `with --proven: ${acceptLossHelp}`, collect)
+    .option('--proven', 'prove each command and its order before it is printed; this is the default')
+    .option('--no-proven', 'trust one replica, which can then leave out, repeat or reorder commands')
+    .option('--accept-loss <position>', acceptLossHelp, collect)
     .onClosedPipe('stop')
     .handle(async (context, { wait: waitForNamespace, proven, acceptLoss, ...options }: WatchOptions) => {
       const given = rangeOf(options)
@@ -62,7 +63,10 @@ export function addWatch(program: CliCommand): void {
           context.output.result(entry, formatEntry(entry))
           last = entry.resume
         }
-        const how = isSelective || proven === true ? ', repeat the command with' : ': cipherlog watch'
+        const how =
+          isSelective || proven === false || acceptLoss !== undefined
+            ? ', repeat the command with'
+            : ': cipherlog watch'
         if (last !== undefined) context.output.note(`To continue${how} --after ${shortPosition(last)}`)
       })
     })

@@ -5,7 +5,7 @@
  * Invariant: the next entry is requested only if this one was yielded, is of no concern to the handle, is gone, or opens for nobody.
  * So the offset of a consumer never passes a value that a key or a grant would open.
  */
-import { CipherlogError, errorCode, PolicyError, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { isPartitionOfFiles } from '../../model/content.ts'
@@ -15,8 +15,8 @@ import { retryUntilAborted } from '../../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum } from '../../verify/namespaces.ts'
 import type { Appended, Change, ChangeQuery, StreamContext } from '../changes.ts'
 import { everything } from '../consumer-entries.ts'
-import { erased, notGranted, type LogContext, type StoredEntry, type WatchEntry } from '../log-entry.ts'
-import { describeRecord, opensForNobody } from '../unreadable.ts'
+import { erased, type LogContext, type StoredEntry, type WatchEntry } from '../log-entry.ts'
+import { describeRecord, opensForNobody, unopened } from '../unreadable.ts'
 import { watch, type CaughtUp } from '../watch.ts'
 import { lost } from './accepted-losses.ts'
 
@@ -54,7 +54,7 @@ export async function* followChanges(
     }
     const isOfAll = await persistently(whole, options, () => opensForNobody(context, keyring, { ...entry, problem }))
     if (isOfAll === undefined) return
-    if (!isOfAll) throw unopened(entry, problem)
+    if (!isOfAll) throw unopened(`The changes of ${namespace} stop`, entry, problem)
     report(whole, options, entry, problem)
   }
 }
@@ -96,7 +96,7 @@ function entriesOf(
   const { consumer, offsets, standby, takeoverMs, finishOnAbort, caughtUp, allPartitions } = options
   const { from, after, since, until, acceptedLosses, timeoutMs, signal } = options
   const { onWarning = context.safeguards.onWarning } = options
-  const range = { namespace, from, after, since, until, acceptedLosses, onWarning, timeoutMs, signal, proven: true }
+  const range = { namespace, from, after, since, until, acceptedLosses, onWarning, timeoutMs, signal }
   if (consumer === undefined) return watch(context, { ...range, caughtUp })
   const sorted = Object.entries(tags ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))
   const selection = allPartitions === true || (partition !== undefined && !tags) ? everything : JSON.stringify(sorted)
@@ -147,16 +147,6 @@ function changeOf(entry: StoredEntry): Change | Appended {
   const { args } = entry.stored.head
   const expiry = args && argumentsIn(args)?.expiry
   return { op: 'put', name: name!, value: value!, ...(expiry && { expiresAt: expiryTime(expiry, logTime) }), ...facts }
-}
-
-function unopened(entry: StoredEntry, problem: string): CipherlogError {
-  const { namespace, position, resume } = entry
-  const lack = problem === notGranted ? 'the grant read' : 'the key, for which `cipherlog apply --plan` names the step'
-  return new (problem === notGranted ? PolicyError : CipherlogError)(
-    problem,
-    `The changes of ${namespace} stop before ${describeRecord(entry)}, which this client cannot open. Ask an operator for ${lack}, and start again.`,
-    { details: { namespace, position, resume } },
-  )
 }
 
 function report(context: LogContext, options: ChangeQuery['options'], entry: StoredEntry, problem: string): void {

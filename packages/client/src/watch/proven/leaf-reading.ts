@@ -7,8 +7,9 @@ import { servesNamespace } from '../../verify/logs.ts'
 import { logTimeOf } from '../../verify/stored-command.ts'
 import type { LogContext, StoredEntry } from '../log-entry.ts'
 import type { Reading, Step } from '../reading.ts'
-import { provenLeaves, type Interest, type ProvenLeaf } from './proven-leaves.ts'
+import type { Interest, ProvenLeaf } from './proven-leaves.ts'
 import { provenReading } from './proven-reading.ts'
+import { sharedLeaves } from './shared-leaves.ts'
 import type { OrderedLeaf, Part } from './whole-transactions.ts'
 
 /** A group holds at most 1,024 prepared bundles. */
@@ -71,7 +72,12 @@ export function leafReading(
 
   return {
     ...reading,
-    proven: (source) => provenLeaves(source, { wants: (bundle) => isPart(bundle) || reading.wants(bundle), onPassed }),
+    proven: (source) =>
+      sharedLeaves(source, {
+        wants: (bundle) => isPart(bundle) || reading.wants(bundle),
+        bodies: reading.filters.bodies,
+        onPassed,
+      }),
     async stepsOf(context, read: ProvenLeaf & { readonly generation: number }, isLastResort, signal) {
       const { view } = context
       const { generation, leaf, hasNext = false } = read

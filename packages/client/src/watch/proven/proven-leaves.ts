@@ -19,7 +19,7 @@ import type { LeafSource } from '../reading.ts'
 /** The leaves that are read while a proof is awaited. */
 const aheadMax = 256
 /** Unwanted leaves need a proof only so that the cursor advances. A proof for each would make a busy log sign more checkpoints. */
-const unprovenMax = 1024
+export const unprovenMax = 1024
 
 /** The replica claims that no wanted leaf lies between those that were yielded, which end before `proven`, and `size`. */
 export interface Passed {
@@ -30,7 +30,9 @@ export interface Passed {
 }
 
 export interface Interest {
-  wants(bundle: CommandBundle): boolean
+  wants(bundle: CommandBundle, leaf: number): boolean
+  /** Whether the leaves before this size are to be proven now, although none is wanted. */
+  provesAt?(size: number): boolean
   readonly onPassed?: ((origin: string, passed: Passed) => void) | undefined
 }
 
@@ -46,7 +48,8 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
   const { part, fromLeaf, treeSize = Infinity } = source
   // A reader must see the leaf at which it ends.
   const hasEnd = part.end !== undefined || treeSize < Infinity
-  const buffer = new LeafBuffer(source.leaves[Symbol.asyncIterator]())
+  const left = new AbortController()
+  const buffer = new LeafBuffer(source.open(AbortSignal.any([source.signal, left.signal]))[Symbol.asyncIterator]())
   let range = fromLeaf === 0 ? new CompactRange() : undefined
   let next = fromLeaf
   let last: WatchedLeaf | undefined
@@ -81,12 +84,13 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
           continue
         }
         const bundle = bundleOf(leaf, part.origin)
-        if (bundle ? interest.wants(bundle) : kindOf(leaf) === leafKinds.settle) wanted.push({ ...leaf, bundle })
+        if (bundle ? interest.wants(bundle, next) : kindOf(leaf) === leafKinds.settle) wanted.push({ ...leaf, bundle })
         hashes.push(leafHash(leaf.record))
         last = leaf
         if (++next >= treeSize) return yield* prove()
       }
-      if (hasEnd || wanted.length > 0 || hashes.length >= unprovenMax) yield* prove()
+      if (hasEnd || wanted.length > 0 || hashes.length >= unprovenMax || interest.provesAt?.(next) === true)
+        yield* prove()
       else {
         const [known, unproven, proven] = [range, hashes, next - hashes.length]
         interest.onPassed?.(part.origin, {
@@ -97,6 +101,7 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
       }
     }
   } finally {
+    left.abort()
     buffer.close()
   }
 }

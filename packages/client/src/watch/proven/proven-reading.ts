@@ -1,10 +1,20 @@
 /** Reads every leaf of some logs, with the bodies of some namespaces, and delivers only entries that are proven. */
-import { isSelected, type CommandBundle, type CommandHead } from '@cipherlog/format'
-import { contextsFor, entriesOf, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
+import { CipherlogError } from '@cipherlog/core'
+import { isSelected, readPolicies, type CommandBundle, type CommandHead } from '@cipherlog/format'
+import {
+  contextsFor,
+  entriesOf,
+  erased,
+  notGranted,
+  type LeafOfLog,
+  type LogContext,
+  type WatchEntry,
+} from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { AcceptedLosses, lost, missingValues } from './accepted-losses.ts'
 import { GoneBodies } from './gone-bodies.ts'
-import { provenLeaves, type ProvenLeaf } from './proven-leaves.ts'
+import type { ProvenLeaf } from './proven-leaves.ts'
+import { sharedLeaves } from './shared-leaves.ts'
 
 export interface ProvenReading extends Reading<WatchEntry> {
   /** Whether a bundle can have entries. */
@@ -26,19 +36,24 @@ export function provenReading(whole: LogContext, namespaces: readonly string[] |
     )
     return [...new Map(all.flat().map((context) => [context.view.lineage.origin, context])).values()]
   }
+  const bodies = namespaces && { namespaces, selection }
   let gone: GoneBodies | undefined
+  /** The positions of withheld values that were requested a second time. */
+  const askedAgain = new Set<string>()
+  const isPublic = (namespace: string): boolean =>
+    whole.view.current.registry.namespace(namespace)?.readPolicy === readPolicies.public
   return {
     namespace: undefined,
-    filters: { namespace: undefined, bodies: namespaces && { namespaces, selection } },
+    filters: { namespace: undefined, bodies },
     contexts,
     wants,
-    proven: (source) => provenLeaves(source, { wants }),
+    proven: (source) => sharedLeaves(source, { wants, bodies }),
     async stepsOf(context, read: ProvenLeaf & LeafOfLog, isLastResort, signal) {
       // A loss outside the range must not stop a reader that begins or ends within its leaf.
       const entries = (await entriesOf(context, read, undefined, true)).filter(read.isInRange ?? (() => true))
       for (const [i, entry] of entries.entries()) {
-        const { problem, position, leaf, command, logTime } = entry
-        if (problem !== 'ERR_ERASED' && problem !== 'ERR_POLICY_READ') continue
+        const { problem, namespace, position, leaf, command, logTime } = entry
+        if (problem !== erased && problem !== notGranted) continue
         gone ??= new GoneBodies(whole, contexts, isRead)
         const claim = {
           position,
@@ -49,6 +64,11 @@ export function provenReading(whole: LogContext, namespaces: readonly string[] |
           head: read.bundle!.heads[command]!,
         }
         entries[i] = { ...entry, problem: await gone.problemOf(claim, signal) }
+        if (entries[i].problem === lost && !isPublic(namespace) && !askedAgain.has(position)) {
+          // The replica may have sent this leaf before the client got its grant, and there may be no other replica.
+          askedAgain.add(position)
+          throw new CipherlogError('ERR_UNAVAILABLE', `The value at ${position} was withheld; try again.`)
+        }
         // Each unexplained body costs a search and a pause, so the first one that ends the attempt is enough.
         if (entries[i].problem === lost && !losses.has(position)) break
       }
