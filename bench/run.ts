@@ -33,6 +33,7 @@ import { load } from './load.ts'
 import { proposals } from './local/proposals.ts'
 import { queries } from './local/queries.ts'
 import { views } from './local/views.ts'
+import { watchDelay } from './local/watch-delay.ts'
 import { describeMachine } from './machine.ts'
 import { memory } from './memory/memory.ts'
 import { placement } from './groups/placement.ts'
@@ -92,6 +93,7 @@ const benches: readonly Bench[] = [
   tenants,
   selfContainedExports,
   newValues,
+  watchDelay,
   steady,
   light,
   transactions,
