@@ -11,7 +11,7 @@ const root = join(import.meta.dirname, '../../..')
 const folder = join(root, 'node_modules/.cache/programs')
 
 /** Packages that are optional, or have files or threads of their own. */
-const external = [/^(?:classic-level|jiti|node-seal|mcl-wasm|pino|snarkjs|@cipherlog\/prover)(?:\/|$)/, /\.node$/]
+const external = [/^(?:amaro|classic-level|node-seal|mcl-wasm|pino|snarkjs|@cipherlog\/prover)(?:\/|$)/, /\.node$/]
 
 /** The runner loads this module anew for each project of a run, and one build serves them all. */
 const run = globalThis as { commandsBundled?: Promise<void> }

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, readdir, realpath, rm, symlink, writeFile } from 'node:
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { loadSchema } from './load-schema.ts'
 
 type Files = Record<string, string>
@@ -92,6 +92,59 @@ test.each<[string, Files]>([
     'a default import of CommonJS',
     { 'schema.ts': schemaAfter("import machine from './a.cjs'"), 'a.cjs': "module.exports = 'kv'", ...esm },
   ],
+  [
+    'an import of a type from a package that is not installed',
+    { 'schema.ts': schemaAfter(`import { Json } from 'absent'\n${plain} as Json`), 'tsconfig.json': '{}' },
+  ],
+  [
+    'JSON without an attribute, and a path within a package without its extension',
+    {
+      'schema.ts': schemaAfter("import k from './k.json'\nimport v from 'letters/v'\nconst machine = k + v"),
+      'k.json': '"k"',
+      'node_modules/letters/v.js': "module.exports = 'v'",
+    },
+  ],
+  [
+    'import beside require and __dirname in CommonJS',
+    {
+      'schema.ts': schemaAfter(`#!/usr/bin/env node
+        import { join } from 'node:path'
+        import first = require('./k')
+        const machine = first.k + require(join(__dirname, 'v.json'))`),
+      'k.ts': "export enum K { k = 'k' }\nexport const { k } = K",
+      'v.json': '"v"',
+      ...commonJs,
+    },
+  ],
+  [
+    'import beside export =',
+    { 'schema.cts': `import { machine } from './a'\nexport = ${literal}`, 'a.ts': typed, ...commonJs },
+  ],
+  [
+    'require of TypeScript through an alias',
+    {
+      'schema.cjs': `const { machine } = require('@/a')\nmodule.exports = ${literal}`,
+      'src/a.ts': typed,
+      'tsconfig.json': aliases,
+    },
+  ],
+  [
+    'default and named imports of a package that was compiled to CommonJS',
+    {
+      'schema.ts': schemaAfter("import policy, { v } from 'policy'\nconst machine = policy.k + v"),
+      'node_modules/policy/index.js': "exports.__esModule = true; exports.default = { k: 'k' }; exports.v = 'v'",
+      ...commonJs,
+    },
+  ],
+  ['module.exports in TypeScript', { 'schema.ts': `${plain}\nmodule.exports = ${literal}`, ...commonJs }],
+  [
+    'an ES module without imports and exports',
+    { 'schema.js': schemaAfter(`import './env.js'\n${plain}`), 'env.js': 'Math.max()', ...esm },
+  ],
+  [
+    'JavaScript that imports, and declares a name of CommonJS',
+    { 'schema.js': schemaAfter("import { module as machine } from './a'"), 'a.js': "export const module = 'kv'" },
+  ],
   ['signs of a URL in its path', { 'C# 100%25 ü/schema.ts': importing('./a.ts'), 'C# 100%25 ü/a.ts': typed, ...esm }],
 ])('loadSchema() loads a project with %s', async (_name, files) => {
   expect(await load(files)).toEqual(expected)
@@ -103,7 +156,7 @@ const assigned = `${plain}\nmodule.exports = ${literal}`
 const compiled = `${plain}\nObject.defineProperty(exports, '__esModule', { value: true })\nexports.default = ${literal}`
 
 test.each<[string, string[]]>([
-  ['ts', [byDefault, byName, assigned]],
+  ['ts', [byDefault, byName]],
   ['mts', [byDefault, byName]],
   ['cts', [byDefault, assigned, `${plain}\nexport = ${literal}`]],
   ['js', [byDefault, byName]],
@@ -146,7 +199,7 @@ test('loadSchema() leaves the package cipherlog to Node, also for require', asyn
 const missingComma = 'const a = {\n  b: 1\n  c: 2 }'
 
 test.each<[string, Files, RegExp]>([
-  ['a syntax error', { 'schema.ts': missingComma }, /Unexpected token.*, at \S+schema\.ts:3:\d+\.$/],
+  ['a syntax error', { 'schema.ts': missingComma }, /Expected ','.*, at \S+schema\.ts:3:\d+\.$/],
   ['a syntax error in JavaScript', { 'schema.mjs': missingComma }, /, at \S+schema\.mjs:3:\d+\.$/],
   ['a syntax error in CommonJS', { 'schema.cjs': missingComma }, /, at \S+schema\.cjs:3:\d+\.$/],
   ['a syntax error in an import', { 'schema.ts': importing('./a'), 'a.ts': missingComma }, /, at \S+a\.ts:3:\d+\.$/],
@@ -166,15 +219,41 @@ test.each<[string, Files, RegExp]>([
   await expect(loading).rejects.toThrow(message)
 })
 
-test('a misspelt import is refused, and drops no rule', async () => {
-  const schema =
-    "import { subjct } from './a.ts'\nexport default { namespaces: { orders: { machine: 'kv', subject: subjct } } }"
-  await expect(load({ 'schema.ts': schema, 'a.ts': "export const subject = () => 'a'", ...esm })).rejects.toThrow(
-    "export named 'subjct'",
+const withRule = (head: string, rule: string): string =>
+  `${head}\nexport default { namespaces: { orders: { machine: 'kv', ${rule} } } }`
+
+describe.each([esm, commonJs, { 'package.json': '{}', 'tsconfig.json': '{}' }])('in a project with %j', (project) => {
+  test.each(['./a.ts', './a.js', './a', './all', './plain.cjs'])('a missing export of %s is refused', async (from) => {
+    const others = {
+      'a.ts': "export const subject = () => 'a'",
+      'all.ts': "export * from './a'",
+      'plain.cjs': "exports.subject = () => 'a'",
+      ...project,
+    }
+    for (const rule of ['subject: gone', 'expiresIn: gone', "indexes: { a: { fields: ['a'], unique: gone } }"])
+      await expect(load({ 'schema.ts': withRule(`import { gone } from '${from}'`, rule), ...others })).rejects.toThrow(
+        /export.* 'gone'/,
+      )
+  })
+
+  test('a missing default export is refused', async () => {
+    const schema = withRule("import subject from './a'", 'subject')
+    await expect(load({ 'schema.ts': schema, 'a.ts': typed, ...project })).rejects.toThrow("export named 'default'")
+  })
+
+  test.each(['import.meta.env.PROD', 'import.meta.env?.PROD', '(({ env }) => env?.PROD)(import.meta)'])(
+    '%s is refused, also in an imported file',
+    async (isLive) => {
+      const files = {
+        'schema.ts': withRule("import { expiresIn } from './limits'", 'expiresIn'),
+        'limits.ts': `export const expiresIn = ${isLive} ? '2555d' : '1d'`,
+      }
+      await expect(load({ ...files, ...project })).rejects.toThrow(/import\.meta\.env, which \S+limits\.ts reads/)
+    },
   )
 })
 
-test('a schema that Node can load keeps the side effects of an unused import', async () => {
+test('without a tsconfig.json, a schema keeps the side effects of an unused import', async () => {
   const schema = schemaAfter(
     "import { unused } from './env.ts'\nimport { settings } from './settings.ts'\nconst { machine } = settings",
   )

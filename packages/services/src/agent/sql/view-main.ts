@@ -51,11 +51,11 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
     printed.add(code)
   }
   const { partition, shared } = statement
-  const options = { partition, shared, allPartitions: partition === undefined, linearizable: false }
+  const scope = { partition, shared, allPartitions: partition === undefined, linearizable: false }
   try {
     const rows = await ('text' in statement
-      ? view.query(statement.text, statement.parameters, { ...options, onWarning })
-      : view.search(statement.table, statement.words, { ...options, limit: statement.limit }))
+      ? view.query(statement.text, statement.parameters, { ...scope, onWarning })
+      : view.search(statement.table, statement.words, { ...scope, limit: statement.limit }))
     let bytes = 0
     if (rows.every((row) => (bytes += Buffer.byteLength(toStrictJson(row))) <= answerBytesMax))
       return warnings.length === 0 ? { rows } : { rows, warnings }
