@@ -112,6 +112,7 @@ test.each([
   ['R', '"","kind","cm"\n"1","fir",7\n', [], { row: '1', kind: 'fir', cm: '7' }],
   ['pandas, if the labels are needed', ',cm\nfir,7\n', ['row'], { row: 'fir', cm: '7' }],
   ['pandas, beside a column row', ',row\n0,7\n', [], { row_: '0', row: '7' }],
+  ['pandas, beside two such columns', ',row,row_\n0,7,8\n', [], { row_2: '0', row: '7', row_: '8' }],
   ['a spreadsheet with an empty margin', ',kind,cm\n,fir,7\n', [], { kind: 'fir', cm: '7' }],
 ])('a first column without a name is taken from %s', async (_what, text, needed, fields) => {
   expect(await rowsOf(text, needed)).toEqual([{ line: 2, fields }])

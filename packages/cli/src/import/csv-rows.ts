@@ -4,7 +4,7 @@
  *
  * Every field stays text, unless it stands for null. Spaces around a field are dropped unless it is in quotes.
  */
-import { nameAmong } from '@cipherlog/client/fields'
+import { FieldFinder, nameAmong } from '@cipherlog/client/fields'
 import { withFormulas } from '@cipherlog/client/fields/output'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CsvError, parse } from 'csv-parse'
@@ -199,8 +199,10 @@ interface Header {
 function withRowLabels(header: Header): Header {
   const [first, ...others] = header.names
   if (first !== undefined || others.length === 0 || others.includes(undefined)) return header
+  const taken = new FieldFinder(Object.fromEntries(others.map((other) => [other!, null])))
   let name = 'row'
-  while (nameAmong(others as string[], name) !== undefined) name += '_'
+  // Further underscores would not do, because a run of them matches a single one.
+  for (let i = 1; taken.find([name]) !== undefined; i++) name = i === 1 ? 'row_' : `row_${i}`
   return { line: header.line, names: [name, ...others], hasRowLabels: true }
 }
 
@@ -300,7 +302,7 @@ class Table {
     const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
       throw new UsageError(
-        `${where}: ${JSON.stringify(cells[unnamed])} is in column ${unnamed + 1}, which has no name in line ${headerLine}. Name the column, put a field that holds a separator in quotes, or remove a title above the names.`,
+        `${where}: ${JSON.stringify(cells[unnamed])} is in column ${unnamed + 1}, which has no name in line ${headerLine}. Name the column, put a field that holds a separator in quotes, or remove a title above the names.${unnamed === names.length ? ' In R, give write.table the option col.names = NA.' : ''}`,
       )
     }
     const missing = names.findIndex((name, i) => name !== undefined && i >= cells.length)

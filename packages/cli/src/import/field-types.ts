@@ -125,6 +125,8 @@ export class FieldTypes {
 
   #number(value: Value, field: string): number | bigint | string {
     if (typeof value === 'number' || typeof value === 'bigint') return value
+    if (isFields(value))
+      return "is not a number; if it is a whole column from pandas, give to_json the option orient='records'"
     const read = typeof value === 'string' ? readNumber(value, this.#plan.decimalMark) : 'is not a number'
     if (typeof read === 'string') return read
     if (read.hasLeadingZeros) this.#onNote(`The numbers in ${JSON.stringify(field)} lose their leading zeros.`)

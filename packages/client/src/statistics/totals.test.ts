@@ -105,6 +105,8 @@ test.each<[categories: Category[], values: Category[], category: Category]>([
 
 test.each<[categories: Category[], value: string]>([
   [['1.1', '*'], '1.10'],
+  [['LAX', '*'], 'LAX\0\0'],
+  [['LAX', '*'], '\x1b[31mLAX\x1b[0m'],
   [['true', '*'], 't'],
   [[true, 'T', '*'], 't'],
   [[true, 1, '*'], '1.0'],

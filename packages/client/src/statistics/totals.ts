@@ -139,8 +139,9 @@ const truthWords = new Map([
   ...['no', 'n', 'falsch', 'faux', 'falso', 'onwaar'].map((word) => [word, false] as const),
 ])
 
-/** Equal for texts that differ only in letter case, spaces, a final full stop, or the form of their number, such as `200.0`. */
+/** Equal for texts that differ only in letter case, spaces, control characters, a final full stop, or the form of their number, such as `200.0`. */
 function folded(text: string): string {
-  const label = foldLabel(text).replace(/(?<=\p{L})\.$/u, '')
+  // Fixed-width exports pad with U+0000, and logs have the colour codes of a terminal.
+  const label = foldLabel(text.replaceAll(/\p{Cc}\[[\d;]*m|(?!\s)\p{Cc}/gu, '')).replace(/(?<=\p{L})\.$/u, '')
   return String(readDouble(label) ?? label)
 }
