@@ -237,6 +237,7 @@ export const statisticsTour: readonly Step[] = [
   addRows('fresh', 'jan', { key: 'job-1' }),
   { op: 'interruptRows', cell: 'jan', how: 'request' },
   { op: 'interruptRows', cell: '', how: 'killed', effects: 16 },
+  { op: 'importRows' },
   { op: 'addBadRow', by: 'veteran', cell: 'jan', fault: 'out of range' },
   { op: 'revoke' },
   { op: 'eraseSubject', by: 'admin', subject: 'ada' },

@@ -220,7 +220,7 @@ export async function checkSums({ model, history }: Scene, log: Cipherlog): Prom
       assert.equal((await counter.read({ cell: sums[0]!.name }))?.count, sums[0]!.count, 'the count of a sum')
       assert.equal((await collect(counter.list())).length, sums.length, 'the number of cells')
       const prefix = sums.at(-1)!.name.slice(0, 1)
-      const named = (await collect(counter.list({ prefix, onWarning: assert.ifError }))).sort(byName)
+      const named = (await collect(counter.list({ prefix }))).sort(byName)
       const matching = sums.map(({ name }) => name).filter((name) => name.startsWith(prefix))
       assert.deepEqual(
         named.map(({ name }) => name),

@@ -1,6 +1,8 @@
 /** Amounts with decimals, as people and spreadsheets write them, in whole units of a counter. */
 import type { Value } from '@cipherlog/client'
 
+const lengthMax = 400
+
 /**
  * `12.50` with two decimals is 1250. Nothing is rounded or guessed.
  * @param value - text or a number.
@@ -11,6 +13,8 @@ export function amountOf(value: Value | undefined, decimals: number): bigint | s
   if (typeof value === 'bigint') return value * 10n ** BigInt(decimals)
   if (typeof value !== 'string' && typeof value !== 'number') return 'is not an amount'
   const text = String(value).trim()
+  // The patterns below take quadratic time on a long run of zeros.
+  if (text.length > lengthMax) return 'is too long for an amount'
   const shown = JSON.stringify(text)
   const [, sign, whole = '', separator, fraction = '', exponent = '0'] =
     /^([-+\u2212]?)(\d*)(?:([.,])(\d*))?(?:[eE]([-+]?\d{1,3}))?$/.exec(text) ?? []

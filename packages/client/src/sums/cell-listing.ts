@@ -4,15 +4,7 @@
  * single read.
  */
 import { valuesMax, type CellsQuery } from '@cipherlog/api'
-import {
-  CipherlogError,
-  compareBytes,
-  decode,
-  emitWarning,
-  toHex,
-  VerificationError,
-  type Warning,
-} from '@cipherlog/core'
+import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
@@ -29,8 +21,8 @@ import type { CellsContext } from './counter.ts'
 
 export interface CellListOptions extends CallOptions {
   /**
-   * Only names that start with this text. Names are filtered in the client, so all are still fetched. A name whose key is
-   * missing counts as a problem. A cell without a valid name is left out, with the warning `unnamed-sums`.
+   * Only names that start with this text. Names are filtered in the client, so all are still fetched. A cell whose name
+   * is missing or cannot be opened counts as a problem.
    */
   readonly prefix?: string | undefined
   /**
@@ -44,11 +36,10 @@ export interface CellListOptions extends CallOptions {
   readonly values?: boolean | undefined
   /**
    * Called for a sum that cannot be opened, such as one whose key is not in this keyring. The list then continues.
-   * Without this callback, the list fails at that sum.
+   * Without this callback, the list fails at that sum. The error is `ERR_LIST_INCOMPLETE` for a cell without a name that
+   * `prefix` cannot judge, or whose sum may lack what was added under a later name key. The latter is listed too.
    */
   readonly onProblem?: ((problem: UnreadableSum) => void) | undefined
-  /** Default: a warning of the process. */
-  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 export const cellListOptionKinds: OptionKinds<CellListOptions> = {
@@ -57,7 +48,6 @@ export const cellListOptionKinds: OptionKinds<CellListOptions> = {
   after: ['string', 'null'],
   limit: ['number'],
   onProblem: ['function'],
-  onWarning: ['function'],
   values: ['boolean'],
 }
 
@@ -117,20 +107,15 @@ export async function* listCells<Sum extends object>(
   const prefix = composed(options.prefix ?? '')
   let after: Uint8Array | undefined = keyOfCursor(slice.after ?? '')
   const definition = await findNamespace(context.view, namespace, machine)
-  const { onProblem, onWarning = emitWarning } = options
-  let hasWarned = false
+  const { onProblem } = options
   const isListed = ({ entry, missing }: NamedCell): boolean => {
     if (entry.unnamed !== true) return true
-    if (missing !== undefined && prefix !== '') {
-      if (onProblem === undefined) throw missing
-      onProblem({ ...entry, error: missing })
-      return false
-    }
     // A name is listed at its earliest cell, which finds the later ones only by that name.
-    const mayBeShort = prefix !== '' || (options.values === true && context.reader.names.areSeveral(namespace))
-    if (missing === undefined && mayBeShort && !hasWarned) {
-      hasWarned = true
-      onWarning(unnamedSums(namespace, prefix))
+    const mayBeShort = missing === undefined && options.values === true && context.reader.names.areSeveral(namespace)
+    if (prefix !== '' || mayBeShort) {
+      const error = missing ?? unnamedSum(namespace, prefix)
+      if (onProblem === undefined) throw missing ?? withAdvice(error)
+      onProblem({ ...entry, error })
     }
     return prefix === ''
   }
@@ -164,14 +149,17 @@ export async function* listCells<Sum extends object>(
   }
 }
 
-function unnamedSums(namespace: string, prefix: string): Warning {
+function unnamedSum(namespace: string, prefix: string): CipherlogError {
   const effect =
     prefix === ''
       ? 'Their sums lack what was added under a later name key; read such a cell by its name.'
       : 'A list with a prefix leaves them out; list the namespace without one to see them.'
   const message = `${namespace} has cells without a valid name, which are from before rules 3 or from a faulty writer. ${effect}`
-  return { code: 'unnamed-sums', severity: 'warning', message }
+  return new CipherlogError('ERR_LIST_INCOMPLETE', message, { details: { namespace } })
 }
+
+const withAdvice = (error: Error): Error =>
+  Object.assign(error, { message: `${error.message} To accept that, pass onProblem.` })
 
 /** Whether the name has no cell under an earlier name key. If it has one, it is listed there. */
 async function isFirstOf({ view }: CellListContext, namespace: string, { keys, entry }: NamedCell): Promise<boolean> {

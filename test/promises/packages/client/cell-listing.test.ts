@@ -1,6 +1,6 @@
-import { beforeAll, afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeAll, afterEach, describe, expect, test, vi } from 'vitest'
 import type { ListedCells, Proposal } from '@cipherlog/api'
-import { decode, encode, systemRandom, type Warning } from '@cipherlog/core'
+import { decode, encode, systemRandom } from '@cipherlog/core'
 import { agreeWithReaders, encryptElgamal, sealCellName } from '@cipherlog/crypto/seal'
 import { commandArguments, commandBundle, signedCommandBundle, suites } from '@cipherlog/format'
 import { sealedAmountStatement } from '@cipherlog/proof'
@@ -207,10 +207,10 @@ describe('the name of a cell', () => {
     const entries = await listed({}, log, 'costs')
     expect(namesOf(entries.filter(({ unnamed }) => !unnamed))).toEqual(['', 'Chur', 'first', 'second'])
     expect(entries.filter(({ unnamed }) => unnamed)).toHaveLength(1)
-    const warnings: Warning[] = []
-    const onWarning = (warning: Warning) => void warnings.push(warning)
-    expect(namesOf(await listed({ prefix: 'sec', onWarning }, log, 'costs'))).toEqual(['second'])
-    expect(warnings).toMatchObject([{ code: 'unnamed-sums' }])
+    await expect(listed({ prefix: 'sec' }, log, 'costs')).rejects.toMatchObject({ code: 'ERR_LIST_INCOMPLETE' })
+    const onProblem = vi.fn<(problem: UnreadableSum) => void>()
+    expect(namesOf(await listed({ prefix: 'sec', onProblem }, log, 'costs'))).toEqual(['second'])
+    expect(onProblem.mock.calls).toMatchObject([[{ unnamed: true, error: { code: 'ERR_LIST_INCOMPLETE' } }]])
     await hostile.close()
   })
 })
@@ -224,10 +224,7 @@ test('under older rules cells have no names, and get one from their first contri
     unnamed: true,
     cursor: expect.stringMatching(/^01[0-9a-f]{64}$/) as unknown,
   })
-  const emit = vi.spyOn(process, 'emitWarning').mockReturnValue()
-  onTestFinished(() => emit.mockRestore())
-  expect(await listed({ prefix: '0' }, older.log)).toEqual([])
-  expect(emit.mock.calls).toMatchObject([[expect.stringContaining('revenue'), { code: 'unnamed-sums' }]])
+  await expect(listed({ prefix: '0' }, older.log)).rejects.toThrow('pass onProblem')
   expect(await listed({ values: true }, older.log)).toContainEqual(expect.objectContaining({ ...unnamed, value: 5n }))
   await older.operator.submit({ type: 'setRules', rulesVersion: 5 })
   const writer = await older.connect()
@@ -236,16 +233,17 @@ test('under older rules cells have no names, and get one from their first contri
   await writer.close()
 })
 
-test('a list warns that the sum of an unnamed cell lacks what was added under a later name key', async () => {
+test('a list fails, or tells onProblem, if the sum of an unnamed cell may lack what was added under a later name key', async () => {
   const older = await olderSums()
   await older.operator.submit({ type: 'setRules', rulesVersion: 5 })
   await older.operator.replaceNameKey()
   const writer = await older.connect()
   await writer.counter('revenue').add(3n, { cell: 'Bern' })
-  const onWarning = vi.fn<(warning: Warning) => void>()
-  const entries = await listed({ values: true, onWarning }, writer)
+  await expect(listed({ values: true }, writer)).rejects.toMatchObject({ code: 'ERR_LIST_INCOMPLETE' })
+  const onProblem = vi.fn<(problem: UnreadableSum) => void>()
+  const entries = await listed({ values: true, onProblem }, writer)
   expect(entries.filter(({ name }) => name !== '')).toMatchObject([{ unnamed: true, value: 5n }])
-  expect(onWarning.mock.calls).toMatchObject([[{ code: 'unnamed-sums' }]])
+  expect(onProblem.mock.calls).toMatchObject([[{ unnamed: true, error: { code: 'ERR_LIST_INCOMPLETE' } }]])
   await writer.close()
 })
 

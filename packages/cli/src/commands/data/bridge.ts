@@ -4,7 +4,7 @@ import { UsageError } from '@cipherlog/common/exit-codes'
 import { longLosses } from '@cipherlog/common/positions'
 import { formatDuration, parseDuration, parseMoment } from '@cipherlog/common/units'
 import type { Broker } from '@cipherlog/services/bridge/nats'
-import { acceptLossHelp, collect } from '../../arguments/arguments.ts'
+import { acceptLossHelp, collect, noteTimes } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { withSidecarLog } from '../../session/session.ts'
 
@@ -37,7 +37,7 @@ export function addBridge(program: CliCommand): void {
     .argument('<stream>', 'the JetStream stream')
     .argument('<namespace>', 'a kv namespace; each message is stored under its sequence number')
     .option('--partition <name>', 'the partition for the messages and the offset; default: the name of the stream')
-    .option('--since <time>', 'on the first run, start at this time, such as 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--since <time>', 'on the first run, start at this time, such as 2026-12-24T18:00Z or 2h (ago)')
     .option('--expires-in <duration>', 'each sealed message expires after this time, such as 90d')
     .option('--skip-gaps', 'continue if the stream has deleted messages before they were sealed, and record that')
     .option('--once', 'end when no message is pending, and do not wait for a broker or cluster that is down')
@@ -55,6 +55,7 @@ async function bridgeIn(context: Context, name: string, namespace: string, optio
   const { output } = context
   const { partition = name, skipGaps, once } = options
   const since = options.since === undefined ? undefined : new Date(parseMoment(options.since, Date.now()))
+  noteTimes(output, { since })
   const expiresIn = options.expiresIn === undefined ? undefined : parseDuration(options.expiresIn)
   if (expiresIn === 0) throw new UsageError('--expires-in must be above 0.')
   const { sealStream } = await import('@cipherlog/services/bridge/seal-stream')

@@ -19,7 +19,7 @@ import { openStream, requireWritable } from '@cipherlog/common/files'
 import { longLosses, shortPosition } from '@cipherlog/common/positions'
 import { parseMoment, parsePeriod } from '@cipherlog/common/units'
 import { CipherlogError, counted } from '@cipherlog/core'
-import { collect, integer, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
+import { acceptLossHelp, collect, integer, noteTimes, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { writePrivateFile } from '../../export/private-file.ts'
 import type { UnreadableRecords } from '../../export/unreadable-records.ts'
@@ -83,7 +83,7 @@ export function addExport(program: CliCommand): void {
     )
     .option('--out <file>', 'write to this new file; default: standard output')
     .option('--after <position>', 'log: only records after this position, where an earlier export ended')
-    .option('--since <time>', 'log: start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--since <time>', 'log: start at this time, such as 2026-12-24, 2026-12-24T18:00Z or 2h (ago)')
     .option(
       '--until <time>',
       'log: stop before this time, or after this position; kv: write the values as they were at this time',
@@ -107,7 +107,7 @@ export function addExport(program: CliCommand): void {
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
-        const read = await rowsOf(log, namespace, options, signal, warnOnce(context.output))
+        const read = await rowsOf(log, namespace, options, signal, context.output)
         await requireKnownPartition(log, namespace, options)
         const found = await nothingFound()
         await writeTexts(context, out, textsOf(format, complete(read, options, signal, context.output), found))
@@ -175,6 +175,7 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     )
   }
   const range = { ...parsePeriod(since, until, Date.now()), allPartitions: partition === undefined }
+  noteTimes(context.output, { since: range.since, until: range.until })
   const signal = context.stopSignal()
   let [header, trailer] = ['', '']
   async function* linesOf(log: Cipherlog): AsyncGenerator<string> {
@@ -232,8 +233,9 @@ async function rowsOf(
   namespace: string,
   { after, since, until, cell = [], cells, decimals = 0, ...options }: ExportOptions,
   signal: AbortSignal,
-  warn: (text: string) => void,
+  output: Context['output'],
 ): Promise<ReadRows> {
+  const warn = warnOnce(output)
   const definition = await log.view.find(({ registry }) => registry.namespace(namespace))
   const machine = definition?.machine
   if (machine !== 'counter' && [...cell, cells, decimals || undefined].some((option) => option !== undefined))
@@ -264,6 +266,7 @@ async function rowsOf(
   if (machine === 'kv') {
     const [kv, allPartitions] = [kvOf(log, namespace, options), options.partition === undefined]
     const time = until === undefined ? undefined : parseMoment(until, Date.now())
+    noteTimes(output, { until: time })
     return (found) => {
       if (time === undefined)
         return values(kv.list({ onProblem: problemsTo(found), allPartitions }), allPartitions, found)
@@ -274,7 +277,7 @@ async function rowsOf(
   }
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
-  const range = await withLongPositions(log, rangeOf({ after, since, until }))
+  const range = await withLongPositions(log, rangeOf({ after, since, until }, output))
   const acceptedLosses = await longLosses(log, options.acceptLoss)
   const reading = { ...range, acceptedLosses, onWarning: ({ message }: Warning) => warn(message), signal }
   return (found, last) => records(log, namespace, options, { ...reading, until: last ?? range.until }, found)
@@ -370,11 +373,11 @@ async function* allSums(
   found: Found,
   onGap: (text: string) => void,
 ): AsyncGenerator<ExportedFields> {
-  const onWarning = ({ message }: Warning): void => onGap(message)
-  const onProblem = ({ name, error }: UnreadableSum): void => found.unreadable.add({ cell: name, problem: error.code })
-  for await (const { name, unnamed, ...reading } of log
-    .counter(namespace)
-    .list({ values: true, onProblem, onWarning })) {
+  const onProblem = ({ name, error }: UnreadableSum): void =>
+    error.code === 'ERR_LIST_INCOMPLETE'
+      ? onGap(error.message)
+      : found.unreadable.add({ cell: name, problem: error.code })
+  for await (const { name, unnamed, ...reading } of log.counter(namespace).list({ values: true, onProblem })) {
     found.records++
     yield { cell: name, ...(unnamed && { unnamed }), ...fieldsOf(reading, decimals) }
   }

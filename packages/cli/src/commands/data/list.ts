@@ -9,7 +9,6 @@ import type {
   UnreadableSum,
   UnreadableValue,
   Version,
-  Warning,
 } from '@cipherlog/client'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
@@ -44,7 +43,7 @@ interface Entry {
 
 interface Listeners {
   readonly onProblem: (problem: UnreadableValue | UnreadableSum) => void
-  readonly onWarning: (warning: Warning) => void
+  readonly onNameClosed: () => void
   readonly onPartitions: () => void
 }
 
@@ -53,11 +52,7 @@ interface HistoryOptions extends PartitionOptions {
   readonly limit?: number
 }
 
-const namesClosed: Warning = {
-  code: 'unnamed-sums',
-  severity: 'warning',
-  message: 'Some cells are listed by their stored keys, because they have no name that this keyring can open.',
-}
+const namesClosed = 'Some cells are listed by their stored keys, because they have no name that this keyring can open.'
 
 const count = integer(1, Number.MAX_SAFE_INTEGER)
 
@@ -89,9 +84,11 @@ export function addLists(program: CliCommand): void {
       const unreadable = new Map<string, CipherlogError>()
       const gaps = new Set<string>()
       const listeners: Listeners = {
-        onProblem: (problem) =>
-          void unreadable.set('position' in problem ? problem.position : problem.cursor, problem.error),
-        onWarning: ({ message }) => void gaps.add(message),
+        onProblem(problem) {
+          if (problem.error.code === 'ERR_LIST_INCOMPLETE') gaps.add(problem.error.message)
+          else unreadable.set('position' in problem ? problem.position : problem.cursor, problem.error)
+        },
+        onNameClosed: () => void gaps.add(namesClosed),
         onPartitions: () => void (hasPartitions = true),
       }
       await withReadOnlyLog(context, async (log) => {
@@ -160,7 +157,7 @@ async function* entriesOf(
   log: Cipherlog,
   namespace: string,
   options: ListOptions,
-  { onProblem, onWarning, onPartitions }: Listeners,
+  { onProblem, onNameClosed, onPartitions }: Listeners,
 ): AsyncGenerator<Entry> {
   const { prefix, from, to, limit, namesOnly, allPartitions, partition, confirmed } = options
   const after = options.cursor
@@ -171,7 +168,7 @@ async function* entriesOf(
     )
     if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
     if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
-    yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem, onWarning })
+    yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem, onNameClosed })
     return
   }
   if (machine === undefined) requireMachine(log, namespace, 'kv')
@@ -229,20 +226,20 @@ async function* sumsOf(
     limit,
     after,
     onProblem,
-    onWarning,
+    onNameClosed,
     namesOnly,
-  }: CellListOptions & { readonly namesOnly: boolean | undefined },
+  }: CellListOptions & Pick<Listeners, 'onNameClosed'> & { readonly namesOnly: boolean | undefined },
 ): AsyncGenerator<Entry> {
   const textOf = ({ name, unnamed }: { readonly name: string; readonly unnamed?: true }): string =>
     unnamed ? `(unnamed) ${name}` : name === '' ? `(${namespace} itself)` : onOneLine(name)
   if (namesOnly) {
-    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem, onWarning })) {
-      if (entry.unnamed) onWarning?.(namesClosed)
+    for await (const entry of log[machine](namespace).list({ prefix, limit, after, onProblem })) {
+      if (entry.unnamed) onNameClosed()
       yield { entry, text: textOf(entry) }
     }
     return
   }
-  const all = { prefix, limit, after, onProblem, onWarning, values: true } as const
+  const all = { prefix, limit, after, onProblem, values: true } as const
   if (machine === 'counter') {
     for await (const { value: sum, ...entry } of log.counter(namespace).list(all)) {
       yield { entry: { ...entry, sum }, text: `${textOf(entry)} = ${sum}` }

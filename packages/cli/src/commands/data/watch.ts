@@ -5,9 +5,10 @@ import { isPosition, longLosses, longPosition, shortPosition } from '@cipherlog/
 import { parsePeriod } from '@cipherlog/common/units'
 import { toHex } from '@cipherlog/core'
 import { shownName } from '@cipherlog/registry/statistics-names'
-import { collect, integer, acceptLossHelp } from '../../arguments/arguments.ts'
+import { acceptLossHelp, collect, integer, noteTimes } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
+import type { Output } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 
@@ -42,7 +43,7 @@ export function addWatch(program: CliCommand): void {
     .option('--accept-loss <position>', acceptLossHelp, collect)
     .onClosedPipe('stop')
     .handle(async (context, { wait: waitForNamespace, proven, acceptLoss, ...options }: WatchOptions) => {
-      const given = rangeOf(options)
+      const given = rangeOf(options, context.output)
       const isSelective = (options.partition ?? options.tag) !== undefined
       if (isSelective && waitForNamespace === true)
         throw new UsageError('--wait cannot be combined with --partition or --tag.')
@@ -76,7 +77,7 @@ export function addWatch(program: CliCommand): void {
     .option('--cursor <position>', 'continue an earlier call that had the same options, at the cursor that it printed')
     .onClosedPipe('stop')
     .handle(async (context, { limit = Infinity, backwards, cursor: first, ...options }: LogOptions) => {
-      const given = rangeOf(options)
+      const given = rangeOf(options, context.output)
       await withReadOnlyLog(context, async (log) => {
         const { namespace, ...range } = await withLongPositions(log, given)
         const reader = readerOf(log, namespace, options)
@@ -110,17 +111,18 @@ function withRange(command: CliCommand): CliCommand {
       '--after <position>',
       'start after this position, such as 17.0, or after the `resume` field of an entry; works across a restore',
     )
-    .option('--since <time>', 'start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--since <time>', 'start at this time, such as 2026-12-24, 2026-12-24T18:00Z or 2h (ago)')
     .option('--until <time>', 'stop before this time, or after this position')
     .option('--namespace <name>', 'only this namespace')
 }
 
-export function rangeOf({ from, after, since, until, namespace }: RangeOptions) {
+export function rangeOf({ from, after, since, until, namespace }: RangeOptions, output: Output) {
   if ([from, after, since].filter((start) => start !== undefined).length > 1) {
     throw new UsageError('Choose one of --from, --after and --since.')
   }
   const endsAtPosition = until !== undefined && isPosition(until)
   const period = parsePeriod(since, endsAtPosition ? undefined : until, Date.now())
+  noteTimes(output, period)
   return {
     from,
     after,
