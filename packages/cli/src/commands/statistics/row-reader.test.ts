@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
 import type { Category, StatisticsDeclaration } from '@cipherlog/client'
+import { summarize } from '@cipherlog/client/test-statistics'
 import { expect, test } from 'vitest'
-import { summarize } from '../../../../client/src/fixtures/drawn-statistics.fixture.ts'
 import { sourceValues } from '../../import/source-values.ts'
 import { RowReader, type RowRules } from './row-reader.ts'
 
