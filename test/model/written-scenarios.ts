@@ -133,3 +133,30 @@ export const tenantsLeave: Scenario = {
     { op: 'tenantAppend', by: 'veteran', namespace: 'events', partition: 'acme' },
   ],
 }
+
+const ownersChange: Step[] = [
+  { op: 'putOwned', namespace: 'people', name: 'bob', owner: 'ada', isPermanent: true },
+  { op: 'changeOwner', value: 0, owner: 'bob', call: 'update' },
+  { op: 'putAfterRead', by: 'veteran', namespace: 'people', name: 'bob' },
+  ...['subject', 'partition'].flatMap((erases) =>
+    ['people', 'prices'].map((from) => ({
+      op: 'copyDuringErasure',
+      from,
+      erases,
+      isPermanent: from === 'people',
+      passesAt: 0,
+    })),
+  ),
+  { op: 'changeOwner', value: 0, owner: 'ada', call: 'transaction' },
+]
+
+export const changingOwners: Scenario = {
+  nodes: 1,
+  steps: [
+    ...ownersChange,
+    { op: 'split', at: 'prices' },
+    { op: 'rotateNames' },
+    ...ownersChange,
+    { op: 'wait', hours: 216 },
+  ],
+}

@@ -6,6 +6,7 @@ import type { Scenario, Step } from '../model/scenario.ts'
 import type { Result } from '../model/worker.ts'
 import {
   appendsAfterTransactions,
+  changingOwners,
   erasureOnFollower,
   followedChanges,
   groupsOnThreeNodes,
@@ -158,6 +159,11 @@ describe('the model', () => {
     [
       'a fast restore does not repeat the erasure of a subject that came right before groups on and a split',
       { nodes: 3, steps: earlyErasureSteps },
+      tookEachStep,
+    ],
+    [
+      'records follow their owners, and no copy outlasts an erasure, with one log and with groups',
+      changingOwners,
       tookEachStep,
     ],
     ['erased tenants stay erased through new keys and a restore', tenantsLeave, tookEachStep],

@@ -48,6 +48,24 @@ const sdkMutants: readonly UnitMutant[] = [
     'the order of their calls',
   ),
   sdk(
+    'erasure-makes-one-pass',
+    ['values/subject', 'bundles.size > 1', 'bundles.size < 0'],
+    'test/promises/model.test.ts',
+    'follow their owners',
+  ),
+  sdk(
+    'update-keeps-the-former-owner',
+    ['write/safeguards', 'if (!this.#connection.isIdOf(old.subjectId, before))', 'if (before)'],
+    'test/promises/model.test.ts',
+    'follow their owners',
+  ),
+  sdk(
+    'update-ends-a-permanent-record',
+    ['write/safeguards', 'old.expiresAt ?? null', 'old.expiresAt'],
+    'test/promises/model.test.ts',
+    'follow their owners',
+  ),
+  sdk(
     'conflict-without-receipt',
     ['transactions/commit', 'if (writeCount > 0) {', 'if (writeCount < 0) {'],
     oneLog,

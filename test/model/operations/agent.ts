@@ -66,8 +66,10 @@ export const agent = {
         'idempotency-key': step.key,
         ...(ifPosition === null ? { 'if-none-match': '*' } : { 'if-match': ifPosition && `"${ifPosition}"` }),
       }
+      const query =
+        step.method === 'PUT' ? { subject, withoutSubject: String(!subject), withoutExpiry: 'true' } : { subject }
       return send(scene, step, [write], async (log) => [
-        (await call(log, step.method, step, { subject }, headers, value)).value as unknown as Done,
+        (await call(log, step.method, step, query, headers, value)).value as unknown as Done,
       ])
     },
   ),

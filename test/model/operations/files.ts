@@ -15,7 +15,7 @@ import { bearsLiar } from './dishonest.ts'
 import { erased, erasing } from './erasing.ts'
 import { bytesOf, checkFile, checkFiles, filesOf } from './file-checks.ts'
 import { keys } from './keys.ts'
-import { hourMs, killedAfter, oneOf, operation, partition, skipped, subject, type Taken } from './operation.ts'
+import { killedAfter, oneOf, operation, partition, skipped, stated, subject, type Taken } from './operation.ts'
 import { erasePartition } from './partitions.ts'
 
 /** The guest has no grant for this namespace. */
@@ -54,6 +54,8 @@ export const files = {
         subject: step.subject,
         'expires-in': step.hours && `${step.hours}h`,
       }).flatMap(([flag, value]) => (value === undefined ? [] : [`--${flag}`, String(value)]))
+      if (step.subject === undefined) flags.push('--without-subject')
+      if (step.hours === undefined) flags.push('--without-expiry')
       scene.model.stored.uploadKilledAt = scene.model.hour
       const { result } = await scene.cluster.run<FileDone>(step, 'files', 'put', namespace, step.name, path, ...flags)
       file.position = result.position
@@ -240,8 +242,8 @@ async function upload(
     yield bytes.subarray(pauseAt)
   }
   cluster.wire.takeParts()
-  const expiresIn = expiresAt && (expiresAt - model.hour) * hourMs
-  file.position = (await filesOf(log, file).put(name, source(), { subject, expiresIn })).position
+  const options = stated({ subject, hours: expiresAt && expiresAt - model.hour })
+  file.position = (await filesOf(log, file).put(name, source(), options)).position
   file.pieces.push(...cluster.wire.takeParts())
   assert.ok(file.pieces.length >= file.size / partBytes, 'the wire has missed parts')
 }

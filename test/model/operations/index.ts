@@ -18,6 +18,7 @@ import { lostValues } from './lost-values.ts'
 import { machines } from './machines.ts'
 import { nodes } from './nodes.ts'
 import type { Operation } from './operation.ts'
+import { owners } from './owners.ts'
 import { partitions } from './partitions.ts'
 import { polls } from './polls.ts'
 import { racing } from './racing.ts'
@@ -46,6 +47,7 @@ const ofApplications = [
   reads,
   following,
   racing,
+  owners,
   erasing,
   partitions,
   retention,

@@ -6,7 +6,19 @@ import { isSameName, type Command, type IndexName, type Target, type Write } fro
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
 import { rulesOf } from './cluster.ts'
-import { by, codeOf, killedAfter, kvNamespace, kvOf, names, oneOf, operation, pick, picked } from './operation.ts'
+import {
+  by,
+  codeOf,
+  killedAfter,
+  kvNamespace,
+  kvOf,
+  names,
+  oneOf,
+  operation,
+  pick,
+  picked,
+  stated,
+} from './operation.ts'
 import { skipped, subject, target } from './operation.ts'
 import { key, putOf, record, send, writes } from './writes.ts'
 
@@ -102,7 +114,7 @@ export const indexes = {
     { by, ...target, mail, subject, hours: oneOf(undefined, undefined, 1), key },
     (scene, step) => {
       const write = withMail(putOf(scene, step), step.mail)
-      const options = { subject: step.subject, expiresIn: step.hours && `${step.hours}h`, idempotencyKey: step.key }
+      const options = { ...stated(step), idempotencyKey: step.key }
       return send(scene, step, [write], async (log) => [
         await kvOf(log, step).put(step.name, write.value as Value, options),
       ])
@@ -133,7 +145,7 @@ export const indexes = {
     const [veteran, admin] = [await scene.handle('veteran'), await scene.handle('admin')]
     const all = names.slice(0, 3).map((name) => withMail(putOf(scene, { namespace, name }), step.mail))
     const outcomes = await Promise.allSettled(
-      all.map((write, i) => kvOf(i === 1 ? admin : veteran, write).put(write.name, write.value as Value)),
+      all.map((write, i) => kvOf(i === 1 ? admin : veteran, write).put(write.name, write.value as Value, stated())),
     )
     for (const [i, outcome] of outcomes.entries()) {
       if (outcome.status === 'rejected') continue

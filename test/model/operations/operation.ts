@@ -84,6 +84,14 @@ export function kvOf(log: Cipherlog, { namespace, partition }: Omit<Target, 'nam
   return log.kv(namespace, { partition })
 }
 
+/** The options of a put that replaces the subject and the expiry on purpose, also by none. */
+export function stated({
+  subject,
+  hours,
+}: { readonly subject?: string | undefined; readonly hours?: number | undefined } = {}) {
+  return { subject: subject ?? null, ...(hours === undefined ? { expiresAt: null } : { expiresIn: hours * hourMs }) }
+}
+
 export function codeOf(error: unknown): string | undefined {
   return (error as { readonly code?: string } | undefined)?.code
 }

@@ -10,7 +10,19 @@ import { targetOf, type Write } from '../model.ts'
 import { sleep } from '../world/sleep.ts'
 import { rulesOf } from './cluster.ts'
 import { erased } from './erasing.ts'
-import { codeOf, kvNamespace, kvOf, names, oneOf, operation, pick, picked, skipped, target } from './operation.ts'
+import {
+  codeOf,
+  kvNamespace,
+  kvOf,
+  names,
+  oneOf,
+  operation,
+  pick,
+  picked,
+  skipped,
+  target,
+  stated,
+} from './operation.ts'
 import { erasePartition } from './partitions.ts'
 import { checkGet } from './reads.ts'
 import { putOf, record } from './writes.ts'
@@ -97,7 +109,9 @@ export const racing = {
     const idempotencyKey = `race-${scene.next()}`
     const all = workers.map((_, i) => putOf(scene, { namespace, name: picked(names, name + i)! }))
     const outcomes = await Promise.allSettled(
-      all.map((write, i) => kvOf(workers[i]!, write).put(write.name, write.value as Value, { idempotencyKey })),
+      all.map((write, i) =>
+        kvOf(workers[i]!, write).put(write.name, write.value as Value, { ...stated(), idempotencyKey }),
+      ),
     )
     const codes = outcomes.map((each) => (each.status === 'fulfilled' ? 'applied' : codeOf(each.reason)))
     assert.deepEqual(codes.toSorted(), ['ERR_REJECTED_REPEATED', 'applied'], 'the outcomes of one job that runs twice')
@@ -127,7 +141,7 @@ export const racing = {
       // A write that keeps indexes has no bytes to send again, so it is repeated under its idempotency key.
       const isIndexed = scene.model.stored.indexes.some(({ namespace }) => namespace === step.namespace)
       const idempotencyKey = isIndexed ? `late-${scene.next()}` : undefined
-      const put = (limits = {}) => kv.put(step.name, write.value as Value, { idempotencyKey, ...limits })
+      const put = (limits = {}) => kv.put(step.name, write.value as Value, { ...stated(), idempotencyKey, ...limits })
       const first = await put({ timeoutMs }).catch((error: unknown) => error)
       wire.aroundNextBundle(undefined)
       onTimedOut()

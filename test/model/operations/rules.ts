@@ -10,7 +10,7 @@ import type { Scene } from '../scene.ts'
 import { createRuledNamespace } from '../world/cluster.ts'
 import { rulesOf } from './cluster.ts'
 import { erasing } from './erasing.ts'
-import { by, kvOf, name, oneOf, operation, partition, subject, skipped } from './operation.ts'
+import { by, kvOf, name, oneOf, operation, partition, subject, skipped, stated } from './operation.ts'
 import { checkGet } from './reads.ts'
 import { transact } from './transactions.ts'
 import { condition, key, send, writes } from './writes.ts'
@@ -55,7 +55,9 @@ export const rules = {
       case 'leap': {
         const value = { n: step.call === 'fall' ? 0 : 2 * riseMax }
         const write: Write = { ...targetOf(step), op: 'put', value }
-        return send(scene, { by: step.by }, [write], async (own) => [await kvOf(own, step).put(step.name, value)])
+        return send(scene, { by: step.by }, [write], async (own) => [
+          await kvOf(own, step).put(step.name, value, stated()),
+        ])
       }
       case 'expire':
         return assert.rejects(kvOf(log, step).put(step.name, { n: scene.next() }, { expiresIn: '1h' }), /cannot expire/)

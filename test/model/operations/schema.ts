@@ -43,11 +43,11 @@ export const schema = {
     },
   ),
 
-  /** A program writes without options, under a schema that declares the subject `bob` and an expiry. An update keeps the stored ones. */
+  /** A program writes without options, under a schema that declares the subject `bob` and an expiry. An update keeps the stored subject and lifetime. */
   putDeclared: operation('write', 5, { ...target, call: oneOf('put', 'update') }, async (scene, step) => {
     const stored = step.call === 'update' ? scene.model.get(step) : undefined
     const declared = putOf(scene, { ...step, subject: 'bob', hours: 72 })
-    const write = { ...declared, subject: stored?.subject ?? 'bob', expiresAt: stored?.expiresAt ?? declared.expiresAt }
+    const write = { ...declared, subject: stored?.subject ?? 'bob', expiresAt: (stored ?? declared).expiresAt }
     const namespaces = { [step.namespace]: { machine: 'kv', subject: () => 'bob', expiresIn: '72h' } } as const
     const binding = {
       schema: checkSchema({ namespaces }),

@@ -5,7 +5,7 @@ import { transactionsSince } from '@cipherlog/registry'
 import * as fc from 'fast-check'
 import { isSameName, targetOf, type Target, type Write } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
-import { by, hourMs, kvOf, oneOf, operation, subject, target, skipped, type Taken } from './operation.ts'
+import { by, hourMs, kvOf, oneOf, operation, subject, target, skipped, type Taken, stated } from './operation.ts'
 import { record, send, writes } from './writes.ts'
 
 export interface Action extends Target {
@@ -67,7 +67,9 @@ export const transactions = {
       const done = await log.transaction((tx) => {
         for (const write of inside) tx.put(kvOf(log, write), write.name, write.value as Value)
       })
-      const puts = after.map(({ name, value, subject }) => kvOf(log, first).put(name, value as Value, { subject }))
+      const puts = after.map(({ name, value, subject }) =>
+        kvOf(log, first).put(name, value as Value, stated({ subject })),
+      )
       return (await Promise.all([done.writes(), Promise.all(puts)])).flat()
     })
   }),

@@ -3,7 +3,18 @@ import assert from 'node:assert/strict'
 import type { Done, Value } from '@cipherlog/client'
 import { targetOf, type Write } from '../model.ts'
 import { sleep } from '../world/sleep.ts'
-import { killedAfter, kvNamespace, kvOf, names, oneOf, operation, partition, skipped, subject } from './operation.ts'
+import {
+  killedAfter,
+  kvNamespace,
+  kvOf,
+  names,
+  oneOf,
+  operation,
+  partition,
+  skipped,
+  subject,
+  stated,
+} from './operation.ts'
 import { putOf, record, send } from './writes.ts'
 
 export const undoing = {
@@ -26,7 +37,7 @@ export const undoing = {
         const { mail } = (before[mailOf ?? -1]?.value ?? {}) as { mail?: string }
         const write = { ...plain, value: { ...(plain.value as object), ...(mail !== undefined && { mail }) } }
         await send(scene, { by: 'veteran' }, [write], async () => [
-          await kv.put(write.name, write.value as Value, { subject: step.subject }),
+          await kv.put(write.name, write.value as Value, stated(step)),
         ])
         return (await newestOf(write.name)).logTime
       }

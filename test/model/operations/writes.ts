@@ -10,13 +10,13 @@ import {
   cells,
   codeOf,
   counters,
-  hourMs,
   kvNamespace,
   kvOf,
   logNamespaces,
   name,
   names,
   skipped,
+  stated,
 } from './operation.ts'
 import { oneOf, operation, partition, subject, target } from './operation.ts'
 
@@ -28,7 +28,7 @@ type Condition = 'absent' | 'current' | 'older' | undefined
 export const writes = {
   put: operation('write', 30, { by, ...target, subject, hours, condition, key }, (scene, step) => {
     const write = putOf(scene, step)
-    const options = { ...optionsOf(write, step), idempotencyKey: step.key }
+    const options = { ...stated(step), ...conditionOf(write), idempotencyKey: step.key }
     return send(scene, step, [write], async (log) => [
       await kvOf(log, step).put(step.name, write.value as Value, options),
     ])
@@ -44,14 +44,14 @@ export const writes = {
         encodeSecret({ endpoints: replicas.addresses, trustPolicy, keyring: keys }),
       )
       await send(scene, { by: 'fresh' }, [write], async () => [
-        await kvOf(log, step).put(name, write.value as Value, { subject: step.subject }),
+        await kvOf(log, step).put(name, write.value as Value, stated(step)),
       ]).finally(() => scene.cluster.close([log]))
     }
   }),
 
   delete: operation('write', 4, { by, ...target, condition, key }, (scene, step) => {
     const write: Write = { ...targetOf(step), op: 'delete', ifPosition: positionFor(scene, step, step.condition) }
-    const options = { ...optionsOf(write, {}), idempotencyKey: step.key }
+    const options = { ...conditionOf(write), idempotencyKey: step.key }
     return send(scene, step, [write], async (log) => [await kvOf(log, step).delete(step.name, options)])
   }),
 
@@ -73,7 +73,10 @@ export const writes = {
       const second: Write = { ...targetOf(first), name: other, op: 'delete' }
       return send(scene, step, [first, second], (log) => {
         const kv = kvOf(log, first)
-        const both = [kv.toPut(first.name, first.value as Value, optionsOf(first, step)), kv.toDelete(other)]
+        const both = [
+          kv.toPut(first.name, first.value as Value, { ...stated(step), ...conditionOf(first) }),
+          kv.toDelete(other),
+        ]
         return log.atomic(both, { idempotencyKey: step.key })
       })
     },
@@ -97,7 +100,7 @@ export const writes = {
     // With indexes, only the writes to one name keep their order.
     const hasNoOrder = scene.model.stored.indexes.some(({ namespace }) => namespace === step.namespace)
     await send(scene, { ...step, hasNoOrder }, all, () =>
-      Promise.all(all.map(({ name, value }) => kv.put(name, value as Value, { subject: step.subject }))),
+      Promise.all(all.map(({ name, value }) => kv.put(name, value as Value, stated(step)))),
     )
     for (const { position } of scene.model.stored.commands.slice(first)) scene.kept.concurrent.add(position)
   }),
@@ -176,12 +179,8 @@ export function positionFor({ model }: Scene, target: Target, condition: Conditi
   return (condition === 'older' ? model.versions(target).at(-2) : model.get(target))?.position ?? null
 }
 
-function optionsOf({ subject, ifPosition }: Write, { hours }: { readonly hours?: number | undefined }) {
-  return {
-    ...(subject === undefined ? {} : { subject }),
-    ...(hours === undefined ? {} : { expiresIn: hours * hourMs }),
-    ...(ifPosition === undefined ? {} : ifPosition === null ? { ifAbsent: true } : { ifPosition }),
-  }
+function conditionOf({ ifPosition }: Write) {
+  return ifPosition === undefined ? {} : ifPosition === null ? { ifAbsent: true } : { ifPosition }
 }
 
 interface Sender {

@@ -21,6 +21,11 @@ const ofNewReplica: readonly ArgumentRule[] = [
   noBackup,
 ]
 
+const ofPut: readonly ArgumentRule[] = [
+  { refuse: ['--without-subject'], with: ['--subject'], advice: 'Give one of the two.' },
+  { refuse: ['--without-expiry'], with: ['--expires-in'], advice: 'Give one of the two.' },
+]
+
 /** Commander also accepts the options of `backup` after its subcommands. */
 const ofBackup = [
   '--node',
@@ -63,6 +68,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
     { refuse: ['--after'], with: ['--before'], advice: 'Deploy the new version between the two.' },
     { refuse: ['--names'], without: ['--check'] },
+    { refuse: ['--expire-existing'], without: ['--after'] },
+    { refuse: ['--expire-existing'], with: ['--no-data'], advice: 'It must read and write the records.' },
     { refuse: ['--no-data'], without: ['--before', '--after'] },
     { warn: ['--yes'], with: ['--plan', '--check', '--before'] },
     { refuse: ['--out'], without: ['--secret'] },
@@ -95,6 +102,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   ],
   export: [{ warn: ['--allow-empty'], without: ['--partition'] }],
   list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
+  put: ofPut,
+  'files put': ofPut,
   undo: [{ warn: ['--yes'], with: ['--dry-run'] }],
   watch: [{ refuse: ['--accept-loss'], with: ['--no-proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
@@ -104,7 +113,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       with: ['--amount-field'],
       advice: 'A counter stores only amounts.',
     },
-    { refuse: ['--keep-name-field'], without: ['--name-field'] },
+    { refuse: ['--missing-expiry'], without: ['--schema'] },
+    { refuse: ['--keep-name-field', '--missing-expiry'], without: ['--name-field'] },
     { refuse: ['--decimal-mark'], without: ['--number-field', '--schema'] },
     { refuse: ['--cell'], without: ['--schema'], advice: 'It is for statistics. A counter takes --cell-field.' },
     { refuse: ['--date-order', '--time-zone'], without: ['--date-field'] },
