@@ -29,7 +29,9 @@ function dropsUnreadField(backfill: (value: Value) => unknown, value: Value, nex
     const stored = watched[field]
     Object.defineProperty(watched, field, {
       get: () => (unread.delete(field), stored),
-      set: () => unread.delete(field),
+      set() {
+        unread.delete(field)
+      },
     })
   }
   backfill(watched)
