@@ -17,7 +17,7 @@ export async function watchedTransactions(context: BenchContext, clusters: reado
   const rows: Cell[][] = []
   for (const proven of [false, true]) {
     for (const { title, count, pauseMs } of paces) {
-      const watch = proven ? 'proven' : 'ordinary'
+      const watch = proven ? 'proven' : 'unproven'
       context.say(`${watch} watch, transactions ${title}`)
       const times = clusters.map((): number[] => [])
       for (let round = context.quick ? 1 : 0; round <= context.rounds; round++) {

@@ -234,8 +234,8 @@ const table: readonly (readonly [call: string, Read, key: Outcome, grant: Outcom
   [
     'consume',
     library((log) => all(log.consume(`c${consumers++}`, { namespace: 'events', offsets: 'offsets' }), 2)),
-    'marked',
-    'marked',
+    'error',
+    'error',
     'error',
   ],
   ['changes of a log', library((log) => all(log.log('events', acme).changes(), 2)), 'error', 'error', 'right'],
