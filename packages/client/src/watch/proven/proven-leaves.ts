@@ -13,6 +13,7 @@ import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, parseTlogProof } from '@cipherlog/merkle/verify'
 import { withDeadline } from '../../model/deadline.ts'
 import { awaitProof, proofIn, signedBundleBytesMax, verifyRecord } from '../../verify/stored-command.ts'
+import type { CheckedLeaf } from '../log-entry.ts'
 import { LeafBuffer } from '../read-ahead.ts'
 import type { LeafSource } from '../reading.ts'
 
@@ -33,10 +34,12 @@ export interface Interest {
   wants(bundle: CommandBundle, leaf: number): boolean
   /** Whether the leaves before this size are to be proven now, although none is wanted. */
   provesAt?(size: number): boolean
+  /** Adds to a wanted leaf while its proof is awaited. It must not reject. */
+  readonly prepare?: (leaf: ProvenLeaf) => Promise<ProvenLeaf>
   readonly onPassed?: ((origin: string, passed: Passed) => void) | undefined
 }
 
-export interface ProvenLeaf extends WatchedLeaf {
+export interface ProvenLeaf extends CheckedLeaf {
   /** The next leaf has the same proof, so it follows without a wait. */
   readonly hasNext?: boolean
   /** Its signature is not checked yet. */
@@ -64,10 +67,13 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
 
   async function* prove(): AsyncGenerator<ProvenLeaf> {
     if (hashes.length === 0) return
-    range = await proveHashes(source, range, hashes)
+    const proving = proveHashes(source, range, hashes)
+    const preparing = wanted.splice(0).map(async (leaf) => interest.prepare?.(leaf) ?? leaf)
+    const [proven, ...leaves] = await Promise.all([proving, ...preparing])
+    range = proven
     hashes = []
-    if (wanted.at(-1)?.leaf !== next - 1) wanted.push({ ...last!, signed: emptyBytes })
-    for (const leaf of wanted.splice(0)) yield { ...leaf, hasNext: leaf.leaf < next - 1 }
+    if (leaves.at(-1)?.leaf !== next - 1) leaves.push({ ...last!, signed: emptyBytes })
+    for (const leaf of leaves) yield { ...leaf, hasNext: leaf.leaf < next - 1 }
   }
 
   try {

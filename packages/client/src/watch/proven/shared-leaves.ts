@@ -9,6 +9,7 @@ import type { BodyFilter } from '@cipherlog/api'
 import { emptyBytes, toHex } from '@cipherlog/core'
 import { omittedBy, type CommandBundle } from '@cipherlog/format'
 import type { Connection } from '../../transport/connection.ts'
+import { openBundle } from '../../verify/stored-command.ts'
 import { verifiedSize } from '../follow-log.ts'
 import type { LeafSource } from '../reading.ts'
 import { provenLeaves, unprovenMax, type Interest, type Passed, type ProvenLeaf } from './proven-leaves.ts'
@@ -84,7 +85,9 @@ function sourceFrom(
   bodies: BodyFilter | undefined,
   signal: AbortSignal,
 ): LeafSource {
-  const query = { fromLeaf, generation: part.generation, namespace: undefined, bodies }
+  // Outside witnesses sign only published checkpoints.
+  const signAhead = part.context.trustPolicy.witnessesRequired === 0
+  const query = { fromLeaf, generation: part.generation, namespace: undefined, bodies, signAhead }
   const open = (until: AbortSignal) => connection.watch(query, until)
   return { part, connection, fromLeaf, treeSize: undefined, silentMsMax: undefined, tellsEnd: false, signal, open }
 }
@@ -175,7 +178,7 @@ class SharedStream {
 
   subscribe(interest: SharedInterest, next: number): Subscriber {
     const subscriber = new Subscriber(this, interest, Math.max(next, this.#seen))
-    const isBehind = this.#seen + (this.#subscribers.values().some(hasRoom) ? unprovenMax : 0) < next
+    const isBehind = this.#seen + (this.#some(hasRoom) ? unprovenMax : 0) < next
     const slow = isBehind ? [...this.#subscribers] : []
     this.#subscribers.add(subscriber)
     if (isBehind) {
@@ -195,6 +198,11 @@ class SharedStream {
     this.#request?.abort()
     this.wake()
     this.#onEmpty()
+  }
+
+  #some(holds: (subscriber: Subscriber) => boolean): boolean {
+    for (const each of this.#subscribers) if (holds(each)) return true
+    return false
   }
 
   /** Sends the request again if the subscribers need other bodies. Many of them come and go together. */
@@ -223,13 +231,23 @@ class SharedStream {
   async #read(bodies: BodyFilter | undefined, signal: AbortSignal): Promise<void> {
     this.#seen = this.#next
     this.#passed = undefined
+    const {
+      origin,
+      context: { view },
+    } = this.#source.part
     const see = (size: number): void => void (this.#seen = Math.max(this.#seen, size))
     const leaves = provenLeaves(sourceFrom(this.#source, this.#next, bodies, signal), {
       wants: (bundle, leaf) => {
         if (signal.aborted) return false
         see(leaf + 1)
-        return this.#subscribers.values().some(({ first, interest }) => leaf >= first && interest.wants(bundle))
+        return this.#some(({ first, interest }) => leaf >= first && interest.wants(bundle))
       },
+      // Each subscriber checks a bundle that has failed here again, and so meets the error.
+      prepare: (leaf) =>
+        openBundle(view, leaf, view.logAt(origin)!).then(
+          (stored) => (stored ? { ...leaf, stored, bundle: stored.bundle } : leaf),
+          () => leaf,
+        ),
       onPassed: (_origin, passed) => {
         if (signal.aborted) return
         see(passed.size)
@@ -245,8 +263,7 @@ class SharedStream {
       see(proven.leaf + 1)
       if (run.push(proven) < completedTogether && proven.hasNext === true) continue
       for (const leaf of await Promise.all(run.splice(0).map((each) => this.#completed(each, signal)))) {
-        while (!signal.aborted && !this.#subscribers.values().some(hasRoom))
-          await new Promise<void>((resolve) => (this.wake = resolve))
+        while (!signal.aborted && !this.#some(hasRoom)) await new Promise<void>((resolve) => (this.wake = resolve))
         if (signal.aborted) return
         this.#handOut(leaf)
       }
