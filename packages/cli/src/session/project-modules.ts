@@ -123,11 +123,12 @@ const withoutEnv = `Object.defineProperty(import.meta, 'env', { get() { throw ne
   '',
 )
 
+/** The build of the package rewrites each mention of a module's own URL, also in these texts, so they use its path. */
 const commonJsNames = {
   __filename: 'import.meta.filename',
   __dirname: 'import.meta.dirname',
   module: '{ exports: {} }',
-  require: "process.getBuiltinModule('node:module').createRequire(import.meta.url)",
+  require: "process.getBuiltinModule('node:module').createRequire(import.meta.filename)",
 }
 
 /** Declares the variables of CommonJS, unless the module declares them itself. */
