@@ -240,6 +240,13 @@ test('plans, grants and commands for keys take and show the declared name', asyn
     await expect(open(changed, { secret })).rejects.toThrow(refusal)
     expect((await owner.view.refresh()).registry.head.number).toBe(before)
   }
+  // Two declarations keep their hashes, or the client would seem to get what it loses.
+  const changedFile = join(cluster.folder, 'changed.mjs')
+  await writeFile(changedFile, `export default ${JSON.stringify(changed)}`)
+  const { out: plan } = await cluster.attempt('apply', changedFile, '--plan')
+  const [old, next] = [schema, changed].map((each) => statisticsNamespace('flights', each.namespaces.flights).name)
+  for (const part of [`It gets ${next}: add.`, `It loses ${old}: add.`, `Keep the namespace: ${old}.`])
+    expect(plan).toContain(part)
 
   expect(await cipherlog('clients grant early --grant flights:add')).toContain('It opens no new value of flights.')
   await site.statistics('flights').add(rows)

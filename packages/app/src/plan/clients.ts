@@ -6,7 +6,7 @@ import { CipherlogError, equalBytes } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { allowsKey, covers, resolveGrants, shownGrant, shownName, type ClientEntry } from '@cipherlog/registry'
+import { allowsKey, covers, resolveGrants, shownName, type ClientEntry } from '@cipherlog/registry'
 import { isMarkedAsKit } from '@cipherlog/registry/access'
 import { allows } from '../schema/rights.ts'
 import { impossible, type Task } from './step.ts'
@@ -35,8 +35,9 @@ export async function planClient(log: Cipherlog, given: Wanted): Promise<Task[]>
   } catch (error) {
     return [impossible('set-grants', target, error)]
   }
-  if (client === undefined) return [planAddition(log, wanted, change)]
-  const steps = planGrants(log, client, wanted, change)
+  const named = withShownNames([...grants, ...(client?.grants ?? [])], change)
+  if (client === undefined) return [planAddition(log, wanted, change, named)]
+  const steps = planGrants(log, client, wanted, change, named)
   const older = { action: 'give-older-keys', target } as const
   if (keyring === undefined) {
     for (const { message, namespaces } of await change.closedData()) {
@@ -79,14 +80,27 @@ function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: 
 }
 
 const sentence = (start: string, items: readonly string[]): string =>
-  items.length === 0 ? '' : ` ${start} ${items.map((item) => shownName(item)).join('; ')}.`
+  items.length === 0 ? '' : ` ${start} ${items.join('; ')}.`
+
+type Named = (message: string) => string
+
+/** Shows statistics by their declared name. Two declarations of one name keep their hashes, or a client would get what it loses. */
+function withShownNames(grants: readonly Grant[], { opened, openedBeyond, surplus }: KeyChange): Named {
+  const stored = new Set([
+    ...[...grants, ...surplus].flatMap(({ namespaces }) => namespaces),
+    ...opened,
+    ...openedBeyond,
+  ])
+  const alone = [...Map.groupBy(stored, (name) => shownName(name))].filter(([, { length }]) => length === 1)
+  return (message) => alone.reduce((text, [shown, [name]]) => text.replaceAll(name!, shown), message)
+}
 
 const sharedKeysOf = (change: KeyChange): string =>
   sentence('Through a shared key, it can also decrypt', change.openedBeyond)
 
-function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change: KeyChange): Task {
+function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change: KeyChange, named: Named): Task {
   const step = { action: 'add-client', target: label } as const
-  const rights = sentence('It gets', grants.map(describe)) + sharedKeysOf(change)
+  const rights = named(sentence('It gets', grants.map(describe)) + sharedKeysOf(change))
   if (keyring === undefined) {
     return {
       ...step,
@@ -104,7 +118,13 @@ function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change
   }
 }
 
-function planGrants(log: Cipherlog, client: ClientEntry, { label, grants }: Wanted, change: KeyChange): Task[] {
+function planGrants(
+  log: Cipherlog,
+  client: ClientEntry,
+  { label, grants }: Wanted,
+  change: KeyChange,
+  named: Named,
+): Task[] {
   const taken = change.surplus.flatMap(({ namespaces }) => namespaces)
   const gets = (all: readonly Grant[]) => sentence('It gets', beyond(all, client.grants))
   const getsKeys = sentence('It gets the keys of', change.opened)
@@ -117,7 +137,7 @@ function planGrants(log: Cipherlog, client: ClientEntry, { label, grants }: Want
       action: 'set-grants',
       target: label,
       risk: takeKeys || force ? 'destructive' : 'safe',
-      message: `Change the client ${label}.${changes.join('')}`,
+      message: `Change the client ${label}.${named(changes.join(''))}`,
       eventsMax: 1 + 2 * (change.opened.length + change.surplus.length),
       run: async (operator, { signal }) => {
         const options = { add, read: readsAny(grants), takeKeys, force, signal }
@@ -145,7 +165,7 @@ const limitsOf = ({ proofsPerMinute, bytesPerMinute, notAfter }: Grant): string 
   JSON.stringify({ proofsPerMinute, bytesPerMinute, notAfter })
 
 const describe = (grant: Grant): string =>
-  `${formatGrant(shownGrant(grant))}${limitsOf(grant) === '{}' ? '' : ` with ${limitsOf(grant)}`}`
+  `${formatGrant(grant)}${limitsOf(grant) === '{}' ? '' : ` with ${limitsOf(grant)}`}`
 
 /**
  * The rights of some grants that the others lack, or give with other limits. So any change of a quota or an end counts as a

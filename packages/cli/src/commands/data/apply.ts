@@ -104,7 +104,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
       { cluster: log.cluster, ...plan },
       [
         ...(plan.data ? dataLines(plan.data) : []),
-        ...linesOf(plan),
+        ...linesOf(plan, schema),
         ...(isStopped && phase ? ['This phase would be refused.'] : []),
       ].join('\n'),
     )
@@ -112,7 +112,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
     if (plan.steps.length > 0) await requireRulesForWrites(log.view, 'changes of a schema')
     throw new CommandEnded(isStopped ? exitCodes.refused : exitCodes.done)
   }
-  for (const line of linesOf(plan)) output.note(line)
+  for (const line of linesOf(plan, schema)) output.note(line)
   const filled = Object.keys(schema.namespaces).filter((name) => schema.namespaces[name]!.backfill !== undefined)
   if (phase === undefined && filled.length > 0) output.warn(`Only --after runs the backfill of ${filled.join(', ')}.`)
   const question = `${flags.after ? 'This ends the rollback to the old version, which must have stopped. ' : ''}Take the destructive steps too?`
@@ -170,7 +170,9 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
   await stored.remove(client)
 }
 
-function linesOf({ steps, later = [], undeclared }: Plan): string[] {
+function linesOf({ steps, later = [], undeclared }: Plan, { namespaces }: Schema): string[] {
+  // Statistics that the schema now declares in another way keep their hash.
+  const nameOf = (target: string) => (Object.hasOwn(namespaces, shownName(target)) ? target : shownName(target))
   const lines = steps.map(({ risk, message }) => `${risk.padEnd(11)}  ${message}`)
   for (const { message } of later) lines.push(`--after      ${message}`)
   for (const [kind, all] of Map.groupBy(undeclared, (each) => each.kind)) {
@@ -178,7 +180,7 @@ function linesOf({ steps, later = [], undeclared }: Plan): string[] {
     lines.push(
       `undeclared   Keep the ${kind === 'retention' ? 'retention of' : kind}: ${all
         .slice(0, namedMax)
-        .map(({ target }) => shownName(target))
+        .map(({ target }) => nameOf(target))
         .join(', ')}${more}.`,
     )
   }
