@@ -7,7 +7,6 @@ import { bindSchema, type App } from './handle.ts'
 import { emitUnlessInfo } from './plan/apply.ts'
 import { requireNeeds } from './plan/needs.ts'
 import { checkSchema, grantsOfClient } from './schema/define-schema.ts'
-import { indexFieldWarnings } from './schema/index-fields.ts'
 import { grantsOf } from './schema/rights.ts'
 import type { Schema } from './schema/types.ts'
 
@@ -51,7 +50,7 @@ export async function open<const S extends Schema>(
     as,
     secret: given,
     allowLocalInProduction,
-    onWarning = printWarning,
+    onWarning: warn = printWarning,
     ...ofOwner
   } = options
   const { passphrase, passphraseFile, ...ofConnection } = ofOwner
@@ -63,11 +62,6 @@ export async function open<const S extends Schema>(
     throw new TypeError(
       'a temporary cluster has its own folder and keys; leave out local, secret, passphrase and passphraseFile',
     )
-
-  const ofFields = indexFieldWarnings(checked)
-  for (const warning of ofFields) onWarning(warning)
-  // A local start applies the schema, which would repeat these.
-  const warn = (warning: Warning) => void (warning.code !== ofFields[0]?.code && onWarning(warning))
 
   const { folder, secret } = temporary ? {} : await chooseCluster('secret first', { folder: local, secret: given })
   if (secret !== undefined) {

@@ -106,6 +106,16 @@ test('a record from before a column fails the queries of that column', async () 
   expect([await db.query('select name from pay'), warnings]).toEqual([[{ name: 'ada' }], []])
 })
 
+test('an index on a field that the validator lacks stops a local start and a plan', async () => {
+  const value = z.object({ email: z.string() })
+  const renamed = changed({ renamed: { machine: 'kv', value, indexes: { mail: { fields: ['mail'], unique: true } } } })
+  const before = await head()
+  await expect(opened(renamed)).rejects.toThrow('which the validator does not declare')
+  const { steps } = await planSchema(owner, renamed)
+  expect(steps.filter(({ target }) => target === 'renamed:mail')).toMatchObject([{ risk: 'impossible' }])
+  expect(await head()).toBe(before)
+})
+
 test('the validator judges the commands of a replicated machine', async () => {
   const app = await opened({
     namespaces: { ...schema.namespaces, audit: { machine: 'log', value: z.number().min(0) } },

@@ -374,7 +374,7 @@ test('a client whose pattern is narrowed never gets the key of a new namespace u
   expect([...versions.values()].map(({ members }) => members.length)).toEqual([1])
 })
 
-test('--before refuses a changed index, and an index on a field that awaits its backfill', async () => {
+test('--before refuses a changed index, and only --after builds an index on a field that awaits its backfill', async () => {
   await apply({ namespaces: { leads: { machine: 'kv', indexes: { by: { fields: ['mail'] } } } } })
   await fill('leads', { a: { mail: 'a', city: 'Oslo' } })
   const withIndex = (name: string, field: string): Schema => ({
@@ -390,16 +390,14 @@ test('--before refuses a changed index, and an index on a field that awaits its 
   await expect(apply(withIndex('by', 'city'), { phase: 'before' })).rejects.toThrow('takes no destructive step')
   await expect(apply(withIndex('email', 'email'), { phase: 'before' })).rejects.toThrow('awaits the backfill')
   await expect(apply(withIndex('city', 'city'), { phase: 'before', data: false })).rejects.toThrow('was not checked')
+  await expect(apply(withIndex('email', 'email'))).rejects.toThrow(/awaits the backfill.*apply --after/)
   expect(await head()).toBe(before)
   await apply(withIndex('city', 'city'), { phase: 'before' })
   await apply(withIndex('email', 'email'), { phase: 'after', allowDestructive: true })
   expect((await owner.kv('leads').findPage('email', 'a')).entries).toHaveLength(1)
   warnings.length = 0
   await apply(withIndex('phone', 'phone'))
-  expect(warnings.filter((code) => code.startsWith('index-') && code !== 'index-exposed')).toEqual([
-    'index-before-backfill',
-    'index-empty',
-  ])
+  expect(warnings.filter((code) => code.startsWith('index-') && code !== 'index-exposed')).toEqual(['index-empty'])
 })
 
 test('--before fails, and open warns, until a reader can open the older data of a namespace that it gains', async () => {
@@ -515,9 +513,48 @@ test('the command ends with 0 only if the data fits, and backfills only with con
   })
 })
 
+test('an export, an undo and a backfill keep a stored field that the validator strips, and nothing adds one', async () => {
+  const [value, eve] = [z.object({ name: z.string() }), { name: 'Eve', nickname: 'E' }]
+  const members = { machine: 'kv', value } as const
+  await apply({ namespaces: { members, visits: { machine: 'log', value } } })
+  const keyring = owner.keyring
+  const secret = encodeSecret({ endpoints: cluster.profile.endpoints, trustPolicy: owner.trustPolicy, keyring })
+  const app = await open({ namespaces: { members, visits: { machine: 'log', value } } }, { secret, onWarning })
+  onTestFinished(() => app.close())
+  const stored = async () => (await owner.kv('members').get('eve'))?.value
+  await expect(app.log('visits').append(eve)).rejects.toMatchObject({ code: 'ERR_SCHEMA_VALUE' })
+
+  await owner.kv('members').put('eve', eve)
+  const file = join(cluster.directory, 'members.jsonl')
+  await writeFile(file, (await command('{}', 'export members')).out)
+  await owner.kv('members').delete('eve')
+  const source = "{ namespaces: { members: { machine: 'kv', value: z.object({ name: z.string() }) } } }"
+  expect(await command(source, `import members ${file} --schema FILE --name-field cipherlog.name`)).toMatchObject({
+    code: 0,
+  })
+  expect(await stored()).toEqual(eve)
+
+  // With an index, an undo writes through transactions.
+  for (const indexes of [undefined, { name: { fields: ['name'] } }]) {
+    await apply({ namespaces: { members: { ...members, indexes } } })
+    const { position } = await owner.kv('members').put('eve', { name: 'Eve' })
+    const { entries } = await owner.read({ namespace: 'members' })
+    const since = entries.find((each) => each.position === position)!.logTime
+    await app.undo('members', { since, until: since + 1 })
+    expect(await stored()).toEqual(eve)
+  }
+
+  const filling = (added: object) => ({
+    namespaces: { members: { ...members, backfill: (old: object) => ({ ...old, ...added }) } },
+  })
+  expect((await checkData(owner, filling({ role: 'root' }))).problems).toMatchObject([{ kind: 'misfit' }])
+  await apply(filling({ name: 'Eva' }), { phase: 'after', allowDestructive: true })
+  expect(await stored()).toEqual({ ...eve, name: 'Eva' })
+})
+
 test('import --schema sends nothing of a file with a misfit, and gives each record its subject and expiry', async () => {
   await fill('guests', {})
-  const source = `{ namespaces: { guests: { machine: 'kv', value: z.object({ age: z.number().min(0) }), partitioned: true,
+  const source = `{ namespaces: { guests: { machine: 'kv', value: z.object({ id: z.number().optional(), age: z.number().min(0) }), partitioned: true,
     subject: ({ partition, name }) => partition + '/' + name, expiresIn: '30d' } } }`
   const csv = join(cluster.directory, 'guests.csv')
   const load = async (rows: string, flags: string) => {
@@ -536,6 +573,10 @@ test('import --schema sends nothing of a file with a misfit, and gives each reco
   )
   expect((await command(source, `import plans ${csv} --schema FILE --name-field id`)).err).toContain(
     'declares no namespace plans',
+  )
+  expect((await load('id,AGE\nada,36\n', '--partition inn --number-field age')).err).toContain('rename "AGE" to "age"')
+  expect((await load('id,age,isAdmin\nada,36,1\n', '--partition inn --number-field age')).err).toMatch(
+    /line 2: .* value\.isAdmin \(the validator strips/,
   )
   expect(await names()).toEqual([])
   expect((await load('id,age\nada,36\nbob,1\n', '--partition inn --number-field age')).code).toBe(0)

@@ -3,7 +3,7 @@ import type { Cipherlog, Listed, Value } from '@cipherlog/client'
 import { cellsOf, type Column } from '@cipherlog/client/schema'
 import { declaredSubjectOf, indexedRowsOf, isIdOfSubject } from '@cipherlog/client/stored-data'
 import { plainKv } from '../handle.ts'
-import { checkRecord, InvalidValueError, pathText } from '../schema/check-record.ts'
+import { checkRecord, InvalidValueError, pathText, requireStored, strippedOf } from '../schema/check-record.ts'
 import type { CheckedNamespace } from '../schema/define-schema.ts'
 import { Findings, inLog, type FoundRecord } from './findings.ts'
 import { BackfillFault, newFormOf } from './new-form.ts'
@@ -59,7 +59,7 @@ export class NamespaceCheck {
     const forms = next === undefined ? [value] : [value, next]
     if (this.#declared.partitioned === true && record.partition === undefined)
       this.findings.note('partition-missing', '', record)
-    const [before, after] = forms.map((form) => this.#misfitOf(form))
+    const [before, after] = forms.map((form) => this.#misfitOf(form, value))
     if (before !== undefined && next !== undefined && after === undefined)
       this.findings.note('misfit-until-backfill', before, record)
     else if ((after ?? before) !== undefined) this.findings.note('misfit', (after ?? before)!, record)
@@ -108,10 +108,12 @@ export class NamespaceCheck {
   }
 
   /** The path of the first wrong field. */
-  #misfitOf(value: Value): string | undefined {
+  /** @param stored - a backfill may keep its fields, even if the validator strips them. */
+  #misfitOf(value: Value, stored: Value): string | undefined {
     try {
       // The partition is judged apart, so that its lack hides no misfit.
-      checkRecord(this.#declared, 'any', value)
+      const parsed = checkRecord(this.#declared, 'any', value)
+      if (value !== stored) requireStored(this.#declared, value, strippedOf(this.#declared, value, parsed), stored)
       return undefined
     } catch (error) {
       // zod answers with a promise if a transformation throws.

@@ -10,7 +10,6 @@ import { checkOptions, requireRulesForWrites, type OptionKinds } from '@cipherlo
 import { CipherlogError, emitWarning } from '@cipherlog/core'
 import { requestedEventsMax } from '@cipherlog/format/signing-request'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
-import { indexFieldWarnings } from '../schema/index-fields.ts'
 import type { Schema } from '../schema/types.ts'
 import { dataError, obstaclesOf } from './phases.ts'
 import { findNewerRegistry, planOptionKinds, planPhase, planTasks, type PlanOptions } from './plan.ts'
@@ -71,9 +70,7 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     warnings.push(warning)
     onWarning(warning)
   }
-  for (const warning of indexFieldWarnings(checked)) warn(warning)
   for (const { kind, message } of ofPhase.data?.warnings ?? []) warn({ code: kind, severity: 'warning', message })
-  for (const { warning } of steps) if (warning !== undefined) warn(warning)
   const { Operator } = await import('@cipherlog/client/operator')
   const operator = new Operator(log, { signers, onWarning: warn })
   const take = (tasks: readonly Task[], outer: Operator) =>

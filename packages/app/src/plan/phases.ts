@@ -64,15 +64,15 @@ function judgeIndex(task: Task, { log, schema, phase, data }: Deployment): Task 
   const exists = log.view.current.registry.namespace(namespace) !== undefined
   if (action !== 'create-index' || !exists || schema.namespaces.get(namespace)!.backfill === undefined) return task
   const index = target.slice(namespace.length + 1)
-  const advice =
-    'Until then it would miss the old records. Run the backfill in one release, and add the index in the next.'
-  if (data === undefined) {
-    const message = `The data was not checked, so the index ${index} of ${namespace} may depend on the backfill. ${advice}`
-    if (phase !== undefined) return refused(task, message)
-    return { ...task, warning: { code: 'index-before-backfill', severity: 'warning', message } }
-  }
+  const inTwoReleases = 'Run the backfill in one release, and add the index in the next'
+  const advice = `Until then it would miss the old records. ${inTwoReleases}${phase === undefined ? ', or take both steps with `apply --after`' : ''}.`
+  if (data === undefined)
+    return refused(
+      task,
+      `The data was not checked, so the index ${index} of ${namespace} may depend on the backfill. ${advice}`,
+    )
   const awaits = data.namespaces.some((each) => each.namespace === namespace && each.awaitingIndexes.includes(index))
-  return phase === 'before' && awaits
+  return phase !== 'after' && awaits
     ? refused(task, `The index ${index} of ${namespace} is on a field that awaits the backfill. ${advice}`)
     : task
 }

@@ -8,18 +8,19 @@ import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/client
 import { toHex } from '@cipherlog/core'
 import type { DataOptions, DataReport } from '../data/check-data.ts'
 import { checkSchema, grantsOfClient, type CheckedSchema } from '../schema/define-schema.ts'
+import { findBlindIndexes } from '../schema/index-fields.ts'
 import type { Schema } from '../schema/types.ts'
 import { planCircuits } from './circuits.ts'
 import { planIndexes, planNamespace } from './namespaces.ts'
 import { arrange, type Phase } from './phases.ts'
-import { stepOf, type Plan, type Tasks } from './step.ts'
+import { stepOf, type Plan, type Task, type Tasks } from './step.ts'
 
 export interface PlanOptions extends Pick<DataOptions, 'onProgress'> {
   /** The keyrings of declared clients. A new client is added only if it has one here, which may be empty, and which gets its keys. */
   readonly keyrings?: Readonly<Record<string, Keyring>> | undefined
   /**
    * The part of a deployment. `before` only adds, so that both versions can run. `after` runs the backfills, and removes what only
-   * the old version needs. Each first checks the stored values. Default: all steps but the backfills, without a check.
+   * the old version needs. Each first checks the stored values. Default: all steps but the backfills.
    */
   readonly phase?: Phase | undefined
   /** In a phase: false leaves out the check and the backfills. The `data` of a plan saves a second check. */
@@ -69,12 +70,29 @@ export async function planPhase(log: Cipherlog, schema: CheckedSchema, options: 
     data = await checkForPhase(log, [...schema.namespaces.values()], { onProgress, signal })
   }
   const { steps: tasks, undeclared } = await planTasks(log, schema, options)
-  const { steps, later } = arrange(tasks, { log, schema, phase, data, expireExisting, onProgress })
+  const checked = phase === undefined ? await checkForIndexes(log, schema, tasks, options) : data
+  const { steps, later } = arrange(tasks, { log, schema, phase, data: checked, expireExisting, onProgress })
   return {
     steps,
     undeclared,
     ofPhase: { ...(phase === 'before' && { later: later.map(stepOf) }), ...(data && { data }) },
   }
+}
+
+/** Without a phase, records are read only where a new index may await a backfill. */
+async function checkForIndexes(
+  log: Cipherlog,
+  { namespaces }: CheckedSchema,
+  tasks: readonly Task[],
+  { onProgress, signal }: PlanOptions,
+): Promise<DataReport | undefined> {
+  const isIndexed = (name: string) => tasks.some(({ action, indexed }) => action === 'create-index' && indexed === name)
+  const filled = [...namespaces].flatMap(([name, each]) =>
+    each.backfill !== undefined && isIndexed(name) ? [each] : [],
+  )
+  if (filled.length === 0) return undefined
+  const { checkNamespaces } = await import('../data/check-data.ts')
+  return checkNamespaces(log, filled, { onProgress, signal })
 }
 
 /** Asks every replica, because one may not have published the last key events yet. @returns whether there were any. */
@@ -106,6 +124,20 @@ export async function planTasks(log: Cipherlog, schema: CheckedSchema, { keyring
   plan.steps.unshift(...planCircuits(log, schema))
   for (const declared of schema.namespaces.values()) await planNamespace(log, declared, plan)
   for (const name of schema.namespaces.keys()) await planIndexes(log, schema, name, plan)
+  // Only here, because a program with a secret must start whatever its indexes are.
+  for (const [name, declared] of schema.namespaces) {
+    for (const { index, message } of findBlindIndexes(declared)) {
+      const target = `${name}:${index}`
+      const others = plan.steps.filter((step) => step.indexed === undefined || step.target !== target)
+      const refusal = `The index ${index} of ${name} is refused. ${message}`
+      plan.steps.splice(0, Infinity, ...others, {
+        action: 'create-index',
+        target,
+        risk: 'impossible',
+        message: refusal,
+      })
+    }
+  }
 
   const { registry } = log.view.current
   for (const { name } of registry.namespaces()) {

@@ -47,8 +47,6 @@ export interface Plan {
 export interface Task extends Step {
   /** Absent if the step is impossible or manual. */
   readonly run?: (operator: Operator, options: CallOptions, warn: (warning: Warning) => void) => Promise<unknown>
-  /** It is given before the first step is taken. */
-  readonly warning?: Warning | undefined
   /** The most key events that it adds to a signing request. Default: 1. */
   readonly eventsMax?: number
   /** The circuit that it registers, which later steps may name. */

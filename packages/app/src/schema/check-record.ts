@@ -10,6 +10,7 @@ import { cellsOf, columnTypes } from '@cipherlog/client/schema'
 import { CipherlogError, recognizeCopies } from '@cipherlog/core'
 import type { CheckedNamespace } from './define-schema.ts'
 import { fieldNamesOf } from './field-names.ts'
+import { findNew, findStripped, type Path } from './stripped-fields.ts'
 import type { StandardSchema } from './types.ts'
 
 interface Issue {
@@ -78,6 +79,28 @@ export function checkRecord(declared: CheckedNamespace, partition: string | unde
   }))
   if (issues.length > 0) throw new InvalidValueError(name, issues, false)
   return parsed
+}
+
+/** The fields that a write may have only if the stored value has them unchanged. @param parsed - from {@link checkRecord}. */
+export const strippedOf = ({ value: validator, store }: CheckedNamespace, value: Value, parsed: unknown): Path[] =>
+  validator === undefined || store === 'given' ? [] : findStripped(validator, value, parsed)
+
+/** @throws InvalidValueError unless the stored value has these fields of the value. */
+export function requireStored(
+  declared: CheckedNamespace,
+  value: Value,
+  stripped: readonly Path[],
+  stored: Value | undefined,
+): void {
+  const path = findNew(value, stripped, stored)
+  if (path === undefined) return
+  const message = "the validator strips this field; parse the input first, declare the field, or declare store: 'given'"
+  throw new InvalidValueError(
+    declared.wanted.name,
+    [{ path, message }],
+    false,
+    withoutPlaintext(declared.value!, value, path),
+  )
 }
 
 function validate(namespace: string, schema: StandardSchema, value: Value): unknown {

@@ -1,15 +1,15 @@
 /** The obvious programs, with and without the declarations that keep them right. */
-import type { Cipherlog, Warning } from '@cipherlog/client'
+import type { Cipherlog, Value, Warning } from '@cipherlog/client'
 import { isIdOfSubject } from '@cipherlog/client/stored-data'
 import { testWorld } from '@cipherlog/client/test-world'
 import * as v from 'valibot'
-import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
+import { expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'
 import { z } from 'zod'
 import { z as z3 } from 'zod/v3'
 import { bindSchema } from '../handle.ts'
 import { defineSchema, type NamespaceSchema, type Schema } from '../index.ts'
 import { checkSchema } from './define-schema.ts'
-import { indexFieldWarnings } from './index-fields.ts'
+import { findBlindIndexes } from './index-fields.ts'
 
 const day = 86_400_000
 
@@ -187,15 +187,70 @@ test('a put is not refused for a value that was read, and has been erased or cle
   }
 })
 
-test('a field that the validator strips is stored with one warning, unless the schema accepts that', async () => {
-  const value = z.object({ name: z.string(), since: z.date().optional() })
-  const input = { name: 'Ada', isAdmin: true }
+const stripped = { code: 'ERR_SCHEMA_VALUE', message: expect.stringContaining('strips this field') as string }
+const member = z.object({ name: z.string(), tags: z.array(z.object({ text: z.string() })).optional() })
+
+test.each(['put', 'conditional put', 'update', 'atomic', 'transaction', 'blind transaction'])(
+  '%s: a field that the validator strips is refused, unless the stored value has it unchanged',
+  async (way) => {
+    const { app, plain, warnings } = await bound({ namespaces: { orders: { machine: 'kv', value: member } } })
+    const [log, acme] = [app as Cipherlog, { partition: 'acme' }]
+    const kv = log.kv('orders', acme)
+    const write = async (value: Value) => {
+      if (way === 'put') return kv.put('a', value)
+      if (way === 'update') return kv.update('a', () => value)
+      if (way === 'atomic') return log.atomic([kv.toPut('a', value)])
+      if (way === 'conditional put') return kv.put('a', value, { ifPosition: (await kv.get('a'))?.position })
+      return log.transaction(async (tx) => {
+        if (way === 'transaction') await tx.get(kv, 'a')
+        tx.put(kv, 'a', value, { subject: null, expiresAt: null })
+      })
+    }
+    await expect(write({ name: 'Eve', isAdmin: true })).rejects.toMatchObject(stripped)
+    expect(await kv.get('a')).toBeUndefined()
+    const tags = [
+      { text: 'new', style: { colour: 'red' } },
+      { text: 'old', style: { colour: 'grey' } },
+    ]
+    await plain.kv('orders', acme).put('a', { name: 'Eve', isAdmin: false, tags })
+    for (const forged of [{ isAdmin: true }, { role: 'root' }, { tags: [{ text: 'new', style: { colour: 'gold' } }] }])
+      await expect(write({ name: 'Eve', isAdmin: false, tags, ...forged } as Value)).rejects.toMatchObject(stripped)
+    const changed = { name: 'Eva', isAdmin: false, tags: tags.slice(1) }
+    await write(changed)
+    expect([(await kv.get('a'))!.value, warnings]).toEqual([changed, []])
+  },
+)
+
+test('only a stripped field costs a read, and a put from an outdated read is a conflict', async () => {
+  const { app, plain } = await bound({ namespaces: { orders: { machine: 'kv', value: member } } })
+  const kv = (app as Cipherlog).kv('orders')
+  const get = vi.spyOn(kv, 'get')
+  await kv.put('a', { name: 'Eve' })
+  expect(get).not.toHaveBeenCalled()
+  const { position } = await plain.kv('orders').put('a', { name: 'Eve', visits: 1 })
+  await plain.kv('orders').put('a', { name: 'Eve', visits: 2 })
+  await expect(kv.put('a', { name: 'Eva', visits: 1 }, { ifPosition: position })).rejects.toMatchObject({
+    code: 'ERR_REJECTED_CHANGED',
+  })
+  const reused = { name: 'Eve', visits: 3 }
+  const put = kv.put('a', reused)
+  reused.visits = 2
+  await expect(put).rejects.toMatchObject(stripped)
+})
+
+test.each<[string, NonNullable<NamespaceSchema['value']>, isRefused: boolean]>([
+  ['zod', member, true],
+  ['zod 3', z3.object({ name: z3.string() }), true],
+  ['Valibot', v.object({ name: v.string() }), true],
+  ['a field of that name elsewhere', member.extend({ boss: z.object({ role: z.string() }).optional() }), true],
+  ['a loose object', z.looseObject({}), false],
+  ['a renamed field', member.extend({ role: z.string().optional() }).transform(({ role }) => ({ as: role })), false],
+])('a stripped field is told from a declared one with %s', async (_, value, isRefused) => {
+  const input = { name: 'Eve', role: 'root' }
   for (const store of [undefined, 'given'] as const) {
-    const { app, warnings } = await bound({ namespaces: { orders: { machine: 'kv', value, store } } })
-    await app.kv('orders').put('a', { since: new Date(5), ...value.parse(input) })
-    expect(warnings).toEqual([])
-    for (const name of ['b', 'c']) await app.kv('orders').put(name, input)
-    expect(warnings).toEqual(store === undefined ? ['value-not-parsed'] : [])
+    const { app } = await bound({ namespaces: { orders: { machine: 'kv', value, store } } })
+    const put = (app as Cipherlog).kv('orders').put('a', input, { ifAbsent: true })
+    await (isRefused && store === undefined ? expect(put).rejects.toMatchObject(stripped) : put)
   }
 })
 
@@ -226,13 +281,17 @@ test.each<[string, NonNullable<NamespaceSchema['value']>, declared: string[], un
   ['a name with a dot', z.object({ 'a.b': z.string() }), ['a.b'], ['a']],
   ['zod 3', z3.object({ mail: z3.string() }), ['mail'], ['email']],
   ['Valibot', v.object({ mail: v.string() }), ['mail'], ['email']],
+  ['an open object of zod 3', z3.object({}).passthrough(), ['mail'], []],
+  ['an object of zod 3 with a catchall', z3.object({}).catchall(z3.string()), ['mail'], []],
+  ['an open object of Valibot', v.looseObject({}), ['mail'], []],
   ['a validator that says nothing of its fields', v.any(), ['mail'], []],
-])('an index warns of the fields that %s lacks', (_, value, declared, undeclared) => {
-  const warns = (field: string) =>
-    indexFieldWarnings(
-      checkSchema({ namespaces: { a: { machine: 'kv', value, indexes: { by: { fields: [field] } } } } }),
-    ).length > 0
-  expect([...declared, ...undeclared].filter(warns)).toEqual(undeclared)
+])('an index is refused for the fields that %s lacks', (_, value, declared, undeclared) => {
+  const isRefused = (field: string, store?: 'given') => {
+    const a = { machine: 'kv', value, store, indexes: { by: { fields: [field] } } } as const
+    return findBlindIndexes(checkSchema({ namespaces: { a } }).namespaces.get('a')!).length > 0
+  }
+  expect([...declared, ...undeclared].filter((field) => isRefused(field))).toEqual(undeclared)
+  expect(undeclared.filter((field) => isRefused(field, 'given'))).toEqual([])
 })
 
 test('a put is refused if the declared subject replaces another one that was read', async () => {

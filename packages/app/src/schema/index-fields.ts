@@ -1,6 +1,5 @@
-/** Warns of an index on a field that the validator does not declare. After a rename, a unique index would refuse nothing. */
-import type { Warning } from '@cipherlog/client'
-import type { CheckedSchema } from './define-schema.ts'
+/** Finds an index on a field that the validator does not declare. After a rename, a unique index would refuse nothing. */
+import type { CheckedNamespace } from './define-schema.ts'
 import { fieldNamesOf } from './field-names.ts'
 import type { StandardSchema } from './types.ts'
 
@@ -16,19 +15,18 @@ interface JsonSchema {
   readonly allOf?: readonly JsonSchema[]
 }
 
-export function indexFieldWarnings({ namespaces }: CheckedSchema): Warning[] {
-  return [...namespaces].flatMap(([namespace, { value, indexes = {} }]) => {
-    if (value === undefined || Object.keys(indexes).length === 0) return []
-    const declares = fieldTestOf(value)
-    return Object.entries(indexes).flatMap(([index, { fields, unique }]) =>
-      fields
-        .filter((field) => !declares(field))
-        .map((field): Warning => ({
-          code: 'index-field-undeclared',
-          severity: 'warning',
-          message: `The index ${index} of ${namespace} is on ${field}, which the validator does not declare. It ${unique ? 'neither finds nor refuses a' : 'finds no'} record without that field. Declare the field in value, or correct the index.`,
-        })),
-    )
+/** Each index on a field that no new record can have, with the reason. */
+export function findBlindIndexes({
+  value,
+  store,
+  indexes = {},
+}: CheckedNamespace): { index: string; message: string }[] {
+  if (value === undefined || store === 'given' || Object.keys(indexes).length === 0) return []
+  const declares = fieldTestOf(value)
+  return Object.entries(indexes).flatMap(([index, { fields, unique }]) => {
+    const lacking = fields.filter((field) => !declares(field))
+    const message = `It is on ${lacking.join(' and ')}, which the validator does not declare, so it ${unique ? 'neither finds nor refuses a' : 'finds no'} new record. Declare the field in value, correct the index, or declare store: 'given'.`
+    return lacking.length === 0 ? [] : [{ index, message }]
   })
 }
 
@@ -37,8 +35,18 @@ function fieldTestOf(validator: StandardSchema): (field: string) => boolean {
   const described = jsonSchemaOf(validator)
   if (described !== undefined) return (field) => mayHave(described, field)
   // These are the names at all depths, so only the first step of a path can be judged.
-  const names = 'shape' in validator || 'entries' in validator ? fieldNamesOf(validator) : undefined
+  const names = isClosedObject(validator) ? fieldNamesOf(validator) : undefined
   return (field) => names === undefined || names.has(field) || names.has(field.split('.')[0]!)
+}
+
+/** Whether an object of zod 3 or Valibot, which have no JSON Schema, takes only the fields that it lists. */
+function isClosedObject(validator: StandardSchema): boolean {
+  const { type, _def: zod3 } = validator as {
+    type?: string
+    _def?: { unknownKeys?: string; catchall?: { _def?: { typeName?: string } } }
+  }
+  if ('entries' in validator) return type === 'object' || type === 'strict_object'
+  return zod3?.unknownKeys !== 'passthrough' && zod3?.catchall?._def?.typeName === 'ZodNever'
 }
 
 /** Standard JSON Schema (https://standardschema.dev/json-schema) is optional, and may throw for a type such as a date. */

@@ -44,7 +44,7 @@ export interface ValueFunctions<T> {
 export interface NamespaceOptions extends ValueFunctions<never>, Partial<StatisticsDeclaration> {
   /** Judges each value before it is written. The value is stored as it was given, and reads are not checked. */
   readonly value?: StandardSchema | undefined
-  /** `given` silences the warning that the validator's result differs from the value that is stored. */
+  /** `given` allows fields that the validator strips, and silences the warning that its result differs from the stored value. */
   readonly store?: 'given' | undefined
   /** The lifetime of each write that names no expiry: a duration such as `400d`, or milliseconds. */
   readonly expiresIn?: string | number | undefined

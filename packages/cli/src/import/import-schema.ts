@@ -1,5 +1,6 @@
 /** `import --schema`: judges each record before the first one is sent, and gives each the declared subject and expiry. */
-import type { Cipherlog } from '@cipherlog/client'
+import type { Cipherlog, Value } from '@cipherlog/client'
+import { FieldFinder } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { loadSchema } from '../session/load-schema.ts'
 import type { PlannedRecord } from './planned-records.ts'
@@ -26,13 +27,13 @@ export async function loadImportSchema(
 ): Promise<ImportSchema> {
   const schema = await loadSchema(file)
   const { Cipherlog } = await import('@cipherlog/client')
-  const { declaredSubjectOf } = await import('@cipherlog/client/stored-data')
+  const { declaredSubjectOf, forRestoring } = await import('@cipherlog/client/stored-data')
   const { InvalidValueError, pathText } = await import('@cipherlog/app/schema/check-record')
   const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
   const { declarationsOf } = await import('@cipherlog/app/schema/declarations')
   const declarations = declarationsOf(checkSchema(schema), () =>
     onWarning(
-      `The validator of ${namespace} strips, adds or changes a field, but the records are stored as the file has them. If that is intended, declare store: 'given'.`,
+      `The validator of ${namespace} adds or changes a field, but the records are stored as the file has them. If that is intended, declare store: 'given'.`,
     ),
   )
   const declared = declarations.get(namespace)
@@ -42,8 +43,16 @@ export async function loadImportSchema(
       { kv: 'Give --name-field.', log: 'Leave out --name-field.' }[declared.machine] ?? 'It takes no records.'
     throw new UsageError(`${file} gives ${namespace} the machine ${declared.machine}. ${need}`)
   }
-  const reasonOf = (error: unknown): string => {
+  const reasonOf = (error: unknown, value: Value): string => {
     if (!(error instanceof InvalidValueError)) return `the function subject or the validator fails: ${String(error)}.`
+    // Unlike columns and options, a validator takes a name only as it is spelled.
+    const finder = new FieldFinder(value)
+    const misspelt = error.issues.flatMap(({ path }) => {
+      const [wanted, found] = [path.join('.'), finder.find(path.map(String))?.path.join('.')]
+      return found === undefined || found === wanted ? [] : [`${JSON.stringify(found)} to ${JSON.stringify(wanted)}`]
+    })
+    if (misspelt.length > 0)
+      return `the schema spells a field differently, and records are stored as the file has them. In the file, rename ${misspelt.slice(0, issuesShownMax).join(', ')}.`
     const issues = error.issues.slice(0, issuesShownMax).map(({ path, message }) => `${pathText(path)} (${message})`)
     return `the record does not fit the schema: ${issues.join(', ')}. Correct it, or give its fields their types with --number-field, --date-field and --null.${machine === 'kv' ? ' The value lacks the field of --name-field, unless you give --keep-name-field.' : ''}`
   }
@@ -63,13 +72,15 @@ export async function loadImportSchema(
           `${source}, ${location} names no partition, and ${namespace} is partitioned. Give --partition.`,
         )
       try {
-        declared.check(partition, value, undefined)
+        const ofStored = declared.check(partition, value, undefined)
+        if (isExported !== true) ofStored?.(undefined)
         if ((about?.subject ?? about?.subjectId) === undefined)
           declaredSubjectOf(namespace, declared, { partition, name, value })
       } catch (error) {
-        throw new UsageError(`${source}, ${location}: ${reasonOf(error)}`)
+        throw new UsageError(`${source}, ${location}: ${reasonOf(error, value)}`)
       }
     },
-    bind: (log) => void (Cipherlog.safeguardsOf(log).declarations = declarations),
+    // Each record has passed `check`, which knows whether it is from an export.
+    bind: (log) => void (Cipherlog.safeguardsOf(log).declarations = forRestoring(declarations)),
   }
 }

@@ -29,6 +29,7 @@ import {
   type OrNone,
   type UpdateOptions,
 } from '../write/update-options.ts'
+import type { CheckOfStored } from '../write/safeguards.ts'
 import type { Writer } from '../write/writer.ts'
 
 /** All names fit into one bundle, so the limit is the same however the cluster is split. */
@@ -100,6 +101,8 @@ interface PendingWrite {
   readonly options: TransactionPutOptions
   /** The transaction has deleted the old value, so this put keeps nothing of it. */
   readonly isAfterDeletion: boolean
+  /** It waits for the read of the old value. */
+  readonly ofStored: CheckOfStored | undefined
 }
 
 /** The commands that commit an attempt. */
@@ -255,8 +258,11 @@ export class Attempt {
   /** The writes under the conditions of their reads, and a check for each name that was only read. */
   async commands(): Promise<Commands> {
     const written = [...this.#written]
-    const lacking = written.filter((entry) => entry.read === undefined && keepsAnything(entry.write!))
+    const lacking = written.filter(
+      (entry) => entry.read === undefined && (keepsAnything(entry.write!) || entry.write!.ofStored !== undefined),
+    )
     if (lacking.length > 0) await Promise.all(lacking.map((entry) => this.#read(entry))).catch(explainReadOfPut)
+    for (const { write, found } of written) write!.ofStored?.(found?.value as Value | undefined)
     const writes = written.map((entry) => {
       const { kv, name, read, found, write } = entry
       const { op, content, options } = write!
@@ -324,16 +330,15 @@ export class Attempt {
     // Wrong arguments fail here, where the stack shows the call.
     const stored = checkedName(name)
     const writer = this.#writer
-    const content =
-      op === 'put'
-        ? writer.encodeRecord(kv, stored, value, undefined, entry.found?.value as Value | undefined)
-        : writer.encode(stored, null, kv.partition)
+    const content = writer.encode(stored, value, kv.partition)
+    const replaced = entry.found?.value as Value | undefined
+    const ofStored = op === 'put' ? Kv.safeguardsOf(kv as Kv).checkReplacement(kv, value, replaced) : undefined
     subjectOfWrite(writer, given)
     expiryOf(given)
     const last = entry.write
     const isAfterDeletion = op === 'put' && (last?.op === 'delete' || last?.isAfterDeletion === true)
     const before = op === 'put' && last?.op === 'delete' ? undefined : last?.options
-    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), isAfterDeletion }
+    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), isAfterDeletion, ofStored }
     this.#written.add(entry)
   }
 

@@ -16,10 +16,11 @@ import { inBatches } from '../partitions/batches.ts'
 import type { Read } from '../read/reader.ts'
 import type { Transaction } from '../transactions/attempt.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import type { Kv } from '../values/kv.ts'
+import { Kv } from '../values/kv.ts'
 import { checkGrant, findNamespace } from '../verify/namespaces.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import { aheadMsMax } from '../watch/proven/past-values.ts'
+import { forRestoring, type Declarations } from '../write/safeguards.ts'
 import type { Writer } from '../write/writer.ts'
 import {
   checkedUndo,
@@ -58,6 +59,8 @@ class Undo {
   readonly #obstacles: NameNotUndone[] = []
   #unchanged = 0
 
+  #declarations: Declarations | undefined
+
   constructor(context: UndoContext, options: CheckedUndo, signal: AbortSignal) {
     this.#context = context
     this.#options = options
@@ -84,7 +87,7 @@ class Undo {
     if (transactions !== undefined && changes.length > 0 && log.view.logs.areMany) operations.add('transact')
     for (const operation of operations) await checkGrant(log.view, writer.client, namespace, operation)
     for (const { partition, restored } of changes)
-      if (restored !== undefined) writer.safeguards.check({ namespace, partition }, restored.value)
+      if (restored !== undefined) writer.safeguards.checkReplacement({ namespace, partition }, restored.value)
 
     const plan: UndoPlan = {
       changes: changes.map(({ name, partition, restored }) => ({
@@ -121,7 +124,8 @@ class Undo {
 
   #kvOf({ partition }: Name): Kv {
     const { log, writer } = this.#context
-    return kvAt<Value>({ reader: log.reader, writer }, { namespace: this.#options.namespace, partition })
+    const kv = kvAt<Value>({ reader: log.reader, writer }, { namespace: this.#options.namespace, partition })
+    return Kv.declare(kv, (this.#declarations ??= forRestoring(writer.safeguards.declarations)))
   }
 
   async #decide({ target, position, hasLaterWrite, isErased, earlier }: TouchedName): Promise<void> {

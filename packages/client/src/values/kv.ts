@@ -43,7 +43,7 @@ import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
 import type { CaughtUp } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
-import type { Declarations, Safeguards } from '../write/safeguards.ts'
+import type { CheckOfStored, Declarations, Safeguards } from '../write/safeguards.ts'
 import {
   givesSubject,
   replacingOptionKinds,
@@ -226,7 +226,7 @@ export class Kv<T = Value> {
   ): Promise<Done> {
     if (!this.#isKnown) return this.#find(deadline).then(() => this.#put(name, value, options, deadline, ofUpdate))
     // The caller may change the value from here on.
-    return this.#write(this.#putOf(name, value, options, ofUpdate?.replaced), {
+    return this.#write(this.#putOf(name, value, options, ofUpdate), {
       deadline,
       idempotencyKey: options.idempotencyKey,
       isRetried: ofUpdate !== undefined,
@@ -388,7 +388,7 @@ export class Kv<T = Value> {
     return kv.#safeguards
   }
 
-  /** Makes a handle follow a schema that its connection does not know, for a backfill. */
+  /** Makes a handle follow a schema that its connection does not know, for a backfill or an undo. */
   static declare(kv: Kv, declarations: Declarations): Kv {
     kv.#safeguards = kv.#safeguards.declaring(declarations)
     return kv
@@ -547,14 +547,39 @@ export class Kv<T = Value> {
     return this.#putOf(name, value, options)
   }
 
-  #putOf(name: string, value: WrittenValue<T>, given: OrNone<ValueOptions & ExpiryOptions>, replaced?: Value): KvWrite {
+  #putOf(
+    name: string,
+    value: WrittenValue<T>,
+    given: OrNone<ValueOptions & ExpiryOptions>,
+    ofUpdate?: { readonly replaced: Value | undefined },
+  ): KvWrite {
     const [stored, safeguards] = [checkedName(name), this.#safeguards]
     const content = this.#writer.encode(stored, value as Value, this.partition)
-    safeguards.check(this, value as Value, replaced)
+    const ofStored = safeguards.checkReplacement(this, value as Value, ofUpdate?.replaced)
+    const knowsStored = ofUpdate !== undefined || given.ifAbsent === true
+    if (knowsStored) ofStored?.(ofUpdate?.replaced)
     const options = safeguards.withDefaults('kv', this, { name: stored, value: value as Value }, given)
     const write = this.#writeOf('put', name, stored, content, options, expiryOf(options))
-    const check = replacesValue(options) ? this.#checkOfReplacement(stored, given) : undefined
-    return check === undefined ? write : { ...write, needsRead: true, check }
+    const checks = [
+      replacesValue(options) ? this.#checkOfReplacement(stored, given) : undefined,
+      ofStored && !knowsStored ? this.#checkOfStored(stored, given.ifPosition, ofStored) : undefined,
+    ].filter((each) => each !== undefined)
+    if (checks.length === 0) return write
+    const check: Write['check'] = async (deadline) => {
+      for (const each of checks) await each(deadline)
+    }
+    return { ...write, needsRead: true, check }
+  }
+
+  /** A put with a condition is judged by the value of that position, so that a conflict stays a conflict. */
+  #checkOfStored(name: string, at: string | undefined, check: CheckOfStored): Write['check'] {
+    return async (deadline) => {
+      const read = async () => {
+        const newest = await this.get(name, { signal: deadline?.signal })
+        return at === undefined || newest?.position === at ? newest : this.get(name, { at, signal: deadline?.signal })
+      }
+      check((await ifReadable(this.#writer, this, deadline, read))?.value as Value | undefined)
+    }
   }
 
   /** Undefined unless the put would drop something that this connection has read. That may be outdated, so the check reads again. */

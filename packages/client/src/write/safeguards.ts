@@ -23,14 +23,27 @@ export interface Declaration {
   readonly partitioned?: boolean | undefined
   readonly subject?: ((record: NewRecord) => string | null) | undefined
   readonly expiresIn?: number | string | undefined
-  /** Throws if the value must not be written there. @param replaced - the value that an update has read. */
-  check(partition: string | undefined, value: Value, replaced: Value | undefined): void
+  /**
+   * Throws if the value must not be written there.
+   * @param replaced - the value that an update has read.
+   * @returns a further check, if the value is allowed only in place of certain others.
+   */
+  check(partition: string | undefined, value: Value, replaced: Value | undefined): CheckOfStored | undefined
 }
+
+/** Throws unless a write may replace this value. Undefined means that there is none, or that it cannot be read. */
+export type CheckOfStored = (stored: Value | undefined) => void
 
 /** Throws if a value must not be written there. */
 export type RecordCheck = (scope: NameScope, value: Value) => void
 
 export type Declarations = ReadonlyMap<string, Declaration>
+
+/** For values that were stored before, as in an undo or an export. They may have fields that the validator no longer knows. */
+export const forRestoring = (declarations: Declarations): Declarations =>
+  new Map(
+    Array.from(declarations, ([name, each]) => [name, { ...each, check: (...given) => void each.check(...given) }]),
+  )
 
 /** The subject and the expiry of a stored value. */
 interface Attributes {
@@ -82,9 +95,16 @@ export class Safeguards {
     onWarning({ code, severity: 'warning', message })
   }
 
-  check(scope: NameScope, value: Value, replaced?: Value): void {
-    this.declarations.get(scope.namespace)?.check(scope.partition, value, replaced)
+  /** For a value that replaces none. */
+  check(scope: NameScope, value: Value): void {
+    this.checkReplacement(scope, value)?.(undefined)
+  }
+
+  /** As {@link Declaration.check}. The caller must run the check that it returns. */
+  checkReplacement(scope: NameScope, value: Value, replaced?: Value): CheckOfStored | undefined {
+    const ofStored = this.declarations.get(scope.namespace)?.check(scope.partition, value, replaced)
     this.checkRecord?.(scope, value)
+    return ofStored
   }
 
   /** The options of a write, with the declared subject and expiry where they name none. */
