@@ -107,9 +107,10 @@ class GroupReader {
       throw new UsageError(
         `${shown()} may stand for a missing value. If it does, give --null '${text}'. If only empty fields do, give --null ''.`,
       )
-    if (!this.#takesNumbers || typeof given !== 'string' || this.#declared.includes(given)) return given
+    if (!this.#takesNumbers || typeof given !== 'string' || !/\d/.test(given) || this.#declared.includes(given))
+      return given
     const read = readNumber(given, this.#rules.decimalMark)
-    if (typeof read !== 'string') return read.value === Infinity || read.value === -Infinity ? given : read.value
+    if (typeof read !== 'string') return read.value
     if (/^is (?:not|too long for) a number/.test(read)) return given
     throw new UsageError(`${shown()} ${read}.`)
   }
