@@ -5,14 +5,29 @@ import { join } from 'node:path'
 import { Operator } from '@cipherlog/client/operator'
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
 import { readPolicies } from '@cipherlog/format'
+import { z } from 'zod'
 import { bindSchema } from '../../../packages/app/src/handle.ts'
-import type { DataReport, Plan } from '../../../packages/app/src/index.ts'
+import { planSchema, type DataReport, type Plan } from '../../../packages/app/src/index.ts'
 import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'
 import type { Write } from '../model.ts'
 import { checkAccess, grantsFor, noteChange } from './access.ts'
 import { killedAfter, kvNamespace, kvOf, oneOf, operation, target } from './operation.ts'
 import { putOf, record, send } from './writes.ts'
 import { parseGrants } from '../entrances.ts'
+
+const withoutIsAdmin = z.looseObject({}).transform(({ isAdmin: _, ...others }) => others)
+
+/** A plan must refuse an index that would miss records: after a rename, and while a backfill has not added its field. */
+async function checkBlindIndexes(log: Cipherlog, namespace: string, hasRecords: boolean): Promise<void> {
+  const indexes = { squad: { fields: ['squad'], unique: true } }
+  const isRefused = async (declared: object) => {
+    const { steps } = await planSchema(log, { namespaces: { [namespace]: { machine: 'kv', indexes, ...declared } } })
+    return steps.some((step) => step.target === `${namespace}:squad` && step.risk === 'impossible')
+  }
+  assert.equal(await isRefused({ value: z.object({ team: z.string() }) }), true, 'an index on a renamed field')
+  const backfill = (value: object) => ({ ...value, squad: 'first' })
+  assert.equal(await isRefused({ backfill }), hasRecords, 'an index before its backfill')
+}
 
 export const schema = {
   /** `cipherlog apply` creates a namespace, changes its retention, and decides what the running service reads. */
@@ -43,12 +58,17 @@ export const schema = {
     },
   ),
 
-  /** A program writes without options, under a schema that declares the subject `bob` and an expiry. An update keeps the stored subject and lifetime. */
+  /**
+   * A program writes without options, under a schema that declares the subject `bob` and an expiry. An update keeps the stored subject
+   * and lifetime. A field that the validator strips is refused first.
+   */
   putDeclared: operation('write', 5, { ...target, call: oneOf('put', 'update') }, async (scene, step) => {
     const stored = step.call === 'update' ? scene.model.get(step) : undefined
     const declared = putOf(scene, { ...step, subject: 'bob', hours: 72 })
     const write = { ...declared, subject: stored?.subject ?? 'bob', expiresAt: (stored ?? declared).expiresAt }
-    const namespaces = { [step.namespace]: { machine: 'kv', subject: () => 'bob', expiresIn: '72h' } } as const
+    const namespaces = {
+      [step.namespace]: { machine: 'kv', value: withoutIsAdmin, subject: () => 'bob', expiresIn: '72h' },
+    } as const
     const binding = {
       schema: checkSchema({ namespaces }),
       grants: [],
@@ -56,9 +76,12 @@ export const schema = {
     }
     const app: Cipherlog = bindSchema(await scene.cluster.open(), binding)
     const [kv, value] = [kvOf(app, step), write.value as Value]
-    await send(scene, { by: 'fresh' }, [write], async () => [
-      step.call === 'put' ? await kv.put(step.name, value) : (await kv.update(step.name, () => value))!,
-    ]).finally(() => scene.cluster.close([app]))
+    const store = async (each: Value) =>
+      step.call === 'put' ? await kv.put(step.name, each) : (await kv.update(step.name, () => each))!
+    await send(scene, { by: 'fresh' }, [write], async () => {
+      await assert.rejects(store({ ...(value as object), isAdmin: true }), { code: 'ERR_SCHEMA_VALUE' })
+      return [await store(value)]
+    }).finally(() => scene.cluster.close([app]))
   }),
 
   /** `cipherlog apply --after` moves all records into one team. It rewrites the others once, and keeps subjects and expiry. */
@@ -87,6 +110,7 @@ export const schema = {
         (await scene.cluster.command<{ data: DataReport }>('apply', file, '--check')).data.namespaces
       const counts = { namespace, records: values.length, awaitingIndexes: [] }
       assert.deepEqual(await checked(), [{ ...counts, pending: writes.length }], 'the check before a backfill')
+      await checkBlindIndexes(log, namespace, values.length > 0)
       await scene.cluster.run(step, 'apply', file, '--after', '--yes')
       assert.deepEqual(await checked(), [{ ...counts, pending: 0 }], 'the check after a backfill')
       const reads = await Promise.all(writes.map(async (write) => (await kvOf(log, write).get(write.name))!))

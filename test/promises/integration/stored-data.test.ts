@@ -515,37 +515,37 @@ test('the command ends with 0 only if the data fits, and backfills only with con
 
 test('an export, an undo and a backfill keep a stored field that the validator strips, and nothing adds one', async () => {
   const [value, eve] = [z.object({ name: z.string() }), { name: 'Eve', nickname: 'E' }]
-  const members = { machine: 'kv', value } as const
-  await apply({ namespaces: { members, visits: { machine: 'log', value } } })
+  const pupils = { machine: 'kv', value } as const
+  await apply({ namespaces: { pupils, lessons: { machine: 'log', value } } })
   const keyring = owner.keyring
   const secret = encodeSecret({ endpoints: cluster.profile.endpoints, trustPolicy: owner.trustPolicy, keyring })
-  const app = await open({ namespaces: { members, visits: { machine: 'log', value } } }, { secret, onWarning })
+  const app = await open({ namespaces: { pupils, lessons: { machine: 'log', value } } }, { secret, onWarning })
   onTestFinished(() => app.close())
-  const stored = async () => (await owner.kv('members').get('eve'))?.value
-  await expect(app.log('visits').append(eve)).rejects.toMatchObject({ code: 'ERR_SCHEMA_VALUE' })
+  const stored = async () => (await owner.kv('pupils').get('eve'))?.value
+  await expect(app.log('lessons').append(eve)).rejects.toMatchObject({ code: 'ERR_SCHEMA_VALUE' })
 
-  await owner.kv('members').put('eve', eve)
-  const file = join(cluster.directory, 'members.jsonl')
-  await writeFile(file, (await command('{}', 'export members')).out)
-  await owner.kv('members').delete('eve')
-  const source = "{ namespaces: { members: { machine: 'kv', value: z.object({ name: z.string() }) } } }"
-  expect(await command(source, `import members ${file} --schema FILE --name-field cipherlog.name`)).toMatchObject({
+  await owner.kv('pupils').put('eve', eve)
+  const file = join(cluster.directory, 'pupils.jsonl')
+  await writeFile(file, (await command('{}', 'export pupils')).out)
+  await owner.kv('pupils').delete('eve')
+  const source = "{ namespaces: { pupils: { machine: 'kv', value: z.object({ name: z.string() }) } } }"
+  expect(await command(source, `import pupils ${file} --schema FILE --name-field cipherlog.name`)).toMatchObject({
     code: 0,
   })
   expect(await stored()).toEqual(eve)
 
   // With an index, an undo writes through transactions.
   for (const indexes of [undefined, { name: { fields: ['name'] } }]) {
-    await apply({ namespaces: { members: { ...members, indexes } } })
-    const { position } = await owner.kv('members').put('eve', { name: 'Eve' })
-    const { entries } = await owner.read({ namespace: 'members' })
+    await apply({ namespaces: { pupils: { ...pupils, indexes } } })
+    const { position } = await owner.kv('pupils').put('eve', { name: 'Eve' })
+    const { entries } = await owner.read({ namespace: 'pupils' })
     const since = entries.find((each) => each.position === position)!.logTime
-    await app.undo('members', { since, until: since + 1 })
+    await app.undo('pupils', { since, until: since + 1 })
     expect(await stored()).toEqual(eve)
   }
 
   const filling = (added: object) => ({
-    namespaces: { members: { ...members, backfill: (old: object) => ({ ...old, ...added }) } },
+    namespaces: { pupils: { ...pupils, backfill: (old: object) => ({ ...old, ...added }) } },
   })
   expect((await checkData(owner, filling({ role: 'root' }))).problems).toMatchObject([{ kind: 'misfit' }])
   await apply(filling({ name: 'Eva' }), { phase: 'after', allowDestructive: true })
