@@ -91,7 +91,7 @@ test('a bad import is undone: changed names get their values back, and added nam
   await linkPackage(folder)
   await writeFile(join(folder, 'undo.js'), program!)
   expect(await machine.shell(`node undo.js ${began} ${ended}`)).toBe('0 names are undone\n')
-  const exporting = exportBefore!.replace('2026-12-24T18:00', began).trim()
+  const exporting = exportBefore!.replace('2026-12-24T18:00Z', began).trim()
   await expect(machine.shell(exporting)).rejects.toThrow('is erased')
   await machine.shell(`${exporting} --skip-unreadable`)
   expect(await readFile(join(folder, 'before.jsonl'), 'utf8')).toContain('"cipherlog.types":{"/due":"date"}')

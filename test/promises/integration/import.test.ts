@@ -301,6 +301,14 @@ test.each([[['put', 'passes', 'ida', '1']], [['files', 'put', 'passes', 'ida', i
   },
 )
 
+test('export and log print the instants that they use', async () => {
+  const range = ['--since', '2020-01-01', '--until', '2020-01-01T12:00+02:00']
+  for (const words of [['export', 'audit'], ['export', 'audit', '--proof'], ['log']]) {
+    const { err } = await cipherlog([...words, ...range])
+    expect(err).toContain('--since is 2020-01-01T00:00:00.000Z.\n--until is 2020-01-01T10:00:00.000Z.')
+  }
+})
+
 // It comes last, because an erasure adds an entry to the namespaces of other tests.
 test('values come back from each format with their partition, expiry and subject', async () => {
   const formats = ['csv', 'json', 'jsonl']
