@@ -56,6 +56,8 @@ export interface ChangeQuery extends NameScope {
   readonly machine: 'kv' | 'log'
   readonly tags: Tags | undefined
   readonly options: ChangeOptions & { readonly caughtUp?: boolean | undefined }
+  /** Aborts with that of the options, and when the iteration is ended during a wait. */
+  readonly signal: AbortSignal
 }
 
 const {
@@ -99,6 +101,6 @@ export function changesOf(
   return interruptible(async function* (interrupted) {
     const signal = options.signal ? AbortSignal.any([options.signal, interrupted]) : interrupted
     const { followChanges } = await import('./proven/change-stream.ts')
-    yield* followChanges(context, { namespace, partition, machine, tags, options: { ...options, signal } })
+    yield* followChanges(context, { namespace, partition, machine, tags, options, signal })
   })
 }

@@ -29,7 +29,7 @@ export async function* followChanges(
   const { namespace, machine, options } = query
   const { log: whole, keyring } = streams
   whole.replicas.connection()
-  const context = await persistently(whole, options, () => contextOf(whole, query))
+  const context = await persistently(whole, query, () => contextOf(whole, query))
   if (context === undefined) return
   for await (const found of entriesOf(streams, context, query)) {
     if (found.caughtUp === true) {
@@ -41,7 +41,7 @@ export async function* followChanges(
     if (machine === 'kv' && hasNewerNameKey(context, entry)) {
       const { view } = whole
       const refresh = () => refreshByQuorum(view, () => view.logs.newestOf(namespace)).then(() => true)
-      if ((await persistently(whole, options, refresh)) === undefined) return
+      if ((await persistently(whole, query, refresh)) === undefined) return
     }
     const problem = entry.problem ?? problemOfName(context, query, entry)
     if (problem === undefined) {
@@ -52,7 +52,7 @@ export async function* followChanges(
       yield change
       continue
     }
-    const isOfAll = await persistently(whole, options, () => opensForNobody(context, keyring, { ...entry, problem }))
+    const isOfAll = await persistently(whole, query, () => opensForNobody(context, keyring, { ...entry, problem }))
     if (isOfAll === undefined) return
     if (!isOfAll) throw unopened(`The changes of ${namespace} stop`, entry, problem)
     report(whole, options, entry, problem)
@@ -62,7 +62,7 @@ export async function* followChanges(
 /** Waits through an outage, as the stream does. Undefined if the caller has aborted, or has closed the log. */
 async function persistently<T>(
   { clock, replicas }: LogContext,
-  { timeoutMs, signal }: ChangeQuery['options'],
+  { options: { timeoutMs }, signal }: ChangeQuery,
   work: () => Promise<T>,
 ): Promise<T | undefined> {
   try {
@@ -71,7 +71,7 @@ async function persistently<T>(
       return retryUntilAborted(replicas, Infinity, ended, work)
     })
   } catch (error) {
-    if (signal?.aborted !== true || errorCode(error) !== 'ERR_ABORTED') throw error
+    if (!signal.aborted || errorCode(error) !== 'ERR_ABORTED') throw error
     return undefined
   }
 }
@@ -91,10 +91,10 @@ async function contextOf(whole: LogContext, query: ChangeQuery): Promise<LogCont
 function entriesOf(
   { consumers, offsetsIn }: StreamContext,
   context: LogContext,
-  { namespace, partition, tags, options }: ChangeQuery,
+  { namespace, partition, tags, options, signal }: ChangeQuery,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
   const { consumer, offsets, standby, takeoverMs, finishOnAbort, caughtUp, allPartitions } = options
-  const { from, after, since, until, acceptedLosses, timeoutMs, signal } = options
+  const { from, after, since, until, acceptedLosses, timeoutMs } = options
   const { onWarning = context.safeguards.onWarning } = options
   const range = { namespace, from, after, since, until, acceptedLosses, onWarning, timeoutMs, signal }
   if (consumer === undefined) return watch(context, { ...range, caughtUp })
