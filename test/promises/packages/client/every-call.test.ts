@@ -200,6 +200,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Kv.list': (options) => next(kv().list(options)),
   'Cipherlog.undo': (options) => log.undo('orders', { since: 0, until: 1, ...options }),
   'Kv.listAt': (options) => next(kv().listAt(0, options)),
+  'Kv.isGone': (options) => kv().isGone('a', options),
   'Kv.page': (options) => kv().page(options),
   'Kv.find': (options) => next(kv().find('plate', 'a', options)),
   'Kv.findPage': (options) => kv().findPage('plate', 'a', options),

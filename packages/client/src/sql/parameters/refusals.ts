@@ -66,22 +66,43 @@ export function refuseNumbersAmongTimes(draft: Draft, [first, ...others]: readon
   }
 }
 
-/** Warns where times meet a value that only its writer takes for one: a date in another form, or a number in another unit. */
+const otherDateAmongTimes =
+  'the query orders times against a date in another form; write it in ISO 8601, as in 2027-01-15'
+const otherUnitBesideLogTime =
+  'the query orders a log time, which counts milliseconds, against a year or Unix seconds; pass a Date, or a time in ISO 8601'
+
+/**
+ * Finds where times meet a value that only its writer takes for one: a date in another form, or a number in another unit. An ordering
+ * with such a constant is refused. An equality is rightly false, and may be one of several alternatives.
+ */
 export function checkLookalikes(draft: Draft, operands: readonly Operand[], isOrdered: boolean): void {
+  const judge = (applies: (value: SqlValue) => boolean, meetsTimes: () => boolean, message?: string): void => {
+    const found = operands.filter((each) => draft.askConstant(each, applies))
+    if (found.length === 0 || !meetsTimes()) return
+    if (!isOrdered || message === undefined) draft.warnings.add('time-not-compared')
+    else for (const each of found) draft.refuse(each, message, applies)
+  }
   const stored = operands.filter(({ facts }) => facts.lookups.size > 0 && !hasOnly(facts, 'text'))
-  const looksLikeTime = (value: SqlValue): boolean =>
-    typeof value === 'string' ? isOtherDate(value) : isOrdered && mayCountTime(value)
-  const isSuspect = (each: Operand): boolean =>
-    draft.askConstant(each, looksLikeTime) ?? (isOrdered && hasOnly(each.facts, 'number'))
-  if (stored.length > 0 && operands.some(isSuspect) && stored.some(({ facts }) => hasTimes(examine(facts))))
+  const hasStoredTimes = () => stored.some(({ facts }) => hasTimes(examine(facts)))
+  judge(
+    (value) => typeof value === 'string' && isOtherDate(value),
+    () => hasStoredTimes() || operands.some(isColumnOfTimes),
+    otherDateAmongTimes,
+  )
+  const isLargeNumber = (each: Operand): boolean =>
+    draft.askConstant(each, (value) => typeof value !== 'string' && mayCountTime(value)) ??
+    hasOnly(each.facts, 'number')
+  if (isOrdered && stored.length > 0 && operands.some(isLargeNumber) && hasStoredTimes())
     draft.warnings.add('time-not-compared')
   // As milliseconds, a year or seconds would be early in 1970. The result of `time - ?` can be such a duration.
-  const hasOtherUnit = (value: SqlValue): boolean => /^(?:(?:19|20|21)\d\d|\d{10}(?:\.\d+)?)$/.test(String(value))
-  const hasLogTime = operands.some(
-    ({ facts, node }) => hasOnly(facts, 'milliseconds') && !(node.kind === 'call' && node.word === '-'),
+  const isLogTime = ({ facts, node }: Operand) =>
+    hasOnly(facts, 'milliseconds') && !(node.kind === 'call' && node.word === '-')
+  judge(
+    (value) => /^(?:(?:19|20|21)\d\d|\d{10}(?:\.\d+)?)$/.test(String(value)),
+    () => operands.some(isLogTime),
+    // Any other expression of a log time may be a duration too.
+    operands.some((each) => isLogTime(each) && isColumnOfTimes(each)) ? otherUnitBesideLogTime : undefined,
   )
-  if (hasLogTime && operands.some((each) => draft.askConstant(each, hasOtherUnit)))
-    draft.warnings.add('time-not-compared')
 }
 
 /** Examines the parameters and literals that meet times, but are no times with a zone. @throws TypeError */
