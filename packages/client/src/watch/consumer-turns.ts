@@ -78,7 +78,7 @@ async function* entriesOfTurn(
           mayPass(consumer, entry as StoredEntry),
         )
         if (passes === undefined) return
-        const advice = ' To continue without such values, pass skipUnreadable: true.'
+        const advice = ' To continue without such values, pass skipUnreadable: true (--skip-unreadable).'
         if (!passes) throw unopened(`The consumer ${name} stops`, entry, entry.problem, advice)
         Reflect.deleteProperty(entry, 'stored')
       }

@@ -43,7 +43,7 @@ test('a feed retries the entry that failed, skips rejected entries, and announce
   expect(sent[3]![1]).not.toHaveProperty('value')
 })
 
-test('a feed warns once, with the position, that it publishes entries whose key it lacks', async () => {
+test('a feed stops before an entry whose key it lacks, unless it may publish it without its value', async () => {
   const { testLog, operator, keyset, identity, connect } = await testWorld()
   const suite = suites.hpkeXwing
   await operator.createNamespace({ name: 'offsets', machine: 'kv', suite, keyset })
@@ -57,7 +57,15 @@ test('a feed warns once, with the position, that it publishes entries whose key 
   const [first, second] = [await writer.log('mails').append(1), await writer.log('mails').append(2)]
   const publish = async (id: string): Promise<void> => void (id === second.position && stop.abort())
   const options = { namespace: 'mails', offsets: 'offsets', signal: stop.signal, onPublished: () => {}, onWarning }
-  await feedStream(log, { subject: 'out', identity: 'OUT', lastSequence: 0, dataBytesMax: 500, publish }, options)
-  expect(onWarning.mock.calls).toEqual([[expect.stringContaining(`${first.position} (ERR_KEY_MISSING)`)]])
+  const publisher = { subject: 'out', identity: 'OUT', lastSequence: 0, dataBytesMax: 500, publish: vi.fn(publish) }
+  await expect(feedStream(log, publisher, options)).rejects.toMatchObject({
+    code: 'ERR_KEY_MISSING',
+    details: { position: first.position },
+  })
+  const published = () => publisher.publish.mock.calls.map(([id]) => id)
+  expect(published()).not.toContain(first.position)
+  await feedStream(log, publisher, { ...options, skipUnreadable: true })
+  expect(published().slice(-2)).toEqual([first.position, second.position])
+  expect(onWarning).not.toHaveBeenCalled()
   expect(ofLibrary).not.toHaveBeenCalled()
 })

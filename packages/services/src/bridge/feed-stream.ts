@@ -28,6 +28,8 @@ export interface FeedOptions {
   readonly offsets: string
   /** As for `log.consume`. The message of such an entry has no value. */
   readonly acceptedLosses?: readonly string[] | undefined
+  /** Publishes the entries whose key or grant the client lacks without their values, instead of stopping before them. */
+  readonly skipUnreadable?: boolean | undefined
   readonly signal: AbortSignal
   /** @param problem - the error code, if the message has no value. */
   readonly onPublished: (position: string, problem: string | undefined) => void
@@ -36,12 +38,11 @@ export interface FeedOptions {
 
 /** Runs until the signal aborts. @throws as the publisher and `log.consume`. */
 export async function feedStream(log: Cipherlog, publisher: Publisher, options: FeedOptions): Promise<void> {
-  const { namespace, offsets, acceptedLosses, signal, onPublished, onWarning } = options
+  const { namespace, offsets, acceptedLosses, skipUnreadable, signal, onPublished, onWarning } = options
   const consumer = `bridge ${namespace} ${publisher.subject}`
   const since = await noteStream(log, consumer, publisher, options)
-  const warnedOf = new Set([undefined, 'ERR_ERASED', 'ERR_DECODE_BODY'])
-  // A publication that is given up throws, so a stop need not repeat a finished one. A message names its own problem.
-  const consuming = { namespace, offsets, acceptedLosses, signal, finishOnAbort: true, skipUnreadable: true }
+  // A publication that is given up throws, so a stop need not repeat a finished one.
+  const consuming = { namespace, offsets, acceptedLosses, signal, finishOnAbort: true, skipUnreadable }
   for await (const entry of log.consume(consumer, { ...consuming, onWarning: ({ message }) => onWarning(message) })) {
     if (entry.verdictName !== 'applied') continue
     const { position, logTime, client, op, partition, tags, name, value, transaction } = entry
@@ -55,11 +56,6 @@ export async function feedStream(log: Cipherlog, publisher: Publisher, options: 
     }
     await publisher.publish(position, data, since)
     onPublished(position, problem)
-    if (warnedOf.has(entry.problem)) continue
-    warnedOf.add(entry.problem)
-    onWarning(
-      `The bridge cannot open the value at ${position} (${entry.problem}), and has published its entry without it. Check the keys and grants of this client. To publish all entries again, name a new namespace with --offsets.`,
-    )
   }
 }
 

@@ -26,6 +26,7 @@ interface InOptions extends BrokerOptions {
 interface OutOptions extends BrokerOptions {
   readonly offsets: string
   readonly acceptLoss?: readonly string[]
+  readonly skipUnreadable?: true
 }
 
 export function addBridge(program: CliCommand): void {
@@ -48,6 +49,7 @@ export function addBridge(program: CliCommand): void {
     .argument('<subject>', 'a subject that a JetStream stream captures')
     .requiredOption('--offsets <namespace>', 'another kv namespace, which stores how far the bridge has come')
     .option('--accept-loss <position>', acceptLossHelp, collect)
+    .option('--skip-unreadable', 'publish an entry whose key or grant this client lacks without its value')
     .handle(bridgeOut)
 }
 
@@ -102,6 +104,7 @@ async function bridgeOut(context: Context, namespace: string, subject: string, o
       namespace,
       offsets,
       acceptedLosses: await longLosses(log, options.acceptLoss),
+      skipUnreadable: options.skipUnreadable,
       signal,
       onPublished,
       onWarning: (message) => progress.warn(message),
