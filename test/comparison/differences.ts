@@ -13,6 +13,23 @@ export interface Difference {
 
 export const differences: readonly Difference[] = [
   {
+    step: 'The table of covariances of `cipherlog read` has the new column `count`',
+    question: /^examples\/statistics\.ts: its output$/,
+    when(old, { value }) {
+      // The table has a title, a rule and one row, and each loses its second column.
+      const lines = value as string[]
+      const at = lines.findIndex((line) => /^measures +count +covariance$/.test(line))
+      const before = (line: string) => line.replace(/(?<= {2})\S+ +(?=\S+$)/, '')
+      return (
+        at !== -1 &&
+        keeps(
+          old,
+          lines.map((line, i) => (i >= at && i < at + 3 ? before(line) : line)),
+        )
+      )
+    },
+  },
+  {
     step: 'If a job may read only a part, add `--skip-unreadable`',
     question: /cipherlog list fees --prefix e$/,
     when: (_, { value }) => keeps({ exitCode: 1, errors: ['ERR_LIST_INCOMPLETE'] }, value),
