@@ -59,9 +59,10 @@ export const indexes = {
     const creating = whileWriting(scene, namespace, () =>
       cluster.run(step, 'indexes', 'create', namespace, index, ...options),
     )
-    const code = await creating.then(() => undefined, codeOf)
+    // The error of a command has its code only in its text.
+    const failure = await creating.then(() => '', String)
     // The writes meanwhile may have removed a duplicate after the scan had met it.
-    if (index === 'mail' && code === 'ERR_NOT_UNIQUE')
+    if (index === 'mail' && failure.includes('"ERR_NOT_UNIQUE"'))
       return void (await cluster.command('indexes', 'drop', namespace, index))
     await creating
     assert.ok(index !== 'mail' || !model.hasDuplicates(namespace), 'a unique index is ready although it has duplicates')
