@@ -49,7 +49,10 @@ async function changeFiles(log: Cipherlog): Promise<void> {
   const scans = log.files('scans')
   has(
     'a replaced file',
-    await scans.put('ada/mri', Uint8Array.of(7), { ifPosition: (await scans.get('ada/mri'))!.position }),
+    await scans.put('ada/mri', Uint8Array.of(7), {
+      subject: 'ada',
+      ifPosition: (await scans.get('ada/mri'))!.position,
+    }),
     { size: 1 },
   )
   await scans.erase('ada/mri')
