@@ -341,6 +341,12 @@ test('a record with a stored subject can be changed and deleted although the fun
   expect(await plain.kv('orders').get('a')).toBeUndefined()
 })
 
+test.each(['user_', 'u'])('a template that joins a missing field to %s is refused', async (prefix) => {
+  const subject = ({ value }: { value: unknown }) => `${prefix}${(value as { id?: string }).id}`
+  const { app } = await bound({ namespaces: { orders: { machine: 'kv', subject } } })
+  await expect(app.kv('orders').put('a', { customer: 'ada' })).rejects.toThrow('contains "undefined"')
+})
+
 test('a template that has hidden a missing field is refused, unless the record has that word', async () => {
   const subject = ({ value }: { value: unknown }) => `customer/${(value as { id?: string }).id}`
   const { app, plain } = await bound({ namespaces: { orders: { machine: 'kv', subject } } })

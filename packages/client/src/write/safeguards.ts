@@ -239,8 +239,8 @@ const remedies = {
     'The new value would stay for ever. Pass an expiry, or remove it with expiresAt: null (--without-expiry, withoutExpiry).',
 } as const
 
-/** What a template makes of a field that is missing, or that is an object. */
-const templateAccident = /\bundefined\b|\[object Object]/
+/** What a template makes of a field that is missing, or that is an object. It need not be a word of its own, as in `user_${id}`. */
+const templateAccident = /undefined|\[object Object]/
 
 /**
  * @throws TypeError, RangeError unless the function returns a subject or null. Undefined would be a field that the record lacks, also
