@@ -65,6 +65,7 @@ test.each<[string, Files]>([
     'an entry of imports in package.json',
     { 'schema.ts': importing('#shared'), 'a.ts': typed, 'package.json': '{ "imports": { "#shared": "./a.ts" } }' },
   ],
+  ['a package.json with a byte order mark', { 'schema.ts': schemaAfter(plain), 'package.json': '\ufeff{}' }],
   ['a tsconfig.json whose base is not installed', { 'schema.ts': schemaAfter(plain), 'tsconfig.json': withoutBase }],
   [
     'top-level await, also in an imported file',

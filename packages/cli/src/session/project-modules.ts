@@ -174,5 +174,6 @@ function isDeclaredAsModule(path: string): boolean {
   // Without any package.json, this is the file itself.
   const manifest = findPackageJSON(pathToFileURL(path)) ?? path
   if (basename(manifest) !== 'package.json') return false
-  return (JSON.parse(readFileSync(manifest, 'utf8')) as { type?: string }).type === 'module'
+  // As Node does, the decoder drops a byte order mark.
+  return (JSON.parse(new TextDecoder().decode(readFileSync(manifest))) as { type?: string }).type === 'module'
 }
