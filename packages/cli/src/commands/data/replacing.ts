@@ -1,5 +1,4 @@
 /** The subject and the expiry of `put` and `files put`, which replace those of the present value. */
-import type { CallOptions } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import type { CliCommand } from '../../session/context.ts'
 
@@ -11,9 +10,6 @@ export interface ReplacingOptions {
   readonly ifAbsent?: boolean
 }
 
-/** A put is also the remedy for a lost value, whose read lasts until its time limit. */
-const replacedReadMsMax = 3_000
-
 export function withRemovals(command: CliCommand): CliCommand {
   return command
     .option('--without-subject', 'write without a subject, although the present value has one')
@@ -22,13 +18,13 @@ export function withRemovals(command: CliCommand): CliCommand {
 
 /** The options of the put. The library refuses to drop what its connection has read, so this reads the present value first. */
 export async function subjectAndExpiryOf(
-  handle: { get(name: string, options: CallOptions): Promise<unknown> },
+  handle: { get(name: string): Promise<unknown> },
   name: string,
   { subject, expiresIn, withoutSubject, withoutExpiry, ifAbsent }: ReplacingOptions,
 ) {
   if (ifAbsent !== true && ((subject ?? withoutSubject) === undefined || (expiresIn ?? withoutExpiry) === undefined)) {
-    await handle.get(name, { timeoutMs: replacedReadMsMax }).catch((error: unknown) => {
-      // The put needs neither the old value, nor the right and the key to read it.
+    await handle.get(name).catch((error: unknown) => {
+      // A put needs neither the right nor the key to read, and it is the remedy for a lost value, which fails as in an outage.
       if (!(error instanceof CipherlogError)) throw error
     })
   }

@@ -1,0 +1,20 @@
+import type { CallOptions } from '@cipherlog/client'
+import { testWorld } from '@cipherlog/client/test-world'
+import { CipherlogError } from '@cipherlog/core'
+import { expect, test } from 'vitest'
+import { subjectAndExpiryOf } from './replacing.ts'
+
+test('a put over a slow line is still refused if it drops the subject', async () => {
+  const world = await testWorld()
+  await using log = await world.connect()
+  const kv = log.kv('orders')
+  await kv.put('a', 1, { subject: 'ada' })
+  const slow = {
+    async get(name: string, { timeoutMs = Infinity }: CallOptions = {}) {
+      if (timeoutMs < 10_000) throw new CipherlogError('ERR_TIMEOUT', 'The call timed out.')
+      return kv.get(name)
+    },
+  }
+  const options = await subjectAndExpiryOf(slow, 'a', {})
+  await expect(kv.put('a', 2, options)).rejects.toMatchObject({ code: 'ERR_POLICY_OMITTED' })
+})
