@@ -169,6 +169,17 @@ test.each(['put', 'atomic', 'file'])(
   },
 )
 
+test('a put is still refused after a removal whose condition has failed', async () => {
+  const kv = (await bound({ namespaces: {} })).plain.kv('orders')
+  const { position: ifPosition } = await kv.put('a', 1)
+  await kv.put('a', 2, { subject: 'ada' })
+  await kv.get('a')
+  for (const remove of [() => kv.put('a', 3, { subject: null, ifPosition }), () => kv.delete('a', { ifPosition })]) {
+    await expect(remove()).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
+    await expect(kv.put('a', 4)).rejects.toMatchObject(omits('subject'))
+  }
+})
+
 test('a put is not refused for a value that was read, and has been erased or cleared since', async () => {
   const { app, plain } = await bound({ namespaces: {} })
   const kv = plain.kv('orders')

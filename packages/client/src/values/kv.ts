@@ -50,7 +50,6 @@ import {
   subjectAndExpiryAfter,
   updateOptionKinds,
   type OrNone,
-  type SubjectAndExpiry,
   type UpdateOptions,
 } from '../write/update-options.ts'
 import type { Write, WriteCallOptions, WriteTarget } from '../write/write.ts'
@@ -583,8 +582,8 @@ export class Kv<T = Value> {
   }
 
   /** Undefined unless the put would drop something that this connection has read. That may be outdated, so the check reads again. */
-  #checkOfReplacement(name: string, given: SubjectAndExpiry): Write['check'] {
-    const remembered = this.#safeguards.notePut(this, name, given)
+  #checkOfReplacement(name: string, given: OrNone<ValueOptions & ExpiryOptions>): Write['check'] {
+    const remembered = this.#safeguards.notePut(this, name, given, hasCondition(given))
     if (remembered === undefined) return undefined
     return async (deadline) => {
       const read = async () => (await this.get(name, { signal: deadline?.signal })) ?? {}
@@ -612,7 +611,7 @@ export class Kv<T = Value> {
 
   #deleteOf(name: string, options: WithSubject<ValueOptions>): KvWrite {
     const stored = checkedName(name)
-    this.#safeguards.noteRead(this, stored, undefined)
+    if (!hasCondition(options)) this.#safeguards.noteRead(this, stored, undefined)
     return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
   }
 

@@ -188,12 +188,14 @@ export class Safeguards {
   /**
    * Notes a put that replaces a value.
    * @param given - the caller's options, without the declared ones.
+   * @param mayFail - it has a condition, so the value that was read may stay.
    * @returns what this connection has read of that value, if the put would drop it.
    */
-  notePut(scope: NameScope, name: string, given: SubjectAndExpiry): Attributes | undefined {
+  notePut(scope: NameScope, name: string, given: SubjectAndExpiry, mayFail: boolean): Attributes | undefined {
     const read = this.#reads.size === 0 ? undefined : this.#reads.get(keyOf(scope, name))
     if (read === undefined) return undefined
     if (this.#omissions(scope, name, given, read).length > 0) return read
+    if (mayFail) return undefined
     this.noteRead(scope, name, {
       subjectId: given.subject === null ? undefined : read.subjectId,
       expiresAt: given.expiresAt === null ? undefined : read.expiresAt,
