@@ -18,3 +18,13 @@ test('a put over a slow line is still refused if it drops the subject', async ()
   const options = await subjectAndExpiryOf(slow, 'a', {})
   await expect(kv.put('a', 2, options)).rejects.toMatchObject({ code: 'ERR_POLICY_OMITTED' })
 })
+
+test('a put whose read fails is refused, unless the client may not read, or states both the subject and the expiry', async () => {
+  const failing = (code: string) => ({ get: () => Promise.reject(new CipherlogError(code, 'It has failed.')) })
+  for (const code of ['ERR_TIMEOUT', 'ERR_UNAVAILABLE'])
+    await expect(subjectAndExpiryOf(failing(code), 'a', { subject: 'ada' })).rejects.toThrow('--without-expiry')
+  for (const code of ['ERR_POLICY_READ', 'ERR_KEY_MISSING'])
+    expect(await subjectAndExpiryOf(failing(code), 'a', {})).toEqual({})
+  const stated = await subjectAndExpiryOf(failing('ERR_TIMEOUT'), 'a', { subject: 'ada', withoutExpiry: true })
+  expect(stated).toEqual({ subject: 'ada', expiresAt: null })
+})
