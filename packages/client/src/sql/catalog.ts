@@ -84,6 +84,8 @@ export class Catalog {
     const owner = ownName.exec(table)?.[1] ?? table
     if (this.#find(`_keys ${owner}`) !== undefined) return owner === namespace
     if (this.#find(table) === undefined) return false
+    // FTS5 keeps an index in tables of its own, which have the words of all tenants.
+    if (/^search (.+)_(?:config|content|data|docsize|idx)$/.exec(table)?.[1] === namespace) return true
     // A table of the application gets its rows from triggers, or as the content of a virtual table, possibly through views.
     return this.#objects
       .filter(({ name, sql }) => !ownName.test(name) && !sql.startsWith('CREATE TABLE'))

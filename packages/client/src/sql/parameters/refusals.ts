@@ -68,6 +68,8 @@ export function refuseNumbersAmongTimes(draft: Draft, [first, ...others]: readon
 
 const otherDateAmongTimes =
   'the query orders times against a date in another form; write it in ISO 8601, as in 2027-01-15'
+const numberAmongDates =
+  "the query orders a column of dates against a number; pass a Date, or quote a time in ISO 8601, as in '2027-01-15'"
 const otherUnitBesideLogTime =
   'the query orders a log time, which counts milliseconds, against a year or Unix seconds; pass a Date, or a time in ISO 8601'
 
@@ -89,6 +91,11 @@ export function checkLookalikes(draft: Draft, operands: readonly Operand[], isOr
     () => hasStoredTimes() || operands.some(isColumnOfTimes),
     otherDateAmongTimes,
   )
+  // Without its quotes, 2027-01-06 is a subtraction.
+  if (isOrdered && operands.some((each) => isColumnOfTimes(each) && hasOnly(each.facts, 'date'))) {
+    for (const each of operands.filter(({ facts }) => hasOnly(facts, 'number') && facts.lookups.size === 0))
+      draft.refuse(each, numberAmongDates, (value) => Number(value) > 0)
+  }
   const isLargeNumber = (each: Operand): boolean =>
     draft.askConstant(each, (value) => typeof value !== 'string' && mayCountTime(value)) ??
     hasOnly(each.facts, 'number')
