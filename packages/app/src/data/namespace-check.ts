@@ -65,7 +65,7 @@ export class NamespaceCheck {
     else if ((after ?? before) !== undefined) this.findings.note('misfit', (after ?? before)!, record)
     if (this.#absentColumns.size > 0)
       for (const form of forms) cellsOf(this.#declared.allColumns, form, (found) => this.#absentColumns.delete(found))
-    this.#judgeSubject(record, next ?? value)
+    this.#judgeSubject(record, forms)
     if (this.#declared.expiresIn !== undefined && record.expiresAt === undefined)
       this.findings.note('expiry-missing', '', record)
     return this.#indexes.flatMap((index) => this.#judgeEntries(index, record, forms))
@@ -123,19 +123,32 @@ export class NamespaceCheck {
     }
   }
 
-  #judgeSubject(record: StoredRecord, value: Value): void {
-    const { name, partition, subjectId } = record
+  /** @param forms - the value, and its form after the backfill if that differs. */
+  #judgeSubject(record: StoredRecord, forms: readonly Value[]): void {
+    const [{ name, partition, subjectId }, value] = [record, forms.at(-1)!]
     if (this.#declared.subject === undefined) return
     let kind: 'subject-missing' | 'subject-differs' | 'subject-fails'
     try {
       const subject = declaredSubjectOf(this.#declared.wanted.name, this.#declared, { partition, name, value })
       if (subject === undefined || (subjectId !== undefined && isIdOfSubject(this.#log, subjectId, subject))) return
+      // The backfill moves such a subject to the new owner.
+      if (forms.length > 1 && this.#hasDeclaredSubject(record)) return
       kind = subjectId === undefined ? 'subject-missing' : 'subject-differs'
     } catch {
       // The function is the application's, and its error may quote the value.
       kind = 'subject-fails'
     }
     this.findings.note(kind, kind === 'subject-missing' && this.#declared.machine === 'log' ? inLog : '', record)
+  }
+
+  #hasDeclaredSubject({ name, partition, value, subjectId }: StoredRecord): boolean {
+    try {
+      const subject = declaredSubjectOf(this.#declared.wanted.name, this.#declared, { partition, name, value })
+      return subject !== undefined && subjectId !== undefined && isIdOfSubject(this.#log, subjectId, subject)
+    } catch {
+      // The function need not know the old form.
+      return false
+    }
   }
 
   #judgeEntries(index: IndexCheck, record: StoredRecord, forms: readonly Value[]): Clash[] {

@@ -21,21 +21,35 @@ export function newFormOf(backfill: (value: Value) => unknown, value: Value): Va
 
 /** Migrations of some other products return only the changed fields. A function that means to remove a field reads or deletes it. */
 function dropsUnreadField(backfill: (value: Value) => unknown, value: Value, next: Value): boolean {
-  if (!isFields(value) || !isFields(next)) return false
-  const unread = new Set(Object.keys(value).filter((field) => !Object.hasOwn(next, field)))
-  if (unread.size === 0) return false
   const watched = structuredClone(value)
-  for (const field of unread) {
-    const stored = watched[field]
-    Object.defineProperty(watched, field, {
-      get: () => (unread.delete(field), stored),
+  const unread = new Set(droppedFields(watched, next))
+  if (unread.size === 0) return false
+  for (const dropped of unread) {
+    const [fields, name] = dropped
+    const stored = fields[name]
+    Object.defineProperty(fields, name, {
+      get: () => (unread.delete(dropped), stored),
       set() {
-        unread.delete(field)
+        unread.delete(dropped)
       },
     })
   }
-  backfill(watched)
-  return [...unread].some((field) => Object.hasOwn(watched, field))
+  // The copy also reads the fields that the result has in another place, as in a list that was sorted.
+  structuredClone(backfill(watched))
+  return [...unread].some(([fields, name]) => Object.hasOwn(fields, name))
+}
+
+type Field = readonly [fields: Readonly<Record<string, Value | undefined>>, name: string]
+
+/** The fields of the old form that the new one lacks, at any depth. Lists are compared only if they keep their length. */
+function* droppedFields(old: Value | undefined, next: Value | undefined): Generator<Field> {
+  if (Array.isArray(old) && Array.isArray(next) && old.length === next.length)
+    for (const [i, each] of (old as Value[]).entries()) yield* droppedFields(each, next[i] as Value)
+  if (!isFields(old) || !isFields(next)) return
+  for (const name of Object.keys(old)) {
+    if (Object.hasOwn(next, name)) yield* droppedFields(old[name], next[name])
+    else yield [old, name]
+  }
 }
 
 function resultOf(backfill: (value: Value) => unknown, value: Value): Value {

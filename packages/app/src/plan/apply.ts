@@ -61,7 +61,11 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
   const obstacles = obstaclesOf(phase, ofPhase.data)
   if (obstacles.length > 0)
     throw dataError('The stored data does not fit the schema, so nothing was changed', obstacles)
-  requireApplicable(steps, allowDestructive, phase === 'after' ? ' --after' : '')
+  requireApplicable(
+    steps,
+    allowDestructive,
+    phase === 'after' ? ` --after${options.expireExisting === true ? ' --expire-existing' : ''}` : '',
+  )
 
   const warnings: Warning[] = []
   const warn = (warning: Warning): void => {
@@ -70,7 +74,8 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
     warnings.push(warning)
     onWarning(warning)
   }
-  for (const { kind, message } of ofPhase.data?.warnings ?? []) warn({ code: kind, severity: 'warning', message })
+  for (const { kind, message } of ofPhase.data?.warnings ?? [])
+    if (kind !== 'expiry-missing' || options.expireExisting !== true) warn({ code: kind, severity: 'warning', message })
   const { Operator } = await import('@cipherlog/client/operator')
   const operator = new Operator(log, { signers, onWarning: warn })
   const take = (tasks: readonly Task[], outer: Operator) =>
