@@ -149,7 +149,7 @@ test('records that keep an index from becoming ready stay writable, and no write
   for (const name of names) await cars.update(name, (car) => ({ ...car, year: 1 }), { expiresIn: '1h' })
   await cluster.log.transaction((tx) => names.forEach((name) => tx.put(cars, name, { plate: 'SAME', year: 2 })))
   expect(await codeOf(cars.put('d', { plate: 'SAME' }))).toBe('ERR_NOT_UNIQUE')
-  await cars.put('a', { plate: 'OWN' })
+  await cars.put('a', { plate: 'OWN' }, { expiresAt: null })
   expect(await create()).toBe('ERR_NOT_UNIQUE')
   await cars.delete('b')
   expect(await create()).toBe('applied')

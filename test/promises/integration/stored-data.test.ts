@@ -443,7 +443,7 @@ test('--after removes nothing while the old version still writes, also in a sign
 })
 
 test('a backfill that returns only its new field is refused, and one that removes a field by name is not', async () => {
-  const stored = { first: 'Ada', last: 'King', age: 36 }
+  const stored = { first: 'Ada', last: 'King', age: 36, cars: [{ id: 2, plate: 'A' }, { id: 1 }] as { id: number }[] }
   await fill('names', { a: stored })
   const problemsOf = async (change: (value: Partial<typeof stored>) => unknown) =>
     (await checkData(owner, { namespaces: { names: { machine: 'kv', backfill: change } } })).problems.map(
@@ -453,8 +453,49 @@ test('a backfill that returns only its new field is refused, and one that remove
     expect.stringContaining('drops a field that it never reads'),
   ])
   expect(await problemsOf(({ first }) => ({ first }))).toHaveLength(1)
+  expect(await problemsOf((value) => ({ ...value, cars: value.cars!.map(({ id }) => ({ id })) }))).toHaveLength(1)
+  expect(await problemsOf((value) => ({ ...value, cars: value.cars!.toSorted((a, b) => a.id - b.id) }))).toEqual([])
   expect(await problemsOf(({ age: _, ...value }) => value)).toEqual([])
   expect(await problemsOf((value) => (delete value.age, value))).toEqual([])
+})
+
+test('a backfill that changes owners moves their subjects, and the check does not warn of that', async () => {
+  await fill('loans', {})
+  await owner.kv('loans').put('a', { holder: 'ada' }, { subject: 'ada' })
+  const subject = ({ value }: { value: unknown }) => (value as { holder: string }).holder
+  const schema = { namespaces: { loans: { machine: 'kv', subject, backfill: () => ({ holder: 'bob' }) } } } as const
+  expect(await checkData(owner, schema)).toMatchObject({ problems: [], warnings: [] })
+  await backfill(owner, schema, 'loans')
+  await owner.eraseSubject('bob')
+  expect(await owner.kv('loans').get('a')).toBeUndefined()
+})
+
+test('a query needs its partition for the tables of a search index too', async () => {
+  const memos = { machine: 'kv', partitioned: true, search: ['text'] } as const
+  const schema = { namespaces: { memos }, clients: { clerk: { read: ['memos'], write: ['memos'] } } } as const
+  await apply(schema)
+  const app = await start(schema)
+  await app.kv('memos', { partition: 'acme' }).put('a', { text: 'secret' })
+  await using db = await app.sql()
+  for (const table of ['search memos', 'search memos_content', 'search memos_data'])
+    await expect(db.query(`select * from "${table}"`)).rejects.toThrow('memos is partitioned')
+})
+
+test('an import into another partition refuses the subjects that the schema has derived from the former one', async () => {
+  await fill('members', {})
+  const source = `{ namespaces: { members: { machine: 'kv', partitioned: true, subject: ({ partition, name }) => partition + '/' + name } } }`
+  await owner.kv('members', { partition: 'acme' }).put('ada', { age: 36 }, { subject: 'acme/ada' })
+  const file = join(cluster.directory, 'members.jsonl')
+  await command(source, `export members --partition acme --out ${file}`)
+  const load = (flags: string) =>
+    command(source, `import members ${file} --schema FILE --name-field cipherlog.name --partition ${flags}`)
+  expect((await load('acme')).code).toBe(0)
+  expect((await load('zenith')).err).toContain('--drop-subjects')
+  const copies = owner.kv('members', { partition: 'zenith' })
+  expect(await copies.get('ada')).toBeUndefined()
+  expect((await load('zenith --drop-subjects')).code).toBe(0)
+  await owner.eraseSubject('acme/ada')
+  expect((await copies.get('ada'))?.value).toEqual({ age: 36 })
 })
 
 test('a record without an expiry gets the declared one neither from a backfill nor from an import, until it is asked for', async () => {
@@ -478,7 +519,7 @@ test('a record without an expiry gets the declared one neither from a backfill n
   expect(await daysAfter(`${load} --missing-expiry declared`)).toEqual([30, 2])
   expect(await daysAfter(`${load} --missing-expiry none`)).toEqual([undefined, 2])
   expect((await command(source, 'apply FILE --after --expire-existing')).err).toContain(
-    'Give the declared expiry to 1 record',
+    'apply FILE --after --expire-existing --yes',
   )
   expect(await days()).toEqual([undefined, 2])
   expect(await daysAfter('apply FILE --after --expire-existing --yes')).toEqual([30, 2])

@@ -22,12 +22,15 @@ export async function loadImportSchema(
   file: string,
   namespace: string,
   machine: 'kv' | 'log',
-  missingExpiry: MissingExpiry | undefined,
+  {
+    missingExpiry,
+    partition: target,
+  }: { readonly missingExpiry?: MissingExpiry; readonly partition?: string | undefined },
   onWarning: (message: string) => void,
 ): Promise<ImportSchema> {
   const schema = await loadSchema(file)
   const { Cipherlog } = await import('@cipherlog/client')
-  const { declaredSubjectOf, forRestoring } = await import('@cipherlog/client/stored-data')
+  const { declaredSubjectOf, forRestoring, isIdOfSubject } = await import('@cipherlog/client/stored-data')
   const { InvalidValueError, pathText } = await import('@cipherlog/app/schema/check-record')
   const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
   const { declarationsOf } = await import('@cipherlog/app/schema/declarations')
@@ -56,8 +59,27 @@ export async function loadImportSchema(
     const issues = error.issues.slice(0, issuesShownMax).map(({ path, message }) => `${pathText(path)} (${message})`)
     return `the record does not fit the schema: ${issues.join(', ')}. Correct it, or give its fields their types with --number-field, --date-field and --null.${machine === 'kv' ? ' The value lacks the field of --name-field, unless you give --keep-name-field.' : ''}`
   }
+  let bound: Cipherlog | undefined
+  /** The subjects that an export has stored, with those that the schema derives from --partition. Only a keyring can compare them. */
+  const derived = new Map<string, { readonly id: string; readonly subject: string; readonly where: string }>()
+  function requireDerived(log: Cipherlog): void {
+    for (const { id, subject, where } of derived.values()) {
+      if (isIdOfSubject(log, id, subject)) continue
+      throw new UsageError(
+        `${where}: the exported record has another subject than the schema gives it in the partition ${target}, so it would go with another tenant's person. Give --drop-subjects to take the declared subjects, or leave out --schema to keep the exported ones.`,
+      )
+    }
+    derived.clear()
+  }
+  /** Undefined unless the subject depends on the partition. */
+  function subjectInTarget({ name, value }: PlannedRecord): string | undefined {
+    const subjectIn = (partition: string) => declaredSubjectOf(namespace, declared!, { partition, name, value })
+    const subject = subjectIn(target!)
+    return subject === subjectIn(`${target}2`) ? undefined : subject
+  }
   return {
-    check({ name, value, partition, about, location, expiresAt, isExported }, source) {
+    check(record, source) {
+      const { name, value, partition, about, location, expiresAt, isExported } = record
       if (
         isExported === true &&
         expiresAt === undefined &&
@@ -76,11 +98,19 @@ export async function loadImportSchema(
         if (isExported !== true) ofStored?.(undefined)
         if ((about?.subject ?? about?.subjectId) === undefined)
           declaredSubjectOf(namespace, declared, { partition, name, value })
+        const id = target === undefined ? undefined : about?.subjectId
+        const subject = id && subjectInTarget(record)
+        if (subject) derived.set(`${id} ${subject}`, { id: id!, subject, where: `${source}, ${location}` })
       } catch (error) {
         throw new UsageError(`${source}, ${location}: ${reasonOf(error, value)}`)
       }
+      // Standard input is not read ahead.
+      if (bound !== undefined) requireDerived(bound)
     },
-    // Each record has passed `check`, which knows whether it is from an export.
-    bind: (log) => void (Cipherlog.safeguardsOf(log).declarations = forRestoring(declarations)),
+    bind(log) {
+      requireDerived((bound = log))
+      // Each record has passed `check`, which knows whether it is from an export.
+      Cipherlog.safeguardsOf(log).declarations = forRestoring(declarations)
+    },
   }
 }

@@ -15,6 +15,8 @@ export class RowOfTotals {
 
   /** @param numbers - one for each column; undefined if it is missing, because a sheet may total only some columns. */
   add(numbers: readonly (bigint | undefined)[], where: string): void {
+    // A note may follow the totals.
+    if (numbers.every((number) => number === undefined)) return
     let [areSums, hasEnough] = [true, false]
     for (const [i, number] of numbers.entries()) {
       if (number === undefined) continue

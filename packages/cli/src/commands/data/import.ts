@@ -120,7 +120,7 @@ export function addImport(program: CliCommand): void {
       const schema =
         options.schema === undefined || machine === 'counter'
           ? undefined
-          : await loadImportSchema(options.schema, namespace, machine, options.missingExpiry, onWarning)
+          : await loadImportSchema(options.schema, namespace, machine, options, onWarning)
       const subjectClusters = new Set<string>()
       const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
         namespace,
@@ -146,9 +146,9 @@ export function addImport(program: CliCommand): void {
         },
         begin: async (log, count, proofThreads) => {
           await requireMachine(log, namespace, machine)
-          schema?.bind(log)
           if (machine !== 'counter') {
             requireOwnSubjects(log, subjectClusters)
+            schema?.bind(log)
             return undefined
           }
           // Ctrl-C waits for the amounts that are already queued.

@@ -97,6 +97,8 @@ test('a last row with the totals of at least three rows is refused, unless it is
   const above = '12,0.1\n45,0.2\n7,\n'
   for (const totals of ['64,0.30', '64,', '64,0.3\n,\n'])
     await expect(read(above + totals)).rejects.toThrow('line 5: the last row equals the sum of the rows above it')
+  const withNote = figuresOf({ measures }, 'minutes,cost,note\n12,,\n45,,\n7,,\n64,,Total\n,,Source: ERP')
+  await expect(withNote).rejects.toThrow('line 5: the last row equals')
   expect(await read(`${above}64,0.3`, { keepLastRow: true })).toBe('128, 0.60')
   expect(await read(`${above}64,0.4`)).toBe('128, 0.70')
   expect(await read(`${above}64,0.3\n1,1`)).toBe('129, 1.60')
