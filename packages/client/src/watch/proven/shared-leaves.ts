@@ -42,7 +42,10 @@ export async function* sharedLeaves(source: LeafSource, interest: SharedInterest
   for (let alone = source; ; alone = sourceFrom(source, next, interest.bodies, signal)) {
     // Each attempt begins alone. So a wrong cursor or a lost value fails only the reader that it concerns.
     let [awaitsMarker, hasCaughtUp] = [alone.tellsEnd, false]
-    const isPresent = (size: number): boolean => !awaitsMarker && size + lagMax >= verifiedSize(part.context.view)
+    // The existing leaves are on their way, and a few of them can have megabytes, which the shared request would fetch again.
+    const existing = verifiedSize(part.context.view)
+    const isPresent = (size: number): boolean =>
+      !awaitsMarker && size >= existing && size + lagMax >= verifiedSize(part.context.view)
     for await (const leaf of provenLeaves(alone, { ...interest, provesAt: isPresent })) {
       yield leaf
       const isMarker = leaf.record.length === 0
