@@ -1,4 +1,4 @@
-/** Under a schema, each record has the subject of its owner and keeps its lifetime, whoever changes, copies or erases it. */
+/** Under a schema, each record has the subject of its owner and keeps its lifetime, also during copies and erasures. */
 import assert from 'node:assert/strict'
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
 import { partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'

@@ -76,7 +76,7 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
       ? 'the declared subject is missing, so eraseSubject() misses them. An appended record cannot be corrected, so only a retention or the erasure of its partition removes it.'
       : 'the declared subject is missing, so eraseSubject() misses them. An update or a backfill gives each the subject. Its present version then stays in the history, out of reach of eraseSubject(), until a retention drops it.',
   'subject-differs': () =>
-    'the subject is not the declared one, so eraseSubject() with that one misses them, and one with the stored subject removes them, whoever owns them. If that is not intended, write them again with the option subject.',
+    'the subject is not the declared one, so eraseSubject() with that one misses them, and one with the stored subject removes them, even after a change of their owner. If that is not intended, write them again with the option subject.',
   'subject-fails': () => 'the function subject fails, and so would a write that needs it. Correct the function.',
   'expiry-missing': () =>
     'the declared expiry is missing, so they stay until a put replaces them. If that is not intended, run `cipherlog apply --after --expire-existing`.',

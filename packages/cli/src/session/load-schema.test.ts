@@ -268,3 +268,19 @@ test('without a tsconfig.json, a schema keeps the side effects of an unused impo
     }),
   ).toEqual(expected)
 })
+
+test.each<[string, Files]>([
+  [
+    'a type that is exported again as a value',
+    { 'schema.ts': importing('./a'), 'a.ts': `${typed}\nexport { T } from './t'`, 't.ts': 'export type T = 1' },
+  ],
+  ['a named import from JSON', { 'schema.ts': importing('./a.json'), 'a.json': '{ "machine": "kv" }' }],
+  [
+    'a named import that Node cannot detect',
+    { 'schema.ts': importing('./a.cjs'), 'a.cjs': "module.exports = (() => ({ machine: 'kv' }))()" },
+  ],
+  ['a decorator', { 'schema.ts': schemaAfter(`${plain}\nconst mark = (each: unknown) => each\n@mark class A {}`) }],
+  ['module.exports among ES modules', { 'schema.js': `${plain}\nmodule.exports = ${literal}` }],
+])('%s is refused', async (_, files) => {
+  await expect(load({ ...files, ...esm })).rejects.toThrow(UsageError)
+})

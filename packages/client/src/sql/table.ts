@@ -25,7 +25,7 @@ export interface TableLayout {
   readonly namespace: string
   readonly isLog: boolean
   readonly columns: readonly Column[]
-  /** What the caller has chosen for a record that does not fit. Unless it is skipped, its row has null in the cells concerned. */
+  /** The caller's choice for a record that does not fit. Unless it is skipped, its row has null in the cells concerned. */
   readonly misfits?: 'kept' | 'skipped' | undefined
 }
 

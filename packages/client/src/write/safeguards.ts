@@ -51,7 +51,7 @@ interface Attributes {
   readonly expiresAt?: number | undefined
 }
 
-/** What the safeguards need of their connection. */
+/** The parts of a connection that its safeguards use. */
 interface Connection {
   readonly clock: Clock
   /** Whether `eraseSubject` with this text reaches the values that have this id. @throws if the keyring cannot tell. */
@@ -241,7 +241,7 @@ const remedies = {
     'The new value would stay for ever. Pass an expiry, or remove it with expiresAt: null (--without-expiry, withoutExpiry).',
 } as const
 
-/** What a template makes of a field that is missing, or that is an object. It need not be a word of its own, as in `user_${id}`. */
+/** The text that a template gives a missing field or an object. It need not be a word of its own, as in `user_${id}`. */
 const templateAccident = /undefined|\[object Object]/
 
 /**

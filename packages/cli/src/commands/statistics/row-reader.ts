@@ -17,7 +17,7 @@ export interface RowRules extends Pick<TypePlan, 'decimalMark' | 'null'> {
   readonly keepLastRow?: boolean | undefined
 }
 
-/** What R, databases, data frames and spreadsheets write for a missing value. */
+/** The texts that R, databases, data frames and spreadsheets write for a missing value. */
 const usualMarkers = new Set(['NA', '<NA>', 'N/A', '#N/A', 'NULL', 'null', '\\N', 'NaN', 'nan'])
 
 export class RowReader {
