@@ -105,7 +105,8 @@ const streams = {
       if (event === 'entry' && note(seen, data)) return
     }
     // A failure before the first event is an ordinary answer.
-    throw Object.assign(new Error('The call has failed.'), (await agent.call('GET', path, { headers })).json['error'])
+    const { error } = (await agent.call('GET', path, { headers })).json
+    throw Object.assign(new Error('The call has failed.'), error ?? {})
   },
 } satisfies Record<string, Stream>
 

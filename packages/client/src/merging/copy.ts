@@ -63,7 +63,8 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
       if ((target ??= wanted) !== wanted)
         throw new TypeError('this copy has the items of another name; create one copy for each name')
       // A saved state does not say whether it was ever stored, but the log does.
-      const hadValue = () => isStored || (isRestored && values.isGone(name, options))
+      const hadValue = () =>
+        isStored || (isRestored && values.isGone(name, { timeoutMs: options?.timeoutMs, signal: options?.signal }))
       const merged = await mergeInto({ values, name, hadValue }, type, state, options)
       isStored ||= !isSameValue(merged as Value, type.empty as Value)
       return (state = type.merge(merged, state))

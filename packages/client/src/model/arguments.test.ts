@@ -76,6 +76,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     erase: ['a'],
     get: ['a'],
     history: ['a'],
+    isGone: ['a'],
     listAt: [0],
     changes: [],
     find: ['a', 1],

@@ -394,8 +394,9 @@ export class Kv<T = Value> {
   }
 
   /** @internal For merging copies: whether a name has had a value, and has none now. */
-  async isGone(name: string, { timeoutMs, signal }: CallOptions = {}): Promise<boolean> {
-    const [{ context }, options] = [this.#reader, { timeoutMs, signal }]
+  async isGone(name: string, options: CallOptions = {}): Promise<boolean> {
+    checkOptions('isGone', options, callOptionKinds)
+    const { context } = this.#reader
     const hasHistory = await readWithDeadline(context.replicas, options, () => wasWritten(context, this, name))
     // In this order, because the first value may have arrived just now.
     return hasHistory && (await this.get(name, options)) === undefined

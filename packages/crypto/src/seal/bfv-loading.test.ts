@@ -1,12 +1,11 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 
 test.each([
-  ['client', async () => (await import('./bfv.ts')).loadBfvClient],
-  ['evaluator', async () => (await import('../evaluate/bfv/evaluator.ts')).loadBfvEvaluator],
-])('a %s whose WebAssembly has failed to load is loaded again by the next call', async (_what, loader) => {
-  // Another test of this process may have loaded it already.
-  vi.resetModules()
-  const load = await loader()
+  ['loadBfvClient', './bfv.ts'],
+  ['loadBfvEvaluator', '../evaluate/bfv/evaluator.ts'],
+])('%s() loads its WebAssembly again after a failure', async (name, path) => {
+  // Another test of this process may have loaded it already, so this one takes a new instance of the module.
+  const load = (await import(new URL(`${path}?again`, import.meta.url).href))[name]
   const instantiate = vi.spyOn(WebAssembly, 'instantiate').mockRejectedValueOnce(new RangeError('out of memory'))
   const print = vi.spyOn(console, 'error').mockReturnValue()
   onTestFinished(() => [instantiate, print].forEach((spy) => spy.mockRestore()))

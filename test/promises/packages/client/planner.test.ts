@@ -111,7 +111,6 @@ test.each<[string, SqlParameter[]]>([
   ["value->>'at' > 2033", []],
   ["out > '15/01/2033'", []],
   ['out >= 2033-01-06', []],
-  ['out > 2033', []],
   ["value->>'at' < ?", ['01/01/2034']],
   ["value->>'mixed' > ?", [new Date(start).toUTCString()]],
   ["time < '2099'", []],

@@ -91,9 +91,11 @@ export function checkLookalikes(draft: Draft, operands: readonly Operand[], isOr
     () => hasStoredTimes() || operands.some(isColumnOfTimes),
     otherDateAmongTimes,
   )
-  // Without its quotes, 2027-01-06 is a subtraction.
+  // Without its quotes, 2027-01-06 is a subtraction. A plain year is compared as its text, which is right.
   if (isOrdered && operands.some((each) => isColumnOfTimes(each) && hasOnly(each.facts, 'date'))) {
-    for (const each of operands.filter(({ facts }) => hasOnly(facts, 'number') && facts.lookups.size === 0))
+    for (const each of operands.filter(
+      ({ node, facts }) => node.kind === 'call' && hasOnly(facts, 'number') && facts.lookups.size === 0,
+    ))
       draft.refuse(each, numberAmongDates, (value) => Number(value) > 0)
   }
   const isLargeNumber = (each: Operand): boolean =>
