@@ -112,7 +112,7 @@ describe('a write that depends on a value under the earlier key', () => {
     update: (log) => log.kv<string>('orders').update('chart', (value) => value && `${value}!`),
     'a put with a condition': async (log) => {
       const { value, position } = (await log.kv('orders').get('chart'))!
-      const put = log.kv('orders').put('chart', value, { ifPosition: position })
+      const put = log.kv('orders').put('chart', value, { subject, ifPosition: position })
       await expect(put).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
     },
     'a transaction that copies it': (log) =>
@@ -144,7 +144,7 @@ describe('a write that depends on a value under the earlier key', () => {
   test('is not hindered by the erasure of another subject', async () => {
     const { position } = (await ben!.kv('orders').get('chart'))!
     beforeNextBundle(() => ada!.eraseSubject('patient-4'))
-    await ben!.kv('orders').put('chart', 'new', { ifPosition: position })
+    await ben!.kv('orders').put('chart', 'new', { subject, ifPosition: position })
   })
 })
 
@@ -159,7 +159,10 @@ describe('a list returns a name once although its value under the earlier key di
   }
   const cases: Record<string, { old: object; before?: () => Promise<unknown>; between: () => Promise<unknown> }> = {
     'it expires': { old: { expiresIn: '10s' }, before: () => putAll('new'), between: expire },
-    'it is replaced and expires': { old: { expiresIn: '10s' }, between: () => putAll('new').then(expire) },
+    'it is replaced and expires': {
+      old: { expiresIn: '10s' },
+      between: () => putAll('new', { expiresAt: null }).then(expire),
+    },
     'it is erased': { old: { subject: 's' }, before: () => putAll('new'), between: () => ada!.eraseSubject('s') },
   }
 

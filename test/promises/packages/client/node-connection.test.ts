@@ -104,6 +104,8 @@ test('serves proposals, a watch and reads on one connection, and the watch conti
   })()
   await Promise.all(['a', 'b', 'c'].map((name, i) => log.kv('orders').put(name, i)))
   expect(await log.kv('orders').get('c')).toMatchObject({ value: 2 })
+  // The entries wait for their proof, and a closed log delivers none.
+  await expect.poll(() => watched.length, { timeout: 30_000 }).toBe(3)
   await admin.close()
   await log.close()
   const again = await Cipherlog.connect({ endpoints, trustPolicy, keyring })
