@@ -9,6 +9,6 @@ test.each([
   const instantiate = vi.spyOn(WebAssembly, 'instantiate').mockRejectedValueOnce(new RangeError('out of memory'))
   const print = vi.spyOn(console, 'error').mockReturnValue()
   onTestFinished(() => [instantiate, print].forEach((spy) => spy.mockRestore()))
-  await expect(load(3)).rejects.toThrow('out of memory')
+  await expect(load(3)).rejects.toThrow(name === 'loadBfvClient' ? /out of memory.*as external/ : 'out of memory')
   expect(await load(3)).toMatchObject({ suite: 3 })
 })

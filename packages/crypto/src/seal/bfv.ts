@@ -69,7 +69,7 @@ export function loadBfvClient(suite: BfvSuiteNumber): Promise<BfvClient> {
   let client = clients.get(suite)
   if (client === undefined) {
     // Imported late, because most programs use no vectors.
-    instance ??= import('node-seal').then(({ default: initializeSeal }) => initializeSeal())
+    instance ??= import('node-seal').then(({ default: initializeSeal }) => initializeSeal()).catch(failLoad)
     client = instance.then((seal) => createClient(seal, suite))
     clients.set(suite, client)
     // A failure may pass, such as a lack of memory or a lost download.
@@ -220,4 +220,9 @@ export function keySwitchFrom(
     }
   }
   return template
+}
+
+function failLoad(cause: unknown): never {
+  const message = `The WebAssembly for vectors and statistics has failed to load (${String(cause)}). The next call tries again. If you bundle a checkout instead of the package, mark node-seal as external.`
+  throw new CipherlogError('ERR_WASM_LOAD', message, { cause })
 }
