@@ -113,6 +113,7 @@ test('each sentence with which a data command warns has a reason, and each liste
 test('the manual describes no other warning', () => {
   const rows = read('docs/reference/warnings.md').matchAll(/^\| (`.+?`) \| (?:warning|info|either) \|/gm)
   const described = [...rows].flatMap(([, codes]) => codes!.match(/[a-z-]+/g)!)
+  expect(described.length).toBeGreaterThanOrEqual(40)
   expect(described).toEqual(expect.arrayContaining(['keys-unknown', 'write-outlives-erasure']))
   expect(described.filter((code) => !listed.includes(code))).toEqual([])
 })
