@@ -24,7 +24,8 @@ import {
   majorityOf,
   openGenesis,
   possessionOf,
-  rulesVersionMax,
+  partitionErasuresSince,
+  rulesVersionOffered,
   type Possession,
   writesSince,
 } from '@cipherlog/registry'
@@ -100,7 +101,7 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     createdAt: clock.now(),
     mode: modes[options.mode],
     name: options.name,
-    rulesVersion: options.rulesVersion ?? rulesVersionMax,
+    rulesVersion: options.rulesVersion ?? rulesVersionOffered,
     limits: { ...defaultLimits, ...options.limits },
     operators: quorumOf(operators),
     cosigners: { members: [...members], quorum: options.quorum ?? majorityOf(members.length) },
@@ -135,9 +136,10 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
 }
 
 /** @throws RangeError unless a new cluster may begin under these rules. */
-export function checkFirstRules(rulesVersion: number = rulesVersionMax): void {
-  if (rulesVersion === writesSince || rulesVersion === rulesVersionMax) return
-  throw new RangeError(`a new cluster begins with rules ${writesSince} or ${rulesVersionMax}, not ${rulesVersion}`)
+export function checkFirstRules(rulesVersion: number = rulesVersionOffered): void {
+  const allowed = [writesSince, partitionErasuresSince, rulesVersionOffered]
+  if (allowed.includes(rulesVersion)) return
+  throw new RangeError(`a new cluster begins with one of the rules ${allowed.join(', ')}, not ${rulesVersion}`)
 }
 
 function quorumOf({ threshold, secretKeys }: GenesisOptions['operators']): Genesis['operators'] {

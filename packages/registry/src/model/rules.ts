@@ -10,7 +10,10 @@ import { checkOwnCircuits } from './own-circuits.ts'
 import { refuse, type RegistryRefusalCode } from './refusal.ts'
 
 /** The newest rules that a genesis or a key event can choose. This software knows all earlier ones too. */
-export const rulesVersionMax = 7
+export const rulesVersionMax = 8
+
+/** Rules 8 are unfinished, and their first meaning is replayed for ever, so only tests can choose them. */
+export const rulesVersionOffered = globalThis.process?.env['TEST_RULES_8'] === undefined ? 7 : 8
 
 /** The rules of a generation that begins with a rescue, unless it had newer ones. Nothing else leads to them. */
 export const rescueRules = 6
@@ -112,6 +115,27 @@ export const lastingQuarantinesSince = 5
 
 /** First rules under which a whole partition can be erased. They add nothing else. */
 export const partitionErasuresSince = 7
+
+/** First rules under which a put must state the subject and the expiry that the live value has. */
+export const omissionsSince = 8
+
+/** First rules under which the sealed bodies of rejected and aborted commands are not kept. */
+export const rejectedBodiesSince = 8
+
+/** First rules under which the log knows whether a namespace has subjects, partitions and expiry. */
+export const declarationsSince = 8
+
+/** First rules under which appends are numbered, and `count` proves their end. */
+export const numberedAppendsSince = 8
+
+/** First rules under which a new log can be permanent. */
+export const permanentLogsSince = 8
+
+/** First rules whose readers all understand a sealed `by` and `reason`. Replicas do not see them. */
+export const attributionsSince = 8
+
+/** First rules under which a client can replace another, and keeps its idempotency keys. */
+export const successorsSince = 8
 
 /** The circuits that rules with range proofs accept in every cluster. They have no keys, so no log lists them. */
 export const rangeCircuits: readonly string[] = ['range-32', 'range-16']

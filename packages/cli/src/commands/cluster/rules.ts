@@ -17,6 +17,7 @@ const features: readonly (readonly [rules: string, adds: string])[] = [
   ['5', 'indexes; replicated machines; idempotency keys that hold across groups; namespaces without deletion'],
   ['6', 'logs whose ends operators have signed in a rescue; only a rescue leads to these rules'],
   ['7', 'erasing a whole partition, which every grant of erase then allows'],
+  ['8', 'puts keep subjects and expiry; rejected writes are not kept; permanent and numbered logs; `by` and `reason`'],
 ]
 
 const aboutRules = `
