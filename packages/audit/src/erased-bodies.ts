@@ -31,7 +31,14 @@ import {
 } from '@cipherlog/format'
 import { settleLeaf } from '@cipherlog/format/rescue'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
-import { checkOperation, claimOperation, decodeKeyEvent, judgeBody, RetentionPeriods } from '@cipherlog/registry'
+import {
+  checkOperation,
+  claimOperation,
+  decodeKeyEvent,
+  isDiscarded,
+  judgeBody,
+  RetentionPeriods,
+} from '@cipherlog/registry'
 import { lossRemedy, AcceptedLosses } from './losses/accepted-losses.ts'
 import type { Remarks } from './report.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
@@ -45,6 +52,7 @@ interface Position {
 interface MissingBody extends Position {
   readonly origin: string
   readonly namespace: string
+  readonly verdict: number
   readonly writtenAt: number
   /** The log time of its expiry, or of the first replacement that has been read. {@link never} if there is neither. */
   readonly endedAt: number
@@ -91,6 +99,10 @@ export class ErasedBodies {
 
   /** Generation of the last bundle. */
   #generation = 0
+  /** The newest rules in any trail. */
+  #rulesVersion = 0
+  /** The namespaces with an application's own machine. */
+  readonly #own = new Set<string>()
 
   readonly losses: AcceptedLosses
 
@@ -129,10 +141,17 @@ export class ErasedBodies {
   see(index: number, leaf: VerifiedLeaf): void {
     const { kind, entry, signed, bundle, logTime } = leaf
     if (kind === leafKinds.batchRecord) {
-      this.retention.seeBatch(decode(batchRecord, entry))
+      const record = decode(batchRecord, entry)
+      this.retention.seeBatch(record)
+      this.#rulesVersion = Math.max(this.#rulesVersion, record.rulesVersion)
       return this.seeBatchEnd(index)
     }
-    if (kind === leafKinds.keyEvent) return this.retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
+    if (kind === leafKinds.keyEvent) {
+      const { operation } = decodeKeyEvent(signed).event
+      const isOwn = operation.type === 'createNamespace' && operation.application !== undefined
+      if (isOwn && leaf.decided[0] !== verdicts.quarantined) this.#own.add(operation.name)
+      return this.retention.seeEvent(operation, logTime)
+    }
     if (bundle !== undefined) this.#seeBundle(index, bundle, leaf)
     else if (kind === leafKinds.settle)
       this.#generation = decode(settleLeaf, decode(unsignedLeaf, signed)[0]).generation
@@ -169,6 +188,7 @@ export class ErasedBodies {
         command,
         origin: this.origin,
         namespace,
+        verdict: decided[command]!,
         writtenAt: logTime,
         endedAt: !isValue ? logTime : expiry === undefined ? never : expiryTime(expiry, logTime),
         key: key && keyName(namespace, key),
@@ -226,6 +246,7 @@ export class ErasedBodies {
   finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false): number {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
+      if (this.#isDiscarded(missing)) continue
       const { origin, generation, leaf, command, namespace } = missing
       const position = `${origin}#${leaf}.${command}`
       const verdict = this.#judge(missing, hasGroups)
@@ -286,11 +307,17 @@ export class ErasedBodies {
     return judgeBody(missing, {
       canErase: true,
       isErased,
+      isDiscarded: this.#isDiscarded(missing),
       isComplete: true,
       lifetime,
       retention: this.retention,
       hasGroups,
     })
+  }
+
+  /** Such zeros are the normal form of a leaf, so no report counts them. */
+  #isDiscarded({ verdict, namespace }: MissingBody): boolean {
+    return isDiscarded(verdict, this.#rulesVersion) && !this.#own.has(namespace)
   }
 
   #isErasedAfter(position: Position, name: string | undefined): boolean {

@@ -13,6 +13,7 @@ import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluat
 import {
   batchRecord,
   commandBundle,
+  keepsProof,
   leafKinds,
   leafRecord,
   registryLeaf,
@@ -275,10 +276,11 @@ export class Replay {
     const onTrust = isBundle && this.trustsVerdicts ? { verdictsOnTrust: recorded } : {}
     const ofHeads = isBundle && !needsBodies ? { recorded } : {}
     await byTheRules(() => this.#trustQuarantine(ledger, leaf, stamp))
+    let erased: readonly number[] = []
     const plan = await byTheRules(() => {
       const { signed } = leaf
       const body = kind === leafKinds.registry ? this.#eventsSince(ledger, leaf) : (leaf.body ?? emptyBytes)
-      const erased = needsBodies && !this.trustsVerdicts ? erasedIn(ledger, signed, body) : []
+      erased = needsBodies && !this.trustsVerdicts ? erasedIn(ledger, signed, body) : []
       const isOfRescue = leaf.index >= (this.#start.held ?? Infinity)
       if ('recorded' in ofHeads)
         requireVerdicts(decode(commandBundle, decode(signedCommandBundle, signed)[0]), recorded)
@@ -291,8 +293,13 @@ export class Replay {
       if (plan.opened !== undefined) requireVerdicts(plan.opened.bundle, recorded)
       return plan
     })
-    const proofsGood = await this.#verifier.verify(plan.proofs)
-    this.proofsChecked += plan.proofs.length
+    // Some rejections follow a good proof that is gone with its value. The command has no effect, whatever that proof was.
+    const left = plan.proofs.filter(
+      ({ command }) => !erased.includes(command) || keepsProof(plan.opened!.bundle.heads[command]!, recorded[command]),
+    )
+    const results = await this.#verifier.verify(left)
+    const proofsGood = plan.proofs.map((proof) => !left.includes(proof) || results[left.indexOf(proof)]!)
+    this.proofsChecked += left.length
     const made = ledger.apply(kind, plan, proofsGood, stamp)
     this.#noteWraps(leaf, made.verdicts)
     return [made]

@@ -271,6 +271,6 @@ export {
 } from './model/own-machines.ts'
 export { lossInJson, refusingLoss } from './model/json-loss.ts'
 export { changesPolicy } from './events/operator-sets.ts'
-export { joinVerdicts, judgeBody, type BodyFacts } from './bodies/judge-body.ts'
+export { isDiscarded, joinVerdicts, judgeBody, type BodyFacts } from './bodies/judge-body.ts'
 export { RetentionPeriods, type Lifetime } from './bodies/retention-periods.ts'
 export { retentionOf } from './bodies/retention-of.ts'

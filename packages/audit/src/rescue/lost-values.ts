@@ -2,8 +2,15 @@
  * The values whose ciphertext no source has, although no erasure or retention explains that. No state depends on a sealed body, so an
  * append or an old version stays as a hole. Every read of a name would fail at a lost live value, so the rescue erases that name.
  */
-import { fromHex, toHex } from '@cipherlog/core'
-import { appendOperation, isBodyGone, parsePosition, type ListedErasures, type VerifiedLeaf } from '@cipherlog/format'
+import { decode, fromHex, toHex } from '@cipherlog/core'
+import {
+  appendOperation,
+  isBodyGone,
+  leafRecord,
+  parsePosition,
+  type ListedErasures,
+  type VerifiedLeaf,
+} from '@cipherlog/format'
 import { settledItemsMax } from '@cipherlog/format/rescue'
 import { isNewestAt } from '@cipherlog/machine'
 import { decodeKeyEvent, rangeContains, routingKeyOf } from '@cipherlog/registry'
@@ -80,7 +87,9 @@ export class LostValues {
       const log = logs.get(origin)!
       if (bases !== undefined) {
         // An erasure may begin before a base. If the state does not show it, only a replay of everything can tell.
-        if (isGoneByStates({ log, leaf, command, bundle: bundleIn(await log.trail.readSigned(leaf)) })) continue
+        const bundle = bundleIn(await log.trail.readSigned(leaf))
+        const decided = decode(leafRecord, await log.trail.readEntry(leaf)).verdicts!
+        if (isGoneByStates({ log, leaf, command, bundle, decided })) continue
         if (!log.damaged.has(leaf) && !expected.has(positionOf(each)))
           throw bases.allRejected(`no source has the ciphertext at ${positionOf(each)}`)
       }
@@ -90,8 +99,8 @@ export class LostValues {
       const { origin, leaf, command = 0 } = parsePosition(position)
       const log = logs.get(origin) ?? skipped.get(origin)
       if (log?.before === undefined || leaf >= log.before.treeSize) continue
-      const { bundle, bodies } = (await log.before.leaf(leaf)).verified
-      if (bodies[command] !== 'zeros' || isGoneByStates({ log, leaf, command, bundle: bundle! })) continue
+      const { bundle, bodies, decided } = (await log.before.leaf(leaf)).verified
+      if (bodies[command] !== 'zeros' || isGoneByStates({ log, leaf, command, bundle: bundle!, decided })) continue
       const { namespace, op, key } = bundle!.heads[command]!
       const name = op === appendOperation ? undefined : key && `${namespace} ${toHex(key)}`
       missing.push({ origin, generation: bundle!.generation, leaf, command, namespace, key: name })

@@ -407,6 +407,7 @@ export class OwedAppends implements AuditObserver {
     const verdict = judgeBody(head, {
       canErase: true,
       isErased: first !== undefined,
+      isDiscarded: false,
       isComplete: true,
       lifetime: { writtenAt: logTime, endedAt: logTime },
       retention: this.#retention,

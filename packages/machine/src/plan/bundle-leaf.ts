@@ -4,6 +4,7 @@ import { leafKinds, leafRecord } from '@cipherlog/format'
 import type { EntryStamp, LeafContent, Proposal } from '../state/entry.ts'
 import type { PlanContext } from './context.ts'
 import type { OpenedBundle } from './open-bundle.ts'
+import { trailBodyOf } from './trail-body.ts'
 
 export interface BundleEntry {
   readonly proposal: Proposal
@@ -36,7 +37,7 @@ export function leafOfBundle(
       verdicts: [...decided],
     }),
     signed: proposal.signed,
-    trailBody: proposal.body,
+    trailBody: trailBodyOf(context, proposal, bundle.heads, decided),
     digest,
     verdicts: decided,
   }

@@ -21,7 +21,6 @@ import { decodeElgamalCiphertext } from '@cipherlog/crypto/evaluate/elgamal'
 import { inspectBfvCiphertext, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import {
   committingValueBytesMin,
-  joinTrailBodies,
   keyEnvelope,
   suites,
   verdicts,
@@ -469,10 +468,7 @@ function applyBundle(
 
   // A quarantined entry has no other effect.
   if (!planned.quarantined) quota.save(context.state)
-  const content = recordDecided(context, planned, decided, stamp, leaf)
-  return commands.some(({ bodies }) => bodies.wraps !== undefined)
-    ? { ...content, trailBody: joinTrailBodies(commands.map((command) => command.bodies)) }
-    : content
+  return recordDecided(context, planned, decided, stamp, leaf)
 }
 
 /** Records the bundle as the last of its session, locks its keys if it is prepared, and makes its leaf. */

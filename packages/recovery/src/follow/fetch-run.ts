@@ -19,6 +19,7 @@ import {
 } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
+import { isDiscarded } from '@cipherlog/registry'
 import { followLeaves, followWraps, wrapsAskedMax } from '@cipherlog/server'
 import { headOf, isMember, ownersOf, type KnownLog } from './cluster-view.ts'
 import { faulty, type Claim, type FollowedNode, type Nodes } from './nodes.ts'
@@ -68,7 +69,16 @@ export function wrapsWantedBy<Leaf extends Pick<FetchedLeaf, 'decided' | 'bundle
   return [...wanted.values()]
 }
 
-export const lacksBody = ({ bodies }: VerifiedLeaf): boolean => bodies.some((state) => state !== 'intact')
+/** Whether a body is missing that another copy may have. */
+export function lacksBody(
+  { bodies, decided, bundle }: VerifiedLeaf,
+  rulesVersion = 0,
+  isOwn: (namespace: string) => boolean = () => false,
+): boolean {
+  const isLeftOut = (command: number): boolean =>
+    isDiscarded(decided[command], rulesVersion) && !isOwn(bundle!.heads[command]!.namespace)
+  return bodies.some((state, command) => state === 'damaged' || (state === 'zeros' && !isLeftOut(command)))
+}
 
 async function fetchLeaves({ nodes, claims, log, tree, target }: RunRequest): Promise<FetchedLeaf[] | undefined> {
   const answered = new Set<FollowedNode>()
@@ -88,7 +98,8 @@ async function fetchLeaves({ nodes, claims, log, tree, target }: RunRequest): Pr
     if (leaves.some(isDamaged)) nodes.distrust(node, 'A body does not have the digest in its head.')
     answered.add(node)
     best = best?.slice(0, leaves.length).map((leaf, i) => addBodies(leaf, leaves[i]!)) ?? leaves
-    if (!best.some(lacksBody)) return best
+    // A rejection must not cost a quorum. If its body is required after all, the pruner notes that, and a repair fetches it.
+    if (!best.some((leaf) => lacksBody(leaf, Infinity))) return best
   }
   const isConfirmed = (owner: KnownLog): boolean =>
     claims.filter((claim) => answered.has(claim.node) && isMember(claim, owner)).length >= owner.members.quorum

@@ -22,7 +22,7 @@ import {
   type ListedErasures,
   type VerifiedLeaf,
 } from '@cipherlog/format'
-import { companionOf, decodeKeyEvent, judgeBody, RetentionPeriods } from '@cipherlog/registry'
+import { companionOf, decodeKeyEvent, isDiscarded, judgeBody, RetentionPeriods } from '@cipherlog/registry'
 import { createLevelStateStore, type AskedBodies } from '@cipherlog/storage'
 import type { ClusterView, KnownLog } from './cluster-view.ts'
 import { ContentIndex, nameOf, type Position } from './content-index.ts'
@@ -125,6 +125,7 @@ export class Pruner {
   ): BodyVerdict[] {
     const index = new ContentIndex(this.#store, logs)
     const { logTime: time, verdicts: decided = [] } = decode(leafRecord, entry)
+    const rulesVersion = this.#rulesVersion
     const shared = {
       isComplete,
       retention: (this.#retention ??= this.#readRetention()),
@@ -133,8 +134,17 @@ export class Pruner {
     return commands.map((command) => {
       const head = bundle.heads[command]!
       const seen = { head, verdict: decided[command]!, time, log, leaf, command, isOwn: this.isOwn(head.namespace) }
-      return judgeBody(head, { ...index.factsOf(seen), ...shared })
+      return judgeBody(head, {
+        ...index.factsOf(seen),
+        isDiscarded: isDiscarded(seen.verdict, rulesVersion),
+        ...shared,
+      })
     })
+  }
+
+  /** The newest rules in the indexed leaves. */
+  get #rulesVersion(): number {
+    return Math.max(0, ...Object.keys(this.#progress.rulesSince ?? {}).map(Number))
   }
 
   #readRetention(): RetentionPeriods {
@@ -237,7 +247,7 @@ export class Pruner {
     const { number: log } = known
     const { size: leaf, subjects } = this.#progress.logs[log]!
     const { kind, signed, logTime: time, decided, bundle } = verified
-    if (lacksBody(verified)) this.noteIncomplete(log, leaf)
+    if (lacksBody(verified, this.#rulesVersion, this.isOwn)) this.noteIncomplete(log, leaf)
     if (leaf === 0) await this.#seeStart(view, index, known)
     const erased = erasuresOf(verified, this.isOwn)
     if (kind === leafKinds.keyEvent && decided[0] !== verdicts.quarantined)

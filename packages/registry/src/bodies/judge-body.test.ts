@@ -13,6 +13,7 @@ retention.seeTime(2000)
 const live: BodyFacts = {
   canErase: true,
   isErased: false,
+  isDiscarded: false,
   isComplete: true,
   lifetime: undefined,
   retention,
@@ -23,6 +24,9 @@ const ended = (endedAt: number) => ({ lifetime: { writtenAt: 1, endedAt } })
 test.each<[string, BodyVerdict, Partial<BodyFacts>]>([
   ['a live value under a retention', 'required', {}],
   ['a body that cannot be erased', 'required', { canErase: false, isErased: true, isComplete: false, ...ended(1) }],
+  ['a rejected body without the facts of its owner', 'expired', { isDiscarded: true, isComplete: false }],
+  ['a rejected body that is erased too', 'erased', { isDiscarded: true, isErased: true }],
+  ["a rejected body of an application's machine", 'required', { isDiscarded: true, canErase: false }],
   ['a body that one successor has erased', 'erased', { isErased: true, isComplete: false }],
   ['a body that is both erased and old', 'erased', { isErased: true, ...ended(1) }],
   ['an old body without the facts of its owner', 'unknown', { isComplete: false, ...ended(1) }],

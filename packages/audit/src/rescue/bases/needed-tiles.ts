@@ -46,7 +46,7 @@ export async function proveValues(
     const log = logs[number]!
     const end = Math.min(first + tileWidthMax, log.end.treeSize)
     for (let leaf = first; leaf < end; leaf++) {
-      const { bundle, bodies, logTime } = await leafOf(log, leaf)
+      const { bundle, bodies, decided, logTime } = await leafOf(log, leaf)
       for (const command of commandsWith(bodies, 'zeros')) {
         const isLive = live.get(keyOf(number, leaf, command)) !== undefined
         // The replay has judged its own leaves already, with their exact lifetimes.
@@ -55,7 +55,7 @@ export async function proveValues(
         // No state says when a value was replaced. The nodes find that out when they copy it.
         const lifetime = isLive ? undefined : { writtenAt: logTime, endedAt: logTime }
         const facts = { lifetime, retention: values.bodies.retention }
-        if (!isBodyGone(judgeByStates({ log, leaf, bundle: bundle!, command }, serving, facts)))
+        if (!isBodyGone(judgeByStates({ log, leaf, bundle: bundle!, decided, command }, serving, facts)))
           throw choice.allRejected(`no source has the value at ${log.name.origin}#${leaf}`)
       }
     }

@@ -141,7 +141,9 @@ export class GoneBodies {
         ? await rules.retentionFor(head.namespace, lifetime, this.#now, signal)
         : new RetentionPeriods()
     // Further facts can only add reasons, and the caller searches up to the present before it fails.
-    const facts = { canErase, isErased, isComplete: true, lifetime, retention, hasGroups: view.logs.areMany }
+    const hasGroups = view.logs.areMany
+    // Only applied commands have values, so only their bodies are claimed to be gone.
+    const facts = { canErase, isErased, isDiscarded: false, isComplete: true, lifetime, retention, hasGroups }
     if (isBodyGone(judgeBody(head, facts))) return true
     // This fact comes last, because it takes a request to a quorum.
     const hasErasure = this.#keysetsWithErasure.has(toHex(head.keyset)) || rules.listsSubjects(logTime)

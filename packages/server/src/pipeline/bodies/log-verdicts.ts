@@ -90,7 +90,9 @@ export async function judgeInLog(
     const [canErase, isErased] = [erasures.canErase(head), hasErasures && erasures.covers(head, position)]
     const judge = (endedAt?: number): BodyVerdict => {
       const lifetime = endedAt === undefined ? undefined : { writtenAt: writtenAt!, endedAt }
-      return judgeBody(head, { canErase, isErased, isComplete: true, lifetime, retention, hasGroups })
+      // The node that asks has the record, and so judges a rejection itself.
+      const facts = { canErase, isErased, isDiscarded: false, isComplete: true }
+      return judgeBody(head, { ...facts, lifetime, retention, hasGroups })
     }
     const mayExpire = writtenAt !== undefined && periods.hasLimit(head.namespace)
     // Each successor drops records by its own log time.

@@ -8,8 +8,8 @@ import { errorCode, Semaphore } from '@cipherlog/core'
 import { isBodyGone, type BodyVerdict, type CommandBundle } from '@cipherlog/format'
 import type { AskedBody } from '@cipherlog/format/peer-frame'
 import type { Ledger } from '@cipherlog/machine'
-import { joinVerdicts, type KeyRange } from '@cipherlog/registry'
-import type { AskedBodies, BodyJudge, TrailReader } from '@cipherlog/storage'
+import { isDiscarded, joinVerdicts, type KeyRange } from '@cipherlog/registry'
+import { verdictsOfLeaf, type AskedBodies, type BodyJudge, type TrailReader } from '@cipherlog/storage'
 import { transientCodes } from '../erase/earlier-logs.ts'
 import { TrailIndex } from '../trail-index/trail-index.ts'
 import { askedBodiesOf, judgeInLog, noVerdict, owns, type LocalLog, type LogVerdict } from './log-verdicts.ts'
@@ -43,6 +43,8 @@ export interface NodeJudgeOptions {
 interface Case {
   readonly body: AskedBody
   readonly canErase: boolean
+  /** It is missing, and its command was rejected. No successor needs to be asked then. */
+  readonly isDiscarded: boolean
   /** The answers of the successors, by their index. */
   readonly verdicts: BodyVerdict[]
   ofOwner: LogVerdict
@@ -89,18 +91,20 @@ export class NodeJudge {
     if (asked.length === 0) return []
     const [{ generation }, ledger] = [asked[0]!.bundle, this.#options.ledger()]
     const successors = this.#options.successorsOf(generation)
-    const byLeaf = asked.map((each) =>
-      askedBodiesOf(each, ledger).map((body): Case => ({
+    const byLeaf = asked.map((each) => {
+      const discarded = new Set(this.discardedHere(each, each.commands)).difference(new Set(each.present))
+      return askedBodiesOf(each, ledger).map((body): Case => ({
         body,
         canErase: ledger.erasures.canErase(body.head),
+        isDiscarded: discarded.has(body.command),
         verdicts: [],
         ofOwner: noVerdict,
-      })),
-    )
-    const verdictOf = ({ canErase, verdicts, ofOwner }: Case): BodyVerdict =>
+      }))
+    })
+    const verdictOf = ({ canErase, isDiscarded, verdicts, ofOwner }: Case): BodyVerdict =>
       joinVerdicts(
         canErase,
-        verdicts,
+        isDiscarded ? ['expired'] : verdicts,
         ofOwner.concernsAll ? successors.map((_, at) => verdicts[at] ?? 'unknown') : [ofOwner.verdict],
       )
     let open = byLeaf.flat()
@@ -204,6 +208,20 @@ export class NodeJudge {
       erasures.newest === undefined ? [] : erasures.of(leaf, bundle, among),
     )
     return [...new Set(erased)].sort((a, b) => a - b)
+  }
+
+  /** The rejected commands whose bodies are not served. Those from before the rules were raised are still in the trail. */
+  discardedHere({ entry, bundle }: Pick<AskedBodies, 'entry' | 'bundle'>, among: readonly number[]): number[] {
+    const decided = verdictsOfLeaf(entry)
+    const rejected = among.filter((command) => isDiscarded(decided[command], Infinity))
+    if (rejected.length === 0) return rejected
+    // The root log may lag behind a group on this node.
+    const { registry, erasures } = this.#options
+      .ledgersOf(bundle.generation)
+      .reduce((a, b) => (b.registry.head.number > a.registry.head.number ? b : a), this.#options.ledger())
+    return rejected.filter(
+      (command) => isDiscarded(decided[command], registry.rulesVersion) && erasures.canErase(bundle.heads[command]!),
+    )
   }
 
   successorsOf(generation: number): readonly Successor[] {

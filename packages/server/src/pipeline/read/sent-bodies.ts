@@ -34,7 +34,7 @@ export async function readSentBodies(
   const [{ leaf, bundle }, { sent, omitted, namespace }] = [at, asked]
   const wanted = new Set(sent)
   const isWanted = (command: number): boolean => wanted.has(command)
-  const refused = asked.refused.filter(isWanted)
+  const refused = joined(asked.refused.filter(isWanted), judge.discardedHere(at, sent))
   if (refused.length === sent.length) return { body: emptyBytes, withheld: refused, omitted }
   const few =
     omitted.length > 0 && refused.length === 0
