@@ -117,6 +117,7 @@ const namespaceDefinition = map(
     poll: [12, pollDefinition],
     parameter: [13, uint()],
     noDelete: [14, bool],
+    permanentMs: [15, uint(1)],
   },
 )
 const cosignerSetEvent = map({ set: [1, cosignerSet], possessions: [2, list(0, 7, tuple(uint(0, 6), bytes(64)))] })
@@ -232,6 +233,7 @@ export const leafRecord = map(
     sequenceCount: [9, uint(1, 256)],
     epochs: [10, list(0, 256, uint(0, 4_294_967_295))],
     verdicts: [11, list(0, 256, uint(0, 255))],
+    numbers: [12, list(1, 256, uint())],
   },
 )
 

@@ -156,6 +156,8 @@ export const namespaceDefinition = record(
     parameter: [13, uint()],
     /** Rules 5, machine `kv`: no value is deleted or expires, so a name never begins anew. Erasures still work. */
     noDelete: [14, boolean()],
+    /** Rules 8, machine `log`: the term, in log time from each append, for which nothing can remove its event. */
+    permanentMs: [15, uint(Number.MAX_SAFE_INTEGER, 1)],
   },
 )
 export type NamespaceDefinition = TypeOf<typeof namespaceDefinition>
@@ -347,6 +349,11 @@ export const keyOperation = choice('key-operation', {
   announceBackup: [27, record('announce-backup', {}, { node: [1, peerId] })],
   /** Rules 5: changes the field indexes of a namespace. */
   setIndexes: [28, setIndexes],
+  /** Rules 8: raises the term of a permanent log, for all of its events. */
+  extendPermanence: [
+    30,
+    record('extend-permanence', { namespace: [1, namespaceName], permanentMs: [2, uint(Number.MAX_SAFE_INTEGER, 1)] }),
+  ],
 })
 export type KeyOperation = TypeOf<typeof keyOperation>
 

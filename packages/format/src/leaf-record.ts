@@ -25,6 +25,11 @@ export const leafRecord = record(
     /** The key epoch of each command. */
     epochs: [10, array(uint(0xffff_ffff), 256)],
     verdicts: [11, array(uint(0xff), 256)],
+    /**
+     * Rules 8, present if the bundle has an applied `append` or `count` in a built-in `log`: for each command the counter of
+     * its routing key after it, or 0 if it is neither.
+     */
+    numbers: [12, array(uint(), 256, 1)],
   },
 )
 export type LeafRecord = TypeOf<typeof leafRecord>

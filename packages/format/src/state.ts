@@ -74,6 +74,15 @@ export const storedErasure = record(
 )
 export type StoredErasure = TypeOf<typeof storedErasure>
 
+/** Rules 8: the number of the newest append under a routing key of a `log`. */
+export const storedAppendCounter = record(
+  'stored-append-counter',
+  { count: [1, uint(Number.MAX_SAFE_INTEGER, 1)] },
+  /** In a permanent log: the log time of that append. */
+  { lastAt: [2, timeMs] },
+)
+export type StoredAppendCounter = TypeOf<typeof storedAppendCounter>
+
 /** A key envelope with its wraps. `wraps` is empty in a replay from a trail, because trails do not hold them. */
 export const storedEnvelope = record(
   'stored-envelope',

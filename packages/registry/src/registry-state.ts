@@ -38,6 +38,7 @@ import {
   withVersion,
 } from './model/key-versions.ts'
 import { rulesAfterStart } from './model/rules.ts'
+import { numbersAppends } from './model/append-counts.ts'
 
 /** The key operation of one type. */
 export type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
@@ -76,6 +77,8 @@ export interface RegistryState {
   readonly namespaces: ReadonlyMap<string, NamespaceDefinition>
   /** By the name of the indexed namespace. */
   readonly indexes: ReadonlyMap<string, NamespaceIndexes>
+  /** The logs that were created under rules that number appends. */
+  readonly numberedFromStart: ReadonlySet<string>
   /** The number of the event that created each poll. */
   readonly pollEvents: ReadonlyMap<string, number>
   /** The number of the event that ended each of a client's `earlierKeys`, by hex, and `earlierVoteGrants`, by client and index. */
@@ -109,6 +112,7 @@ export interface MutableRegistryState extends RegistryState {
   readonly keysets: Map<string, KeysetEntry>
   readonly namespaces: Map<string, NamespaceDefinition>
   readonly indexes: Map<string, NamespaceIndexes>
+  readonly numberedFromStart: Set<string>
   readonly pollEvents: Map<string, number>
   readonly endEvents: Map<string, number>
   operators: OperatorSet
@@ -134,6 +138,7 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
     keysets: new Map(),
     namespaces: new Map(),
     indexes: new Map(),
+    numberedFromStart: new Set(),
     pollEvents: new Map(),
     endEvents: new Map(),
     operators: operatorsOfGenesis(genesis),
@@ -161,6 +166,7 @@ export function copyOfState(state: MutableRegistryState): MutableRegistryState {
     keysets: new Map(state.keysets),
     namespaces: new Map(state.namespaces),
     indexes: new Map(state.indexes),
+    numberedFromStart: new Set(state.numberedFromStart),
     pollEvents: new Map(state.pollEvents),
     endEvents: new Map(state.endEvents),
     circuits: [...state.circuits],
@@ -274,6 +280,11 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
         state.namespaces.set(name, { ...state.namespaces.get(name)!, retention })
       return
     }
+    case 'extendPermanence': {
+      const { namespace, permanentMs } = operation
+      state.namespaces.set(namespace, { ...state.namespaces.get(namespace)!, permanentMs })
+      return
+    }
     case 'cosignerSet': {
       if (stamp.leafIndex === undefined) throw new TypeError('a cosigner set event needs stamp.leafIndex')
       const { generation } = state.cosignerSets.at(-1)!
@@ -352,6 +363,7 @@ export function applyGroupStart(
 
 function addNamespace(state: MutableRegistryState, definition: NamespaceDefinition, { number }: EventStamp): void {
   state.namespaces.set(definition.name, definition)
+  if (numbersAppends(definition, state.rulesVersion)) state.numberedFromStart.add(definition.name)
   if (definition.poll !== undefined) state.pollEvents.set(definition.name, number)
   const nameKey = state.nameKeys.at(-1)
   if (nameKey !== undefined) state.firstNameKeys.set(definition.name, nameKey.version)

@@ -38,7 +38,13 @@ import { openGenesis, type OpenedGenesis } from './model/genesis.ts'
 import { findGrant } from './model/grants.ts'
 import { badStart, checkGroupStart, openGroupStart, type OpenedGroupStart } from './events/group-start.ts'
 import { grantsInIndexed, indexesOf, type NamespaceIndexes } from './events/indexes.ts'
-import { checkCluster, checkFollows, decodeKeyEvent, type OpenedKeyEvent } from './events/key-event.ts'
+import {
+  checkCluster,
+  checkFollows,
+  checkKnownToRules,
+  decodeKeyEvent,
+  type OpenedKeyEvent,
+} from './events/key-event.ts'
 import { activeVersion, type KeysetEntry, keyStateAt, type KeyVersionEntry } from './model/key-versions.ts'
 import { type NameKeyEntry, type NameKeyVersions, nameKeyVersions } from './events/name-keys.ts'
 import {
@@ -391,6 +397,14 @@ export class Registry {
     return this.#state.namespaces.get(name)
   }
 
+  /**
+   * Whether all appends of a log have numbers, which then begin at 1. An older log may have appends without one, so its
+   * numbers begin at 2.
+   */
+  isNumberedFromStart(namespace: string): boolean {
+    return this.#state.numberedFromStart.has(namespace)
+  }
+
   /** A client without the keys and the grants to vote that had ended before a poll was created. */
   clientInPoll(entry: ClientEntry, poll: string): ClientEntry {
     const { pollEvents, endEvents } = this.#state
@@ -641,6 +655,7 @@ export class Registry {
   #open(signed: Uint8Array): CheckedKeyEvent | DuplicateKeyEvent {
     const opened = decodeKeyEvent(signed)
     const { event, digest } = opened
+    checkKnownToRules(this, event.operation)
     checkCluster(event, this.cluster)
     const applied = this.#events[event.number]
     if (applied !== undefined && equalBytes(applied.digest, digest)) return { kind: 'duplicate', number: event.number }

@@ -25,8 +25,8 @@ const words: Words = {
     `Activates key version ${keyEpoch} of ${nameOf(keyset)}. Writers seal with it from now on.`,
   compromiseKeyVersion: ({ keyset, keyEpoch, reason }, nameOf) =>
     `Marks key version ${keyEpoch} of ${nameOf(keyset)} as compromised${because(reason)}`,
-  createNamespace: ({ name, machine, keyset }, nameOf) =>
-    `Creates the namespace ${shownName(name)} (${shownMachine({ name, machine })}), sealed for ${nameOf(keyset)}.`,
+  createNamespace: ({ name, machine, keyset, permanentMs }, nameOf) =>
+    `Creates the namespace ${shownName(name)} (${shownMachine({ name, machine })}), sealed for ${nameOf(keyset)}.${permanentMs === undefined ? '' : ` Each event is permanent for ${days(permanentMs)}.`}`,
   cosignerSet: ({ set }) => `Changes the replicas: ${set.quorum} of ${set.members.length} must sign each checkpoint.`,
   setRules: ({ rulesVersion, circuits = [] }) =>
     `Sets rules ${rulesVersion}${circuits.length === 0 ? '' : `, and accepts ${listOf(circuits.map(({ id }) => id))}`}.`,
@@ -47,6 +47,8 @@ const words: Words = {
     keepMs === undefined
       ? `Keeps everything in ${namespace} from now on.`
       : `Expires replaced records of ${namespace} after ${days(keepMs)}.`,
+  extendPermanence: ({ namespace, permanentMs }) =>
+    `Extends the term of the permanent log ${namespace} to ${days(permanentMs)}.`,
   setIndexes: ({ namespace, definitions }) =>
     definitions === undefined ? `Leaves ${namespace} without indexes.` : `Changes the indexes of ${namespace}.`,
   changeClientKey: ({ client }, nameOf) => `Gives ${nameOf(client)} a new signing key.`,

@@ -26,6 +26,7 @@ import {
   requireRules,
   retentionSince,
 } from '../model/rules.ts'
+import { checkOwnKeyset, checkTerm } from '../model/permanence.ts'
 
 /** Which suites each built-in state machine computes on. */
 const suitesOfMachine: ReadonlyMap<string, readonly Suite[]> = new Map([
@@ -64,10 +65,14 @@ export function checkCreateNamespace(state: RegistryState, definition: Namespace
   }
   if (definition.application?.isolated !== undefined)
     requireRules(state, isolatedMachinesSince, 'know no isolated machines', 'ERR_REGISTRY_NAMESPACE')
+  checkOwnKeyset(state, definition)
   // Applications could name their own machines `poll` before it was built in, and they still can.
   const isPoll =
     definition.poll !== undefined || (definition.machine === 'poll' && definition.application === undefined)
-  if (isPoll || keysetEntry.current.version.trustees !== undefined) return checkPoll(state, definition, keysetEntry)
+  if (isPoll || keysetEntry.current.version.trustees !== undefined) {
+    checkTerm(state, definition)
+    return checkPoll(state, definition, keysetEntry)
+  }
   checkDefinition(state, definition)
   checkSameWriters(state, definition)
 }
@@ -81,6 +86,7 @@ export function checkDefinition(state: Rules, definition: NamespaceDefinition): 
   checkOrdered(state, definition)
   checkNoDelete(state, definition)
   checkRetention(state, definition)
+  checkTerm(state, definition)
   checkRuleOfNamespace(state, definition)
   if (!hasRule(definition)) checkCircuit(state, suite, circuit)
   checkVector(suite, vector)
@@ -119,6 +125,7 @@ export function checkSetRetention(state: RegistryState, { namespace, retention }
   if (definition === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no namespace ${namespace}.`)
   checkNoCompanion(state, namespace)
   checkRetention(state, { ...definition, retention })
+  checkTerm(state, { ...definition, retention })
 }
 
 function checkRetention(state: Rules, { retention, machine, application }: NamespaceDefinition): void {

@@ -22,6 +22,7 @@ import { checkReplaceNameKey } from './name-keys.ts'
 import { checkNewOperators, checkRefusal } from './operator-sets.ts'
 import type { RegistryState } from '../registry-state.ts'
 import { checkSetRules } from '../model/rules.ts'
+import { checkExtendPermanence } from '../model/permanence.ts'
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_*` naming the rule that the operation breaks. */
 export function checkOperation(state: RegistryState, operation: KeyOperation): void {
@@ -55,6 +56,8 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
       return checkCreateNamespace(state, operation)
     case 'setRetention':
       return checkSetRetention(state, operation)
+    case 'extendPermanence':
+      return checkExtendPermanence(state, operation)
     case 'setIndexes':
       return checkSetIndexes(state, operation)
     case 'cosignerSet':

@@ -24,6 +24,7 @@ import {
   type SigningRole,
 } from '../model/operator-signatures.ts'
 import { refuse } from '../model/refusal.ts'
+import { permanentLogsSince, requireRules } from '../model/rules.ts'
 
 /** Bytes of a signed key event: the event and at most 16 signatures. */
 export const signedKeyEventBytesMax = keyEventBytesMax + 4096
@@ -127,6 +128,16 @@ export function decodeKeyEvent(signed: Uint8Array): OpenedKeyEvent {
     if (!(cause instanceof CipherlogError)) throw cause
     refuse('ERR_REGISTRY_UNDECODABLE', `The bytes are not a signed key event: ${cause.message}`, cause)
   }
+}
+
+/**
+ * The software of older rules cannot decode what later rules have added, so this software refuses it in the same way.
+ * @throws {@link RefusedError} `ERR_REGISTRY_UNDECODABLE`.
+ */
+export function checkKnownToRules(state: { readonly rulesVersion: number }, operation: KeyOperation): void {
+  const isPermanent = operation.type === 'createNamespace' && operation.permanentMs !== undefined
+  if (isPermanent || operation.type === 'extendPermanence')
+    requireRules(state, permanentLogsSince, 'know no permanent logs', 'ERR_REGISTRY_UNDECODABLE')
 }
 
 /**

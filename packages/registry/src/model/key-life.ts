@@ -9,6 +9,7 @@ import { suites, type KeysetMember, type NamespaceDefinition } from '@cipherlog/
 import { storedSlicesMax } from '@cipherlog/format/cell'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
+import { checkMayDestroy } from './permanence.ts'
 import { refuse } from './refusal.ts'
 import type { RegistryState, Operation } from '../registry-state.ts'
 import type { Registry } from '../registry.ts'
@@ -40,6 +41,7 @@ export function checkEndKeyVersion(
   requireKeyLife(state)
   const keyset = keysetOf(state, id)
   const entry = versionOf(keyset, keyEpoch)
+  if (to === keyEnds.destroyed) checkMayDestroy(state.namespaces.values(), id)
   if (entry.replacedBy === undefined && entry.compromised === undefined) {
     refuse('ERR_REGISTRY_KEY_STATE', `Version ${keyEpoch} has no successor that is in use; rotate the key first.`)
   }

@@ -21,6 +21,7 @@ export const wantedNamespaceFields: OptionKinds<Omit<NamespaceDefinition, 'poll'
   ordered: ['boolean'],
   noDelete: ['boolean'],
   retention: ['object'],
+  permanentMs: ['number'],
 }
 
 export const namespaceFields: OptionKinds<
