@@ -30,13 +30,14 @@ const rootLetters = 'BEGLOXadgrtuwx'
 
 /**
  * The kinds of records whose keys begin with their routing key, each with the keys that belong to a range: values, names
- * of cells, polls and erasures.
+ * of cells, counters of appends, polls and erasures.
  */
 export function routedRanges(range: KeyRange): ReadonlyMap<string, KeyRange> {
   const [from, to] = [boundOfPolls(range.from), range.to && boundOfPolls(range.to)]
   return new Map([
     ['k', range],
     ['n', range],
+    ['o', range],
     ['p', { from, to }],
     ['z', range],
   ])
@@ -113,13 +114,13 @@ function rangesBeside({ from, to }: KeyRange): KeyRange[] {
   return to === undefined ? before : [...before, { from: to }]
 }
 
-/** The routing keys of the values and cells in a range, in no order, each with the size of its pair. */
+/** The routing keys of the values, counters of appends and cells in a range, in no order, each with the size of its pair. */
 export async function* routingKeysIn(
   state: ReadableState,
   range: KeyRange,
 ): AsyncGenerator<{ readonly routingKey: Uint8Array; readonly bytes: number }> {
-  const values = pairsInRange(state, utf8('k'), emptyBytes, range)
-  for await (const pair of concatenated([cellsIn(state.iterate(utf8('c')), range), values])) {
+  const routed = ['k', 'o'].map((letter) => pairsInRange(state, utf8(letter), emptyBytes, range))
+  for await (const pair of concatenated([cellsIn(state.iterate(utf8('c')), range), ...routed])) {
     yield { routingKey: routingKeyOfPair(...pair), bytes: pair[0].length + pair[1].length }
   }
 }

@@ -18,7 +18,7 @@ type Namespaces = Pick<Registry, 'namespace' | 'namespaces' | 'indexesOf'>
 export interface SplitPoint {
   /** The first routing key of the upper half. */
   readonly at: Uint8Array
-  /** The size of all values and cells in the range. A split divides only these. */
+  /** The size of all values, counters of appends and cells in the range. A split divides only these. */
   readonly bytes: number
   /** Present if the split parts records from their index entries, all of which this group has. */
   readonly dividesIndex?: true

@@ -27,7 +27,7 @@ import {
   storedValue,
 } from '@cipherlog/format'
 import { pollTally, storedVoter } from '@cipherlog/format/poll'
-import { storedSubjectErasure, storedVersionUse } from '@cipherlog/format/state'
+import { storedAppendCounter, storedSubjectErasure, storedVersionUse } from '@cipherlog/format/state'
 import {
   storedDecideAnswer,
   storedDecision,
@@ -81,6 +81,7 @@ const kinds: Readonly<Record<string, RecordKind>> = {
   k: kind(undefined, storedValue),
   c: kind(9, storedCell, ({ number }, key) => number === readU64(key, 1)),
   n: kind(undefined, storedCellNames),
+  o: kind(undefined, storedAppendCounter),
   p: {
     keyBytes: undefined,
     problem: (key, value) =>

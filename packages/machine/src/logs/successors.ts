@@ -142,7 +142,7 @@ function rangeOf(group: Uint8Array): KeyRange {
 }
 
 /**
- * Ranges of keys under which the right group of a merge has its values, names of cells, polls, erasures and idempotency
+ * Ranges of keys under which the right group of a merge has the records of its routing keys, and its idempotency
  * keys, in order. Their number has no bound, so a merge need not copy them before the successor begins ({@link RightGroup}).
  * @param left - the state of the left group.
  */

@@ -1,4 +1,4 @@
-/** `log`: sealed records in order. They are stored in the trail, so the state keeps nothing. */
+/** `log`: sealed records in order. They are stored in the trail, and the ledger numbers them, so the machine keeps nothing. */
 import { sealedValueBytesMin, suites, verdicts } from '@cipherlog/format'
 import { hasExactly } from '../state/head-parts.ts'
 import type { StateMachine } from './state-machine.ts'

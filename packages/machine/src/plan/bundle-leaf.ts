@@ -1,6 +1,7 @@
 /** The leaf of a command bundle, and the records that follow from its verdicts alone. An auditor without bodies makes both. */
 import { encode } from '@cipherlog/core'
 import { leafKinds, leafRecord } from '@cipherlog/format'
+import { numberAppends } from '../state/append-counters.ts'
 import type { EntryStamp, LeafContent, Proposal } from '../state/entry.ts'
 import type { PlanContext } from './context.ts'
 import type { OpenedBundle } from './open-bundle.ts'
@@ -35,6 +36,7 @@ export function leafOfBundle(
       sequenceCount: bundle.heads.length,
       epochs: bundle.heads.map((head) => head.keyEpoch),
       verdicts: [...decided],
+      numbers: numberAppends(context, bundle.heads, decided, stamp.logTime),
     }),
     signed: proposal.signed,
     trailBody: trailBodyOf(context, proposal, bundle.heads, decided),

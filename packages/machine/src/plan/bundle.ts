@@ -4,7 +4,7 @@
  * applied.
  *
  * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof,
- * repeated (idempotency key), unclaimed, indexes, locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
+ * repeated (idempotency key), unclaimed, indexes, permanent, locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
  * bundle, so all needed proofs are known before any is checked.
  */
 import {
@@ -22,6 +22,7 @@ import { inspectBfvCiphertext, type BfvSuiteNumber } from '@cipherlog/crypto/eva
 import {
   committingValueBytesMin,
   keyEnvelope,
+  partitionIdBytes,
   suites,
   verdicts,
   type CommandBodies,
@@ -36,10 +37,11 @@ import {
   hasRule,
   isCheck,
   isClaim,
+  isCount,
   keyCommitmentsSince,
+  slicesPerCellMax,
   unerasedConditionsSince,
   type Registry,
-  slicesPerCellMax,
 } from '@cipherlog/registry'
 import { argumentsOf, headForMachine, isOnlyCondition } from '../state/command-arguments.ts'
 import { keepCellName } from '../cells/cell-names.ts'
@@ -81,6 +83,8 @@ import {
 } from '../transactions/prepare.ts'
 import { planSecondLeaf } from '../transactions/second-leaf.ts'
 import { leafOfBundle, type BundleEntry } from './bundle-leaf.ts'
+import { hasExactly } from '../state/head-parts.ts'
+import { breaksPermanence } from './permanence.ts'
 
 /** Cost of a command that no machine handles: an envelope, or a rejected one. */
 const commandCostMs = 0.02
@@ -356,6 +360,9 @@ function acceptsForm(
   if (isErasure(head, namespace, rulesVersion)) return acceptsErasure(head, namespace, rulesVersion)
   if (isRekey(registry, head)) return acceptsRekey(head)
   if (isClaim(head.op, namespace, rulesVersion)) return acceptsClaim(head, argumentsOf(head, namespace, rulesVersion))
+  if (isCount(head.op, namespace, rulesVersion)) {
+    return hasExactly(head, head.key?.length === partitionIdBytes ? ['key'] : [])
+  }
   invariant(machine !== undefined, 'A namespace names a state machine that this software lacks.', {
     machine: namespace.machine,
   })
@@ -411,6 +418,7 @@ function applyBundle(
   const { rulesVersion } = context.registry
   const allArgs = commands.map(({ head, route }) => argumentsOf(head, route.namespace, rulesVersion))
   const subjects: Subject[] = []
+  const decided: Verdict[] = []
   const decide = (command: number, transaction: Transaction, keys: KeysOfBundle): Verdict => {
     const { head, bodies, route, verdict, proof } = commands[command]!
     if (verdict !== verdicts.applied) return verdict
@@ -430,6 +438,11 @@ function applyBundle(
       }
     }
     if (hasOtherIndexes(head, args, route)) return verdicts.indexes
+    // A prepared append gets its number in its second leaf, so a count need not wait for locks.
+    if (isCount(head.op, route.namespace, rulesVersion)) return verdicts.applied
+    if (route.namespace!.permanentMs !== undefined && breaksPermanence(context, bundle.heads, decided, logTime)) {
+      return verdicts.permanent
+    }
     const changes = transaction.writes + context.cells.uncommitted
     const of = { leaf, command, logTime, args }
     if (!passesLocks(context, bundle, head, of)) return verdicts.locked
@@ -443,7 +456,6 @@ function applyBundle(
     return result
   }
 
-  const decided: Verdict[] = []
   for (const { first, end, isAtomic } of partsOf(bundle.atomic === true, allArgs)) {
     const transaction = new Transaction(context.state, isAtomic)
     const keys = context.idempotencyKeys.ofBundle(bundle.client, logTime)

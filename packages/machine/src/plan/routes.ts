@@ -12,8 +12,10 @@ import {
   erasureWithoutKeySince,
   grantsOfCheck,
   grantsOfClaim,
+  grantsOfCount,
   isCheck,
   isClaim,
+  isCount,
   transactOperation,
   type NamespaceIndexes,
   type Registry,
@@ -66,9 +68,12 @@ export class Routes {
     const grantFor = (op: string) => registry.grantFor(client, head.namespace, op, logTime)
     const { rulesVersion } = registry
     const claims = isClaim(head.op, namespace, rulesVersion)
-    const operations = claims ? grantsOfClaim : isCheck(head.op, namespace, rulesVersion) ? grantsOfCheck : [head.op]
+    const counts = isCount(head.op, namespace, rulesVersion)
+    const checks = isCheck(head.op, namespace, rulesVersion)
+    const operations = claims ? grantsOfClaim : counts ? grantsOfCount : checks ? grantsOfCheck : [head.op]
     // These seal nothing, so a revoked or ended key version must not stop them.
-    const needsNoKey = claims || (rulesVersion >= erasureWithoutKeySince && isErasure(head, namespace, rulesVersion))
+    const needsNoKey =
+      claims || counts || (rulesVersion >= erasureWithoutKeySince && isErasure(head, namespace, rulesVersion))
     const route = {
       namespace,
       grant: operations.map(grantFor).find((grant) => grant !== undefined),

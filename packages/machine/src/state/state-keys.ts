@@ -46,6 +46,7 @@ export const statePrefixes = {
   versionUses: utf8('v'),
   subjectErasures: utf8('Y'),
   values: utf8('k'),
+  appendCounters: utf8('o'),
   erasures: utf8('z'),
 } as const
 
@@ -64,6 +65,8 @@ export const stateKeys = {
     out.set(key, prefix.length)
     return out
   },
+  /** The counter of the appends under a routing key. */
+  appendCounter: (routingKey: Uint8Array) => concatBytes(statePrefixes.appendCounters, routingKey),
   /** The newest erasure of a key, or of a partition. */
   erasure: (namespace: string, key: Uint8Array) => concatBytes(statePrefixes.erasures, utf8(namespace), separator, key),
   newestErasure: utf8('Z'),

@@ -50,7 +50,7 @@ function write(
   const shared = { state: new Transaction(state, false), cells, envelopes, generation, kept: log.kept }
   const keys = idempotencyKeys.ofBundle(client, logTime)
   for (const [command, head] of heads.entries()) {
-    // The state keeps nothing of an append.
+    // An append only gets a number, which comes with the leaf.
     if (head.op === appendOperation) continue
     const namespace = registry.namespace(head.namespace)!
     // A value may have expired under its lock, so the condition could fail by now.
