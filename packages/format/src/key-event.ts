@@ -214,6 +214,8 @@ export const keyOperation = choice('key-operation', {
         reader: [6, keysetMember],
         /** Rules 3: the X-Wing key of a client without `reader`. Name keys are sealed to it. */
         kemKey: [7, xwingPublicKey],
+        /** Rules 8: an earlier client, whose idempotency keys this one shares. */
+        replaces: [8, id16],
       },
     ),
   ],

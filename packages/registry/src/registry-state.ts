@@ -62,6 +62,10 @@ export interface ClientEntry {
   readonly reader?: KeysetMember | undefined
   /** X-Wing key of a client that is no reader. */
   readonly kemKey?: Uint8Array | undefined
+  /** The client whose successor it is. */
+  readonly replaces?: Uint8Array
+  /** In a successor: the client with which its line began. */
+  readonly firstOfLine?: Uint8Array
   /** The revocation applies to every leaf after the leaf of its event. */
   readonly revoked?: Ending
 }
@@ -200,8 +204,10 @@ export function sealingKeyIds({ memberKeys, publicKey }: KeyVersion): string[] {
 export function applyOperation(state: MutableRegistryState, operation: KeyOperation, stamp: EventStamp): void {
   switch (operation.type) {
     case 'addClient': {
-      const { client: id, publicKey, grants, label, reader, kemKey } = operation
-      state.clients.set(toHex(id), { id, eventNumber: stamp.number, publicKey, grants, label, reader, kemKey })
+      const { client: id, publicKey, grants, label, reader, kemKey, replaces } = operation
+      const line = replaces && { replaces, firstOfLine: state.clients.get(toHex(replaces))!.firstOfLine ?? replaces }
+      const entry = { id, eventNumber: stamp.number, publicKey, grants, label, reader, kemKey, ...line }
+      state.clients.set(toHex(id), entry)
       claimKeys(state, [useOfClient(id, publicKey)])
       return claimReaders(state, reader === undefined ? [] : [reader])
     }

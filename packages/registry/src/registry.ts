@@ -65,7 +65,7 @@ import {
   nodeWithId,
   stateOfGenesis,
 } from './registry-state.ts'
-import { erasuresSince, readersChangeSince } from './model/rules.ts'
+import { erasuresSince, readersChangeSince, requireRules, successorsSince } from './model/rules.ts'
 import { checkBackupDue, isByClient } from './events/signed-alone.ts'
 
 /** The log's state at the moment of the check. */
@@ -370,6 +370,17 @@ export class Registry {
     return [...this.#state.clients.values()]
   }
 
+  /** The id under which a client's idempotency keys are stored: its own, or that of the first client that it succeeds. */
+  firstOfLine(id: Uint8Array): Uint8Array {
+    return this.#state.clients.get(toHex(id))?.firstOfLine ?? id
+  }
+
+  /** All clients that share their idempotency keys with this one, itself included, the oldest first. */
+  lineOf(id: Uint8Array): ClientEntry[] {
+    const first = this.firstOfLine(id)
+    return this.clients().filter((each) => equalBytes(each.firstOfLine ?? each.id, first))
+  }
+
   /** The first valid grant of an unrevoked client for this operation at `logTime`. */
   grantFor(client: Uint8Array, namespace: string, operation: string, logTime: number): Grant | undefined {
     const entry = this.client(client)
@@ -656,6 +667,8 @@ export class Registry {
     const opened = decodeKeyEvent(signed)
     const { event, digest } = opened
     checkKnownToRules(this, event.operation)
+    if (event.operation.type === 'addClient' && event.operation.replaces !== undefined)
+      requireRules(this, successorsSince, 'know no successors of clients', 'ERR_REGISTRY_UNDECODABLE')
     checkCluster(event, this.cluster)
     const applied = this.#events[event.number]
     if (applied !== undefined && equalBytes(applied.digest, digest)) return { kind: 'duplicate', number: event.number }

@@ -2,11 +2,11 @@
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { KeyChange, logTimeOf } from '@cipherlog/client/access'
 import { findSecret } from '@cipherlog/client/schema'
-import { CipherlogError, equalBytes } from '@cipherlog/core'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { allowsKey, covers, resolveGrants, shownName, type ClientEntry } from '@cipherlog/registry'
+import { allowsKey, covers, resolveGrants, shownName, successorsSince, type ClientEntry } from '@cipherlog/registry'
 import { isMarkedAsKit } from '@cipherlog/registry/access'
 import { allows } from '../schema/rights.ts'
 import { impossible, type Task } from './step.ts'
@@ -21,11 +21,28 @@ interface Wanted {
 export async function planClient(log: Cipherlog, given: Wanted): Promise<Task[]> {
   // The grants may name statistics that the schema does not declare.
   const wanted = { ...given, grants: resolveGrants(log.view.current.registry, given.grants) }
+  let clients: ClientEntry[]
+  try {
+    clients = findClients(log, wanted)
+  } catch (error) {
+    return [impossible('set-grants', wanted.label, error)]
+  }
+  if (clients.length < 2) return planOne(log, wanted, clients[0])
+  const held = wanted.keyring?.identity(log.cluster)?.client
+  const tasks: Task[] = []
+  for (const client of clients) {
+    const keyring = held !== undefined && equalBytes(held, client.id) ? wanted.keyring : undefined
+    const which = client === clients.at(-1) ? 'This concerns its new secret.' : 'This concerns its old secret.'
+    for (const task of await planOne(log, { ...wanted, keyring }, client))
+      tasks.push({ ...task, message: `${task.message} ${which}` })
+  }
+  return tasks
+}
+
+async function planOne(log: Cipherlog, wanted: Wanted, client: ClientEntry | undefined): Promise<Task[]> {
   const { label: target, grants, keyring } = wanted
-  let client: ClientEntry | undefined
   let change: KeyChange
   try {
-    client = findClient(log, wanted)
     change = new KeyChange(log, {
       client: client?.id ?? new Uint8Array(16),
       named: grants,
@@ -60,22 +77,28 @@ export async function planClient(log: Cipherlog, given: Wanted): Promise<Task[]>
 
 const readsAny = (grants: readonly Grant[]): boolean => grants.some(({ operations }) => operations.includes('read'))
 
-/** @throws RangeError unless the label clearly means a new client, or one that a schema may change. */
-function findClient({ view, identity, cluster }: Cipherlog, { label, keyring }: Wanted): ClientEntry | undefined {
+/**
+ * The active clients with a label, the oldest first. There are several while a secret is being replaced.
+ * @throws RangeError unless the label clearly means a new client, or those that a schema may change.
+ */
+function findClients({ view, identity, cluster }: Cipherlog, { label, keyring }: Wanted): ClientEntry[] {
   const { registry } = view.current
-  const [client, other] = registry.clients().filter((each) => each.label === label && each.revoked === undefined)
-  if (other !== undefined) throw new RangeError('several active clients have this label; revoke all but one')
-  if (
-    client !== undefined &&
-    (isMarkedAsKit(client) || (identity !== undefined && equalBytes(client.id, identity.client)))
-  )
+  const clients = registry.clients().filter((each) => each.label === label && each.revoked === undefined)
+  if (new Set(clients.map(({ id }) => toHex(registry.firstOfLine(id)))).size > 1)
+    throw new RangeError('several active clients have this label; revoke all but one')
+  if (clients.some((each) => isMarkedAsKit(each) || (identity !== undefined && equalBytes(each.id, identity.client))))
     throw new RangeError('this is the label of your own client, or of a recovery kit; choose another name')
   const held = keyring?.of('client', cluster)[0]
-  if (keyring === undefined || (held && registry.client(held.client)) === client) return client
+  const holder = held && registry.client(held.client)
+  if (keyring === undefined || (holder === undefined ? clients.length === 0 : clients.includes(holder))) return clients
+  const remedy =
+    registry.rulesVersion >= successorsSince
+      ? `make a new one with \`cipherlog clients replace ${label} --out FILE\``
+      : `run \`cipherlog clients revoke ${label} --reason new-secret\` to make room for a new one, which stops the programs that use the old one`
   throw new RangeError(
-    client === undefined
+    clients.length === 0
       ? 'its keyring belongs to a revoked or another client; give an empty one'
-      : `this client exists, and its keys are not here. Use its secret, or run \`cipherlog clients revoke ${label} --reason new-secret\` to make room for a new one, which stops the programs that use the old one`,
+      : `this client exists, and its keys are not here. Use its secret, or ${remedy}`,
   )
 }
 
@@ -109,12 +132,16 @@ function planAddition(log: Cipherlog, { label, grants, keyring }: Wanted, change
     }
   }
   const risk = change.openedBeyond.length > 0 ? 'destructive' : 'safe'
+  const { registry } = log.view.current
+  const former = registry.clients().findLast((each) => each.label === label && !isMarkedAsKit(each))
+  const replaces = registry.rulesVersion >= successorsSince ? former?.id : undefined
+  const keys = replaces === undefined ? '' : ' It keeps the idempotency keys of its revoked secret.'
   return {
     ...step,
     risk,
-    message: `Add the client ${label}.${rights}`,
+    message: `Add the client ${label}.${rights}${keys}`,
     eventsMax: 1 + change.opened.length,
-    run: inviting(log, keyring, label, grants, risk === 'destructive'),
+    run: inviting(log, keyring, label, grants, risk === 'destructive', replaces),
   }
 }
 
@@ -211,12 +238,13 @@ function inviting(
   label: string,
   grants: readonly Grant[],
   force = false,
+  replaces?: Uint8Array,
 ): Task['run'] {
   return async (operator, { signal }) => {
     const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
     const request = await requestToJoin(keyring, cluster, random)
     await keyring.save()
-    const { invitation, lacking } = await operator.invite(request, { label, grants, force, signal })
+    const { invitation, lacking } = await operator.invite(request, { label, grants, force, replaces, signal })
     await acceptInvitation(keyring, invitation)
     await keyring.save()
     if (lacking.length > 0) throw unfinished(`${label} has its grants, but lacks a key that this keyring cannot give.`)

@@ -42,6 +42,11 @@ const ofBackup = [
 const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicores', '--state-mib', '--orders-max']
 
 export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {
+  'clients replace': [
+    { refuse: ['--stolen', '--out'], with: ['--finish'] },
+    { refuse: ['--since', '--keep', '--new-passphrase-file'], without: ['--stolen'] },
+    { warn: ['--reason'], without: ['--stolen', '--finish'] },
+  ],
   agent: [
     {
       refuse: [

@@ -122,12 +122,15 @@ export async function runImport<R extends SourceRecord>(
       yield group.filter(({ number }) => number >= first && !later.has(number))
     }
   }
+  async function* keysUnder(each: string): AsyncGenerator<string[]> {
+    for await (const group of read(addAbortSignal(signal, await open()), name))
+      yield group.map((one) => keyOf(each, one))
+  }
   const threadsNeeded = Math.floor((count ?? Infinity) / recordsPerThreadMin)
   const proofThreads = Math.min(availableParallelism(), proofThreadsMax, threadsNeeded)
   const writeAll = async (log: Cipherlog): Promise<ImportOutcome<R>> => {
     const isNamed = (id !== undefined || !fromStdin) && takesKeys(log)
     state = { ...state, restore: await lastRestoreOf(log) }
-    if (hash !== undefined && isNamed) state = { ...state, id: await idOfFile(log, hash.digest()) }
     if (before !== undefined && before.restore !== state.restore && before.line + before.later.length > 0)
       throw restoredSince(before, name, unit, isNamed)
     if (before !== undefined && before.line > 0)
@@ -137,6 +140,10 @@ export async function runImport<R extends SourceRecord>(
         `${name} no longer has ${counted(gone, 'record')} that the import wrote. The log keeps what was written.`,
       )
     const togetherMax = await begin?.(log, count, proofThreads)
+    if (hash !== undefined && isNamed) {
+      const { Counter } = await import('@cipherlog/client/counter')
+      state = { ...state, id: await Counter.nameOfImport(log.counter(namespace), hash.digest(), keysUnder) }
+    }
     if (id !== undefined && !isNamed) {
       throw new UsageError(
         '--idempotency-key needs a name key, without which a repeated import would write twice. Get that key from an operator, or leave the option out.',
@@ -147,7 +154,7 @@ export async function runImport<R extends SourceRecord>(
       togetherMax,
       write: (record) =>
         write(log, record, {
-          idempotencyKey: record.key ?? (isNamed ? `${state.id} ${record.chain}` : undefined),
+          idempotencyKey: record.key ?? (isNamed ? keyOf(state.id, record) : undefined),
         }),
       onWritten: async ({ number, chain, text }, afterFailure) => {
         state = afterFailure
@@ -176,10 +183,7 @@ export async function runImport<R extends SourceRecord>(
   return outcome
 }
 
-async function idOfFile({ identity, keyring, cluster }: Cipherlog, digest: Uint8Array): Promise<string> {
-  const { ContentSecrets } = await import('@cipherlog/client/content-secrets')
-  return new ContentSecrets(identity!, keyring, cluster).keysOfFile(digest, '')[0]
-}
+const keyOf = (id: string, { chain }: SourceRecord): string => `${id} ${chain}`
 
 /** Without a name key, records cannot have idempotency keys. */
 const takesKeys = ({ keyring, cluster }: Cipherlog): boolean => keyring.nameKey(cluster) !== undefined

@@ -15,23 +15,36 @@ import { withAnonymousClient } from './session.ts'
  * @throws CipherlogError `ERR_REGISTRY_UNKNOWN`; UsageError if several clients have the label
  */
 export async function clientNamed(context: Context, text: string, orRevoked = false): Promise<Uint8Array> {
-  if (/^[0-9a-fA-F]{32}$/.test(text)) return id(text, 'client')
+  const [client, ...successors] = await lineNamed(context, text, orRevoked)
+  if (successors.length === 0) return client
+  throw new UsageError(
+    `The secret of ${text} is being replaced; name the old one or a new one by its id: ${[client, ...successors].map(toHex).join(', ')}.`,
+  )
+}
+
+/** As {@link clientNamed}, but a label may also name a client and its active successors, the oldest first. */
+export async function lineNamed(
+  context: Context,
+  text: string,
+  orRevoked = false,
+): Promise<[Uint8Array, ...Uint8Array[]]> {
+  if (/^[0-9a-fA-F]{32}$/.test(text)) return [id(text, 'client')]
   const clients = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
   const named = namedLike(
     clients.filter(({ revoked }) => revoked === undefined),
     text,
     ({ label }) => label,
   )
-  if (named.length > 1) {
+  if (new Set(named.map((client) => toHex(client.firstOfLine ?? client.id))).size > 1) {
     const ids = named.map((client) => toHex(client.id)).join(', ')
     throw new UsageError(`${named.length} clients have the label ${text}; name one by its id: ${ids}.`)
   }
   if (named.length === 0) {
     const [last] = namedLike(clients, text, ({ label }) => label).sort((a, b) => b.revoked!.number - a.revoked!.number)
-    if (orRevoked && last !== undefined) return last.id
+    if (orRevoked && last !== undefined) return [last.id]
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `No active client has the label ${text}; see \`clients list\`.`)
   }
-  return named[0]!.id
+  return [named[0]!.id, ...named.slice(1).map((client) => client.id)]
 }
 
 const usageOf: Readonly<Record<string, (namespace: string) => string>> = {

@@ -2,8 +2,9 @@
  * The secrets with which a client keys the content hashes of idempotent commands (docs/internals/design.md "Idempotency keys").
  * Each is derived from a signing key, so every process of a client has them, and the keyring needs no further entry.
  */
-import { errorCode, toHex } from '@cipherlog/core'
-import { contentSecretOf, privateContentHash } from '@cipherlog/crypto/seal'
+import { equalBytes, errorCode } from '@cipherlog/core'
+import { contentSecretOf } from '@cipherlog/crypto/seal'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { Identity } from './identity.ts'
 import type { Keyring } from './keyring.ts'
 
@@ -31,32 +32,25 @@ export class ContentSecrets {
 
   /** The secrets of all signing keys that are known here, because a command may be repeated after a change of key. */
   all(): Uint8Array[] {
+    return this.#known().map(([, secret]) => secret)
+  }
+
+  /** The secret of the signing key with this public key, if that is known here. */
+  of(publicKey: Uint8Array): Uint8Array | undefined {
+    return this.#known().find(([key]) => equalBytes(publicKeyOf(key), publicKey))?.[1]
+  }
+
+  #known(): (readonly [signingKey: Uint8Array, secret: Uint8Array])[] {
     const keys = [...this.#used, ...this.#keyring.clientKeys(this.#cluster, this.#identity.client)]
     return [...new Set(keys)].flatMap((key) => {
       try {
-        return [this.#secretOf(key)]
+        return [[key, this.#secretOf(key)] as const]
       } catch (error) {
         // A former key may have been deleted from its token. Repeating one of its commands is then an error.
         if (errorCode(error) === 'ERR_TOKEN') return []
         throw error
       }
     })
-  }
-
-  /**
-   * The idempotency keys of a file, which other writers cannot guess. The first is for new commands, and the others are from former keys.
-   * @param digest - the hash of its bytes.
-   * @param target - where it goes within its namespace.
-   */
-  keysOfFile(digest: Uint8Array, target: string): [string, ...string[]] {
-    const keyOf = (secret: Uint8Array): string => toHex(privateContentHash(secret, target, digest))
-    const key = keyOf(this.current())
-    return [
-      key,
-      ...this.all()
-        .map(keyOf)
-        .filter((each) => each !== key),
-    ]
   }
 
   #secretOf(signingKey: Uint8Array): Uint8Array {

@@ -160,6 +160,8 @@ export class Operator {
       readonly grants: readonly Grant[]
       readonly label?: string
       readonly keyring?: Keyring
+      /** As for {@link Operator.invite}. */
+      readonly replaces?: Uint8Array | undefined
     },
   ): Promise<Identity & { readonly event: AppliedEvent } & Warned> {
     checkOptions('addClient', options, optionsOf.addClient)
@@ -282,8 +284,11 @@ export class Operator {
   }
 
   /**
-   * Answers the theft of another client's keys: removes the client, replaces the name key, adds its successor, and rebuilds the
-   * indexes that it could read. If the call ends early, repeat it. A draft ends at the first step that needs a request.
+   * Gives another client a successor, which shares its idempotency keys. Both work until a second call with `finish` removes the
+   * older one. With `stolen`, one call removes the client first, replaces the name key, and then adds the successor. A removal
+   * rebuilds the indexes that the client could read. If a call ends early, repeat it. A draft ends at the first step that needs a
+   * request.
+   * @throws PolicyError `ERR_POLICY_RULES` before rules 8, unless the keys are stolen.
    * @throws CipherlogError `ERR_REPLACEMENT_UNFINISHED` after the revocation, if this keyring cannot take one of the other steps.
    */
   async replaceClient(client: Uint8Array, options: ReplaceClientOptions): Promise<ReplacedClient & Warned> {

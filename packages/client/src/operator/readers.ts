@@ -22,6 +22,7 @@ import {
   endorseSignature,
   possessionOf,
   resolveGrants,
+  successorsSince,
   type ClientEntry,
   type KeysetEntry,
   type Registry,
@@ -40,7 +41,7 @@ import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { isKit, namespacesOf } from './kit/coverage.ts'
 import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
-import { requireRulesForWrites } from '../verify/namespaces.ts'
+import { requireRules, requireRulesForWrites } from '../verify/namespaces.ts'
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]
@@ -50,6 +51,8 @@ export interface InviteOptions {
   readonly reads?: boolean
   /** Gives a key even if it also opens a namespace that the client may not read. */
   readonly force?: boolean | undefined
+  /** The id of the client whose idempotency keys the new one shares, because it is the same service or person. Needs rules 8. */
+  readonly replaces?: Uint8Array | undefined
 }
 
 /** With `only`, the client gets no keysets but these. */
@@ -156,6 +159,7 @@ export async function addClient(
   if (!grants.every(({ operations }) => operations.every((name) => builtInOperations.includes(name))))
     await events.log.view.refresh()
   requireOperations(events.registry, grants)
+  const line = await successionOf(events, options.replaces)
   const { secretKey, publicKey } = generateSigningKey(random)
   options.keyring?.add({ type: 'client', cluster, client, secretKey })
   await options.keyring?.save()
@@ -167,6 +171,7 @@ export async function addClient(
       possession: possessionOf(secretKey, roles.client, cluster),
       grants: resolveGrants(events.registry, grants),
       ...(options.label === undefined ? {} : { label: options.label }),
+      ...line,
     }),
   )
   const { registry } = events
@@ -175,6 +180,16 @@ export async function addClient(
     localReaders(keyrings, cluster, [...registry.keyset(keyset)!.readers.values()]).length > 0
   events.warn(...grantWarnings(registry, grants, reads))
   return { client, secretKey, event }
+}
+
+/** The field of `addClient` for a successor. @throws PolicyError `ERR_POLICY_RULES` */
+async function successionOf(
+  { log }: EventSender,
+  replaces: Uint8Array | undefined,
+): Promise<{ replaces?: Uint8Array }> {
+  if (replaces === undefined) return {}
+  await requireRules(log.view, successorsSince, 'a client that replaces another')
+  return { replaces }
 }
 
 /** Everything that a new client needs to connect. */
@@ -237,7 +252,7 @@ function invitationWarnings(
   const namesakes = registry
     .clients()
     .filter((each) => each.revoked === undefined && foldLabel(each.label ?? '') === folded)
-  if (namesakes.length > 1) {
+  if (new Set(namesakes.map(({ id }) => toHex(registry.firstOfLine(id)))).size > 1) {
     const message = `${namesakes.length} active clients now have the label ${label}. If they are one person, revoke all but one.`
     warnings.push({ code: 'label-repeated', severity: 'info', message })
   }
@@ -248,7 +263,7 @@ async function inviteOnce(
   operator: Pick<Operator, 'submit'>,
   events: EventSender,
   line: string,
-  { grants: named, label, reads = true, force, only }: Inviting,
+  { grants: named, label, reads = true, force, only, replaces }: Inviting,
 ): Promise<Invited> {
   const { log } = events
   const { cluster, view, keyring } = log
@@ -278,6 +293,11 @@ async function inviteOnce(
     opened.filter((name) => !allowsKey(registry, granted, name, logTimeOf(log))),
     force,
   )
+  const succession = await successionOf(events, replaces)
+  if (isHere && replaces !== undefined && !equalBytes(registry.firstOfLine(replaces), registry.firstOfLine(client)))
+    throw new RangeError(
+      `the request is of the existing client ${nameOfClient(known)}, which cannot become a successor`,
+    )
   let event: AppliedEvent | undefined
   if (!isHere) {
     const labelled = label === undefined ? {} : { label }
@@ -288,6 +308,7 @@ async function inviteOnce(
       possession,
       grants: granted,
       ...labelled,
+      ...succession,
       ...names,
     })
   } else {

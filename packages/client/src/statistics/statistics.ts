@@ -8,15 +8,14 @@ import { CipherlogError, errorCode, nearest, PolicyError, Semaphore, utf8 } from
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { declaredNameOf, statisticsNamed, storedNameOf } from '@cipherlog/registry'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
-import type { Contribution } from '../sums/cell-names.ts'
 import type { CellsContext } from '../sums/counter.ts'
 import { readVector, vectorContribution } from '../sums/vector.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import type { Done } from '../write/done.ts'
-import { knownCommand } from '../write/first-command.ts'
-import { argumentsWith, checkKeyText, writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
+import { addedUnder, keysOfFile } from '../sums/file-keys.ts'
+import { checkKeyText, writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { SealContext } from '../write/seal-context.ts'
 import type { Category, StatisticsDeclaration } from './declaration.ts'
 import { addDigits, emptyTotals, layoutOf, toDigits, type Layout } from './layout.ts'
@@ -132,14 +131,17 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
         return partName(...tried)
       }
       const [idempotencyKey, ...formerKeys] = file
-        ? writer.contentSecrets.keysOfFile(file.digest(), cell)
+        ? await writer.contexts.beforeSending(deadline, () => keysOfFile(writer, file.digest(), cell))
         : [options.idempotencyKey]
       let contribution = { ...vectorContribution(context, name, digits, idempotencyKey), name: cell, storedAs }
       if (file !== undefined) {
-        const ofRelease = await this.#addedUnder([file.identity], contribution, deadline)
+        const ofRelease = await addedUnder(writer, file.identity, contribution, deadline)
+        if (ofRelease !== undefined) return ofRelease
         contribution = { ...contribution, content: utf8(JSON.stringify([digits, file.identity])) }
-        const earlier = ofRelease ?? (await this.#addedUnder(formerKeys, contribution, deadline))
-        if (earlier !== undefined) return earlier
+        for (const key of formerKeys) {
+          const earlier = await addedUnder(writer, key, contribution, deadline)
+          if (earlier !== undefined) return earlier
+        }
       }
       for (;;) {
         try {
@@ -151,25 +153,6 @@ export class Statistics<D extends StatisticsDeclaration = StatisticsDeclaration>
         }
       }
     })
-  }
-
-  /** The equal contribution under one of these idempotency keys. @throws RejectedError if a key belongs to another one. */
-  async #addedUnder(
-    keys: readonly string[],
-    { place, name, content }: Contribution,
-    deadline: Deadline | undefined,
-  ): Promise<Done | undefined> {
-    const { writer } = this.#context
-    await writer.contexts.of(place, deadline)
-    // Any stored key will do, because every group of the namespace is asked.
-    const target = { ...place, key: writer.names.keyOf(place.namespace, name), hides: { name } }
-    for (const key of keys) {
-      const keyed = await argumentsWith(key, { ...target, content: content! }, writer)
-      const write = { client: writer.client, target, keyed, askFirst: true, isRefused: true, deadline }
-      const known = await knownCommand(writer.done, write)
-      if (known !== undefined) return known.done
-    }
-    return undefined
   }
 
   /**

@@ -79,6 +79,7 @@ const readOptionKinds: OptionKinds<Parameters<Counter['read']>[0]> = {
 }
 
 const sealOptionKinds: OptionKinds<Parameters<Counter['sealAdd']>[1]> = { cell: ['string'] }
+import { nameOfImport } from './file-keys.ts'
 
 /** A handle for a `counter` namespace, which holds encrypted sums of amounts that only its readers can open. */
 export class Counter {
@@ -125,6 +126,15 @@ export class Counter {
         this.#seal(amount, op, key, context, { onProgress, deadline, args })
       return names.contribute({ place, name, content: utf8(String(amount)), seal }, { deadline, idempotencyKey })
     })
+  }
+
+  /** As {@link nameOfImport}. @internal */
+  static nameOfImport(
+    to: Counter,
+    digest: Uint8Array,
+    keysUnder: (name: string) => AsyncIterable<readonly string[]>,
+  ): Promise<string> {
+    return nameOfImport(to.#context.writer, to.namespace, digest, keysUnder)
   }
 
   /** Encrypts and proves an amount without sending it. */

@@ -7,13 +7,13 @@
  * Under a rule the answer must also be known first, because a repetition may not be provable, and is then never sent.
  */
 import { CipherlogError, decode } from '@cipherlog/core'
-import { commandArguments, verdicts } from '@cipherlog/format'
+import { commandArguments } from '@cipherlog/format'
 import { hasRule, idempotencyKeyMs, routingKeyOf } from '@cipherlog/registry'
 import type { Deadline } from '../model/deadline.ts'
-import { logEnded, RejectedError } from '../model/errors.ts'
+import { logEnded } from '../model/errors.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { OpenLog } from '../verify/logs.ts'
-import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
+import { firstUnder, keyTaken, type DoneContext, type FirstCommand } from './done.ts'
 import type { KeyedArguments } from './idempotency-key.ts'
 import type { WriteTarget } from './write.ts'
 
@@ -57,8 +57,8 @@ async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCo
   const found = [inOwn, ...(await Promise.all(others.map((log) => firstIn(log, context, write, since))))]
   const same = found.find((first) => first?.same === true)
   if (same !== undefined || (logDecides && inOwn !== undefined)) return same
-  const position = found.find((first) => first !== undefined)?.done.position
-  if (position !== undefined) throw new RejectedError(verdicts.repeated, position, position)
+  const other = found.find((first) => first !== undefined)
+  if (other !== undefined) throw keyTaken(other.done.position, other)
   return undefined
 }
 

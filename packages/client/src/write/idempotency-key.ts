@@ -15,7 +15,8 @@ export interface WriteOptions extends CallOptions {
   /**
    * A name that you choose for this command, such as the id of the event that it records: 1 to 1,024 bytes of UTF-8.
    * Only the first applied command with a key takes effect. If this client repeats the write in the same namespace, the
-   * result is that first command, with `duplicate: true`. A key is remembered for eight days. Servers do not see its
+   * result is that first command, with `duplicate: true`. If it has replaced the client that made that command, it gets
+   * `ERR_REJECTED_REPEATED` with `details.byOtherSecret`. A key is remembered for eight days. Servers do not see its
    * text, but other writers can test guesses, so do not derive it from secret content. Writes without a key are never
    * compared: two equal records are two records.
    */

@@ -94,7 +94,7 @@ async function claimTurn(writer: Writer, write: ClaimingWrite, from: number): Pr
     const holder = await earlier(done, client, { namespace, args: claim }, claimed)
     // A replica could name a claim that was rejected.
     await contexts.beforeSending(deadline, () => holder.done.receipt())
-    const held = holder.args.claimed!
+    const held = holder.args.claimed ?? emptyBytes
     if (equalBytes(held, storedKey)) return turn
 
     const close = argumentsOfClaim(keyOfTurn(key, turn, 'closed'), { unlessUsed: key })

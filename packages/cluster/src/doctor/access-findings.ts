@@ -1,6 +1,6 @@
 /** Reports where the keys of a cluster differ from its grants, for `doctor` and for the commands that change either. */
 import type { Cipherlog } from '@cipherlog/client'
-import { checkAccess, logTimeOf } from '@cipherlog/client/access'
+import { checkAccess, judgeReplacements, logTimeOf } from '@cipherlog/client/access'
 import type { Registry } from '@cipherlog/registry'
 import { differencesOf } from '@cipherlog/registry/access'
 import type { Finding } from './finding.ts'
@@ -9,7 +9,8 @@ import type { Finding } from './finding.ts'
 const warningsMax = 10
 
 export function judgeAccess(log: Cipherlog): Finding[] {
-  const differences = differencesOf(log.view.current.registry, logTimeOf(log))
+  const { registry } = log.view.current
+  const differences = [...differencesOf(registry, logTimeOf(log)), ...judgeReplacements(registry)]
   return differences.map(({ code, severity, subject, says, action }) => ({ code, severity, subject, says, action }))
 }
 

@@ -1,6 +1,6 @@
 /**
  * Idempotency keys (docs/internals/design.md "Idempotency keys"): the state keeps the first command under each
- * key. A key belongs to one client in one namespace, and expires after {@link idempotencyKeyMs} of log time. The time
+ * key. A key belongs to one line of clients in one namespace, and expires after {@link idempotencyKeyMs} of log time. The time
  * alone decides that; retention.ts deletes expired keys later.
  *
  * Each log stores its keys under its own prefix. So a successor inherits them unchanged, and a merge copies none.
@@ -14,7 +14,7 @@ import {
   type StoredKeyUseLog,
 } from '@cipherlog/format'
 import { storedGroup } from '@cipherlog/format/group-state'
-import { idempotencyKeyMs } from '@cipherlog/registry'
+import { idempotencyKeyMs, type Registry } from '@cipherlog/registry'
 import { groupKeys, stateKeys } from './state-keys.ts'
 import { decodeStored, mapKey, readStored, type State } from './state.ts'
 
@@ -64,20 +64,23 @@ export function keyUsesMissing(left: Pick<State, 'get'>, right: Pick<State, 'get
 
 export class IdempotencyKeys {
   readonly #state: State
+  readonly #registry: Registry
   /** The generations of all logs that may have unexpired keys, this log first. */
   readonly #generations: readonly number[]
 
   /** @param generation - the generation of this log. */
-  constructor(state: State, generation: number) {
+  constructor(state: State, registry: Registry, generation: number) {
     this.#state = state
+    this.#registry = registry
     this.#generations = [generation, ...keyUseLogs(state).map((log) => log.generation)]
   }
 
   /** The first command under a key that has not expired at `logTime`; undefined if there is none. */
   firstUse(client: Uint8Array, namespace: string, key: Uint8Array, logTime: number): StoredKeyUse | undefined {
+    const owner = this.#registry.firstOfLine(client)
     let newest: StoredKeyUse | undefined
     for (const generation of this.#generations) {
-      const use = readStored(this.#state, stateKeys.keyUse(generation, client, namespace, key), storedKeyUse)
+      const use = readStored(this.#state, stateKeys.keyUse(generation, owner, namespace, key), storedKeyUse)
       // Two groups that were merged may both have one. The later one expires later.
       if (use !== undefined && use.logTime > (newest?.logTime ?? -1)) newest = use
     }
@@ -95,9 +98,10 @@ export class IdempotencyKeys {
     uses: readonly KeyUse[],
     { leaf, generation, logTime }: BundlePosition & { readonly logTime: number },
   ): void {
+    const owner = this.#registry.firstOfLine(client)
     for (const { namespace, key, command } of uses) {
       const use = { leaf, command, logTime, generation: generation === 0 ? undefined : generation }
-      this.#state.put(stateKeys.keyUse(generation, client, namespace, key), encode(storedKeyUse, use))
+      this.#state.put(stateKeys.keyUse(generation, owner, namespace, key), encode(storedKeyUse, use))
     }
   }
 }
@@ -118,7 +122,7 @@ export class KeysOfBundle {
     this.#logTime = logTime
   }
 
-  /** Whether an earlier command of this client has used the key and was applied. */
+  /** Whether an earlier command of this client's line has used the key and was applied. */
   has(namespace: string, key: Uint8Array): boolean {
     if (this.#uses?.has(mapKey(key) + namespace) === true) return true
     return this.#keys.firstUse(this.#client, namespace, key, this.#logTime) !== undefined

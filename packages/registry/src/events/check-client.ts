@@ -23,10 +23,13 @@ import { checkGrantsKeepWritersTogether } from './check-namespace.ts'
 
 /** @param defersKey - leaves out {@link checkPossession}, which also fails for a key that is not valid. */
 export function checkAddClient(state: RegistryState, operation: Operation<'addClient'>, defersKey = false): void {
-  const { client, publicKey, grants, reader, kemKey } = operation
+  const { client, publicKey, grants, reader, kemKey, replaces } = operation
   if (state.clients.has(toHex(client))) {
     refuse('ERR_REGISTRY_ID_USED', `The client id ${toHex(client)} is or was in use; choose a new one.`)
   }
+  // The predecessor may be revoked, as after a theft, and may have other successors, whose secrets were lost.
+  if (replaces !== undefined && !state.clients.has(toHex(replaces)))
+    refuse('ERR_REGISTRY_UNKNOWN', `There is no client ${toHex(replaces)} to replace.`)
   if (kemKey !== undefined) requireReadersChange(state)
   if (reader === undefined) {
     if (!defersKey || state.keyUses.has(toHex(publicKey))) checkKeyUses(state, [useOfClient(client, publicKey)])

@@ -19,6 +19,7 @@ import { resolveGrants } from '@cipherlog/registry/statistics-names'
 import { hexBytes } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { opensMoreHelp, withConsent } from '../../session/key-changes.ts'
+import { clientNamed } from '../../session/lookups.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { liveProfile, changeAccess } from '../../session/session.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
@@ -33,12 +34,14 @@ interface AddOptions {
   readonly newPassphraseFile?: string
   readonly publicKey?: string
   readonly possession?: string
+  readonly replaces?: string
   readonly yes?: true
 }
 
 interface Registration {
   readonly grants: Grant[]
   readonly label?: string
+  readonly replaces?: Uint8Array
   /** Whether the client gets keys, and not only ciphertext. */
   readonly reads: boolean
   readonly force?: true | undefined
@@ -90,6 +93,7 @@ export function addAddClient(clients: CliCommand): void {
     )
     .option('--public-key <hex>', 'the Ed25519 public key of a client that created its own key, 32 bytes')
     .option('--possession <hex>', 'with --public-key: its proof of possession for this cluster, 64 bytes')
+    .option('--replaces <client>', 'the earlier client of this service or person, whose idempotency keys it keeps')
     .option('--yes', opensMoreHelp)
     .addHelpText('after', aboutAdding)
     .handle(async (context, name: string | undefined, rest: readonly string[], options: AddOptions) => {
@@ -105,7 +109,8 @@ export function addAddClient(clients: CliCommand): void {
       if (named !== '' && named !== label) throw new UsageError('Give a name or --label, not both.')
       const { read: reads = false } = options
       const grants = grantsOf(options.grant, reads)
-      const registered = { grants, ...(label === undefined ? {} : { label }) }
+      const replaces = options.replaces === undefined ? undefined : await clientNamed(context, options.replaces, true)
+      const registered = { grants, ...(label === undefined ? {} : { label }), ...(replaces && { replaces }) }
       const registration = { ...registered, reads, force: options.yes }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
       context.output.result({ ...added, ...registered }, describe(added, registration))

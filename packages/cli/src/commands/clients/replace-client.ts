@@ -1,4 +1,4 @@
-/** `cipherlog clients replace`: the answer to a stolen secret or keyring. */
+/** `cipherlog clients replace`: a new secret for a client, as a routine or after the theft of a secret or keyring. */
 import type { IndexProgress, ReplacedClient } from '@cipherlog/client/operator'
 import { withLock } from '@cipherlog/client/lock'
 import { listNodes } from '@cipherlog/cluster/layout'
@@ -9,13 +9,14 @@ import { counted, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { collect, noteTimes } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
-import { clientNamed } from '../../session/lookups.ts'
+import { lineNamed } from '../../session/lookups.ts'
 import { changeAccess, liveProfile, lockFile, withAnonymousClient, withLog } from '../../session/session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 
 interface ReplaceOptions {
   readonly stolen?: true
-  readonly reason: string
+  readonly finish?: true
+  readonly reason?: string
   readonly out?: string
   readonly since?: string
   readonly keep: readonly string[]
@@ -24,26 +25,32 @@ interface ReplaceOptions {
 }
 
 const aboutReplacing = `
-It revokes the client, rotates every key that the thief has, replaces the name
-key, and rebuilds indexes. With --out, a successor gets the same label, grants
-and keys. Older values stay disclosed.
+With --out, a successor gets the same label, grants, keys and idempotency keys.
+Both secrets work until --finish revokes the old one, and rotates its keys.
+
+With --stolen, it first revokes the client, rotates every key that the thief
+has, and replaces the name key. Older values stay disclosed.
 
 For the client of your own keyring, it also replaces your operator key and the
 passphrase. It shows the key events since --since, and asks before it removes
 the clients, kits, readers and keys that they have added.
 
-If the command is interrupted, run it again. Once it has ended with 0, another
-run answers another theft, and revokes the successor. If several operators must
-sign, each run with --request writes the next request.
+If the command is interrupted, run it again. Once --stolen has ended with 0,
+another run answers another theft, and revokes the successor. If several
+operators must sign, each run with --request writes the next request.
 `
 
 export function addReplaceClient(clients: CliCommand): void {
   clients
     .command('replace')
-    .description('shut out the thief of a secret or keyring, and give its client new keys')
+    .description('give a client a new secret without an outage, or shut out the thief of its keys')
     .argument('<client>', "the client's id, or its label if that is unique")
-    .option('--stolen', 'somebody else has its keys; required')
-    .option('--reason <text>', 'the reason, which is public and permanent', 'stolen')
+    .option('--stolen', 'somebody else has its keys')
+    .option('--finish', 'revoke the old secret, once all programs have the new one')
+    .option(
+      '--reason <text>',
+      'the reason of the revocation, which is public and permanent; default: stolen, or replaced',
+    )
     .option('--out <file>', 'write the secret of its successor to this file')
     .option('--since <time>', 'for your own keyring: a time before the theft, such as 2026-12-24T18:00Z or 2d (ago)')
     .option('--keep <id>', 'for your own keyring: an addition since then that is yours; may be repeated', collect, [])
@@ -54,17 +61,34 @@ export function addReplaceClient(clients: CliCommand): void {
     )
     .addHelpText('after', aboutReplacing)
     .handle(async (context, name: string, options: ReplaceOptions) => {
-      if (options.stolen !== true) {
-        throw new UsageError(
-          'Nothing was changed. After a theft, add --stolen. For a routine change, see "Replace a secret" in docs/reference/schema.md.',
-        )
-      }
-      const client = await clientNamed(context, name, true)
+      if ((options.stolen ?? options.finish ?? options.out) === undefined)
+        throw new UsageError('Nothing was changed. After a theft, add --stolen. For a routine change, give --out FILE.')
+      const line = await lineNamed(context, name, true)
+      const client = line[0]
+      if (options.stolen !== true) return replaceRoutinely(context, client, options)
       const { pendingTheft } = await import('@cipherlog/cluster/theft/own-keyring')
       const own = [toHex((await liveProfile(context)).client), (await pendingTheft(context.directory))?.client]
       const isOwn = own.includes(toHex(client)) || (await hasMadeKit(context, client, options))
-      await (isOwn ? replaceKeyring : replaceSecret)(context, client, options)
+      await (isOwn ? replaceKeyring(context, client, options) : replaceSecret(context, line, options))
     })
+}
+
+async function replaceRoutinely(context: Context, client: Uint8Array, { out, reason }: ReplaceOptions): Promise<void> {
+  const { directory, output, requestFile } = context
+  const { beginReplacement, finishReplacement } = await import('@cipherlog/cluster/theft/replace-secret')
+  await changeAccess(context, async (operator, log) => {
+    const { needsSignatures, ...done } = await (out === undefined
+      ? finishReplacement(operator, log, { directory, client, out, reason, ...progressOf(context) })
+      : beginReplacement(operator, log, { directory, client, out }))
+    if (needsSignatures) return output.note('Once this request is submitted, run the same command again.')
+    output.result(
+      { ...done, secretFile: out },
+      out === undefined ? `Only the new secret works. ${workOf(done)}` : `Wrote the new secret to ${shown(out)}.`,
+    )
+    if (out !== undefined)
+      output.note('Both secrets work. Deploy the new one, and then run this command with --finish.')
+    if (requestFile !== undefined) throw new CommandEnded()
+  })
 }
 
 /** Whether this directory is from a kit, and the client is that of the keyring whose operator key the kit has copied. */
@@ -81,19 +105,30 @@ async function hasMadeKit(context: Context, client: Uint8Array, { since, out }: 
   )
 }
 
-async function replaceSecret(context: Context, client: Uint8Array, options: ReplaceOptions): Promise<void> {
+/** @param line - the client, after its predecessors that still work. Nobody has said which secret the thief has, so all go. */
+async function replaceSecret(context: Context, line: readonly Uint8Array[], options: ReplaceOptions): Promise<void> {
   const { directory, output } = context
   const { out, reason, since, keep, newPassphraseFile } = options
   if ((since ?? keep[0] ?? newPassphraseFile) !== undefined)
     output.warn('--since, --keep and --new-passphrase-file have no effect, because this is not your own keyring.')
-  const { replaceStolenSecret } = await import('@cipherlog/cluster/theft/stolen-secret')
+  const { replaceStolenSecret } = await import('@cipherlog/cluster/theft/replace-secret')
   await changeAccess(context, async (operator, log) => {
-    const done = await replaceStolenSecret(operator, log, { directory, client, out, reason, ...progressOf(context) })
+    const [client, others] = [line.at(-1)!, line.slice(0, -1)]
+    const done = await replaceStolenSecret(operator, log, {
+      directory,
+      client,
+      others,
+      out,
+      reason,
+      ...progressOf(context),
+    })
     if (done.needsSignatures) return output.note('Once this request is submitted, run the same command again.')
     const successor =
       out === undefined
         ? 'To give it a new secret, run this again with --out FILE. A person joins again with `cipherlog join`.'
-        : 'Give the service its new secret. It has idempotency keys of its own, so a write of the old secret is applied again if the new one repeats it.'
+        : log.view.current.registry.client(done.successor!)!.replaces !== undefined
+          ? 'Give the service its new secret.'
+          : 'Give the service its new secret. Before rules 8 it has idempotency keys of its own, so a write of the old secret is applied again if the new one repeats it.'
     const operators =
       log.view.current.registry.operators.keys.length > 1
         ? ['If that keyring had the key of an operator, remove it now: `cipherlog operators change --remove KEY`.']
@@ -190,6 +225,9 @@ const progressOf = ({ output }: Context) => ({
   onProgress: ({ step, done }: IndexProgress) => output.progress(`Rebuilding an index: ${done} ${step} …`),
 })
 
+const workOf = ({ rotated, indexes }: Pick<ReplacedClient, 'rotated' | 'indexes'>): string =>
+  `Rotated ${counted(rotated.length, 'key')}${indexes.map(({ namespace, index }) => `, and the key of the index ${index} of ${namespace}`).join('')}.`
+
 /** @throws CommandEnded with `--request`, because nothing is left to sign. */
 function report(
   { output, requestFile }: Context,
@@ -197,8 +235,7 @@ function report(
   more: string,
   next: readonly string[],
 ): void {
-  const work = `Rotated ${counted(result.rotated.length, 'key')}${result.indexes.map(({ namespace, index }) => `, and the key of the index ${index} of ${namespace}`).join('')}.`
-  output.result(result, `The stolen keys neither write nor open new values. ${work}${more}`)
+  output.result(result, `The stolen keys neither write nor open new values. ${workOf(result)}${more}`)
   for (const step of next) output.note(step)
   output.note('Make a backup now, so that a restore keeps all this. Treat older values as read by the thief.')
   if (requestFile !== undefined) throw new CommandEnded()

@@ -6,7 +6,15 @@ import type { Cipherlog, StatisticsDeclaration } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
 import { shortPosition } from '@cipherlog/common/positions'
-import { counted, errorCode, normalized, ProposalOutcomeUnknownError, toHex, utf8 } from '@cipherlog/core'
+import {
+  counted,
+  type CipherlogError,
+  errorCode,
+  normalized,
+  ProposalOutcomeUnknownError,
+  toHex,
+  utf8,
+} from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { sourceValues, type SourceOptions } from '../../import/source-values.ts'
 import { hashed } from '../../import/text-pieces.ts'
@@ -83,7 +91,7 @@ export async function importRows(context: Context, plan: RowImport): Promise<voi
       const message = `The rows may have been added, but no replica confirmed it in time. Run the command again${key}, within eight days; they then count once.`
       return new ProposalOutcomeUnknownError(message)
     }
-    if (errorCode(error) !== 'ERR_REJECTED_REPEATED') return error
+    if (errorCode(error) !== 'ERR_REJECTED_REPEATED' || (error as CipherlogError).details['byOtherSecret']) return error
     const used =
       plan.idempotencyKey === undefined
         ? `The bytes of ${name} were already imported into this cell, from another file or download, or with options that gave other rows`

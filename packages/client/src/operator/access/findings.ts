@@ -1,8 +1,8 @@
 /** Findings about secrecy and proofs that need only the registry, for the warnings of calls and for `doctor`. */
-import type { Warning } from '@cipherlog/core'
+import { toHex, type Warning } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
-import { differencesOf, exposedIndexCount } from '@cipherlog/registry/access'
+import { differencesOf, exposedIndexCount, nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
 
 interface Finding<Code extends string> extends Pick<Warning, 'severity'> {
@@ -40,6 +40,21 @@ export function judgeIndexes(registry: Registry): Finding<'index-exposed'>[] {
       action: `see which are exposed with \`cipherlog indexes list ${name}\`, and drop any whose fields you did not choose. Run \`cipherlog indexes rebuild ${name} INDEX\` for each other one, and update programs of version 0.2.0 that write ${name}`,
     } as const
   })
+}
+
+/** Finds the clients that still work beside their successors. */
+export function judgeReplacements(registry: Registry): Finding<'replacement-unfinished'>[] {
+  const active = registry.clients().filter(({ revoked }) => revoked === undefined)
+  const lines = Map.groupBy(active, ({ id, firstOfLine = id }) => toHex(firstOfLine))
+  return [...lines.values()]
+    .filter(({ length }) => length > 1)
+    .map(([oldest]) => ({
+      code: 'replacement-unfinished',
+      severity: 'warning',
+      subject: `client ${toHex(oldest!.id)}`,
+      says: `the old secret of ${nameOfClient(oldest!)} still works beside its new one`,
+      action: `once all its programs have the new secret, run \`cipherlog clients replace ${toHex(oldest!.id)} --finish\``,
+    }))
 }
 
 /** Finds the namespaces whose proofs rest on development keys. A circuit that no namespace uses can do no harm. */

@@ -50,14 +50,22 @@ const indexWork = { ...limits, onProgress: ['function'] } as const
 
 /** Options of the methods that decide who gets which keys and rights. */
 export const optionsOf = {
-  addClient: { ...limits, grants: ['Array'], label: ['string'], keyring: ['object'] },
+  addClient: { ...limits, grants: ['Array'], label: ['string'], keyring: ['object'], replaces: ['Uint8Array'] },
   addClients: { ...limits, grants: ['Array'], onProgress: ['function'] },
-  invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'], force: ['boolean'] },
+  invite: {
+    ...limits,
+    grants: ['Array'],
+    label: ['string'],
+    reads: ['boolean'],
+    force: ['boolean'],
+    replaces: ['Uint8Array'],
+  },
   removeReader: { ...limits, graceMs: ['number'] },
   removeClient: { ...limits, onGroup: ['function'], takeKeys: ['boolean'] },
   replaceClient: {
     ...indexWork,
     stolen: ['boolean'],
+    finish: ['boolean'],
     reason: ['string'],
     successor: ['object'],
     onSuccessor: ['function'],

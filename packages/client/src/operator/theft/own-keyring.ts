@@ -25,7 +25,7 @@ import {
   stateBefore,
   type Addition,
 } from './additions.ts'
-import type { Renewed, Replacement } from './replacement.ts'
+import { predecessor, type Renewed, type Replacement } from './replacement.ts'
 
 /** What the thief has. Ids and public keys are in hex. */
 export interface Theft {
@@ -140,14 +140,14 @@ async function replaceSigners(
   await events.submit(operation, { inGroups: false })
 }
 
-async function addOwnClient({ events }: Replacement, { grants, label }: ClientEntry): Promise<void> {
+async function addOwnClient({ events }: Replacement, { id, grants, label }: ClientEntry): Promise<void> {
   const { keyring, cluster, random, identity } = events.log
   if (events.registry.client(identity!.client) !== undefined) return
   const { client, publicKey, possession, reader } = openRequest(await requestToJoin(keyring, cluster, random))
   // The keyring may have been recovered from a kit, but the new keys are in none.
   const rights = grants.filter(({ operations }) => !operations.includes(kitGrant().operations[0]!))
-  const labelled = label === undefined ? {} : { label }
-  await events.submit({ type: 'addClient', client, publicKey, possession, grants: rights, reader, ...labelled }, {})
+  const same = { ...(label === undefined ? {} : { label }), ...predecessor(events.registry, id) }
+  await events.submit({ type: 'addClient', client, publicKey, possession, grants: rights, reader, ...same }, {})
 }
 
 /** A thief who has added an operator key can add more until that key is gone, so this repeats until nothing is new. */

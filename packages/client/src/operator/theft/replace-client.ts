@@ -1,26 +1,32 @@
 /**
- * Answers the theft of a client's secret or keyring (docs/operating/disasters.md "A secret or a keyring is stolen").
+ * Replaces a client's secret, as a routine (docs/reference/schema.md "Replace a secret") or after a theft
+ * (docs/operating/disasters.md "A secret or a keyring is stolen").
  *
- * Invariants: the revocation is the first event, and no later failure keeps another key from being replaced. The registry alone says
- * what is left to do, so a repeated call finishes the job.
+ * Invariants: after a theft the revocation is the first event, and no later failure keeps another key from being replaced. A routine
+ * replacement never revokes the last client that works. The registry alone says what is left to do, so a repeated call finishes the job.
  */
-import { CipherlogError, equalBytes } from '@cipherlog/core'
-import { readersOf, type ClientEntry, type Registry } from '@cipherlog/registry'
+import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { readersOf, successorsSince, type ClientEntry, type Registry } from '@cipherlog/registry'
 import { isMarkedAsKit, nameOfClient, operatorKeysInKit } from '@cipherlog/registry/access'
 import type { Keyring } from '../../keys/keyring.ts'
 import type { CallOptions } from '../../model/deadline.ts'
+import { requireRules } from '../../verify/namespaces.ts'
+import { logTimeOf } from '../access/findings.ts'
+import { findClient } from '../access/held-keys.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { IndexWorkOptions } from '../indexes.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import type { Operator } from '../operator.ts'
 import { isAmong } from '../reader-keys.ts'
-import { invite } from '../readers.ts'
-import { Replacement, type Renewed } from './replacement.ts'
+import { invite, joinGrants, mayStillRead } from '../readers.ts'
+import { predecessor, Replacement, type Renewed } from './replacement.ts'
 
 export interface ReplaceClientOptions extends CallOptions, IndexWorkOptions {
-  /** Somebody else has the client's keys. There is no other kind of replacement yet. */
-  readonly stolen: true
-  /** Public and permanent. Default: `stolen`. */
+  /** Somebody else has the client's keys, so it is removed at once. */
+  readonly stolen?: boolean | undefined
+  /** Ends a routine replacement: removes every client of the line but the newest. Name any of them. */
+  readonly finish?: boolean | undefined
+  /** Of the revocation; public and permanent. Default: `stolen`, or `replaced`. */
   readonly reason?: string | undefined
   /**
    * An empty keyring, which becomes a client with the same label, grants and keys. It is saved before that event is sent, so pass
@@ -42,18 +48,82 @@ export async function replaceClient(
   operator: Operator,
   events: EventSender,
   client: Uint8Array,
-  { stolen: isStolen, reason = 'stolen', successor: keyring, onSuccessor, onProgress }: ReplaceClientOptions,
+  options: ReplaceClientOptions,
 ): Promise<ReplacedClient> {
+  const { stolen = false, finish = false, successor, onSuccessor, reason, onProgress } = options
   const job = new Replacement(operator, events, { onProgress })
-  if (isStolen !== true)
-    throw new TypeError('replaceClient() answers only a theft, so it needs the option stolen: true')
-  if (equalBytes(client, events.log.identity?.client ?? new Uint8Array(0))) {
-    throw new RangeError(
-      'this is the client of your own keyring; run `cipherlog clients replace LABEL --stolen` in its folder',
+  if (finish && (stolen || (successor ?? onSuccessor) !== undefined))
+    throw new TypeError('the option finish of replaceClient() goes with neither stolen nor successor')
+  if (!stolen && !finish && (successor === undefined || reason !== undefined))
+    throw new TypeError(
+      'replaceClient() needs stolen, finish, or a successor; the last revokes nothing, so it takes no reason',
     )
+  refuseOwn(events, client)
+  if (stolen) return answerTheft(job, client, options)
+  await requireRules(events.log.view, successorsSince, 'a replacement without an outage')
+  await events.log.view.refresh()
+  const entry = await findClient(events, client)
+  return finish ? finishReplacement(job, entry, reason) : beginReplacement(job, entry, successor!, onSuccessor)
+}
+
+function refuseOwn({ log }: EventSender, client: Uint8Array): void {
+  if (!equalBytes(client, log.identity?.client ?? new Uint8Array(0))) return
+  throw new RangeError(
+    'this is the client of your own keyring; run `cipherlog clients change-key`, or `cipherlog clients replace LABEL --stolen` in its folder',
+  )
+}
+
+async function beginReplacement(
+  job: Replacement,
+  client: ClientEntry,
+  keyring: Keyring,
+  onSuccessor: ReplaceClientOptions['onSuccessor'],
+): Promise<ReplacedClient> {
+  if (client.grants.some(({ operations }) => operations.includes('vote')))
+    throw new RangeError(
+      'a voter and its successor would each have a ballot; run `cipherlog clients change-key` in its folder',
+    )
+  const successor = await addSuccessor(job, client, keyring)
+  if (!job.hasDrafted) await onSuccessor?.()
+  return { successor, ...job.finish(client) }
+}
+
+async function finishReplacement(job: Replacement, named: ClientEntry, reason = 'replaced'): Promise<ReplacedClient> {
+  const { operator, events } = job
+  const line = events.registry.lineOf(named.id)
+  const successor = line.findLast(({ revoked }) => revoked === undefined)
+  if (successor?.replaces === undefined) {
+    const message = `${nameOfClient(named)} has no active successor, so nothing was revoked. Add one with \`cipherlog clients replace LABEL --out FILE\`.`
+    throw new CipherlogError('ERR_USAGE', message)
   }
+  const others = line.filter((each) => each !== successor)
+  const held = keysetsHeld(events.registry, successor)
+  for (const other of others.filter(({ revoked }) => revoked === undefined)) {
+    refuseOwn(events, other.id)
+    const hasKeys = keysetsHeld(events.registry, other).every((id) => held.includes(id) || !mayRead(job, other, id))
+    if (hasKeys && joinGrants(successor.grants, other.grants).length === successor.grants.length) continue
+    const message = `The successor ${toHex(successor.id)} lacks a grant or a key of ${toHex(other.id)}, so nothing was revoked. Give both the same rights with \`cipherlog apply\` or \`cipherlog clients grant\`, or revoke one by its id.`
+    throw new CipherlogError('ERR_REPLACEMENT_UNFINISHED', message, { details: { client: other.id, left: [message] } })
+  }
+  for (const { id } of others)
+    await job.attempt(async () => job.rotated.push(...(await operator.removeClient(id, reason)).rotated))
+  await job.rebuildIndexes()
+  return { successor: successor.id, ...job.finish(others.at(-1)!) }
+}
+
+const mayRead = ({ events }: Replacement, { id }: ClientEntry, keyset: Uint8Array): boolean =>
+  mayStillRead(events.registry, id, keyset, logTimeOf(events.log))
+
+async function answerTheft(
+  job: Replacement,
+  client: Uint8Array,
+  { reason = 'stolen', successor: keyring, onSuccessor }: ReplaceClientOptions,
+): Promise<ReplacedClient> {
+  const { operator, events } = job
   await operator.removeClient(client, reason, { takeKeys: false })
-  await job.attempt(async () => job.rotated.push(...(await operator.removeClient(client, reason)).rotated))
+  // The caller may have revoked its predecessors just now, if it does not know which secret the thief has.
+  for (const { id } of events.registry.lineOf(client).filter(({ revoked }) => revoked !== undefined))
+    await job.attempt(async () => job.rotated.push(...(await operator.removeClient(id, reason)).rotated))
   const stolen = events.registry.client(client)!
   if (operatorKeysInKit(stolen).some((key) => job.operatorKeys.includes(key))) {
     job.left.push(
@@ -72,24 +142,39 @@ export async function replaceClient(
   return { successor, ...job.finish(stolen) }
 }
 
-async function addSuccessor(job: Replacement, stolen: ClientEntry, keyring: Keyring): Promise<Uint8Array> {
+async function addSuccessor(job: Replacement, client: ClientEntry, keyring: Keyring): Promise<Uint8Array> {
   const { operator, events } = job
   const { cluster, random } = events.log
-  const { label, grants, reader, revoked } = stolen
-  if (isMarkedAsKit(stolen)) throw new CipherlogError('ERR_USAGE', 'Make a new kit with `cipherlog kit create FILE`.')
+  const { id, label, grants, reader, revoked } = client
+  if (isMarkedAsKit(client)) throw new CipherlogError('ERR_USAGE', 'Make a new kit with `cipherlog kit create FILE`.')
   const request = await requestToJoin(keyring, cluster, random)
   const own = keyring.identity(cluster)!.client
+  if (equalBytes(own, id)) throw new RangeError('the successor must be an empty keyring, and not that of the client')
+  const line = events.registry.lineOf(id)
+  // Before rules 8, only the label shows a successor.
   const isOther = (each: ClientEntry) =>
-    label !== undefined && each.label === label && each.revoked === undefined && each.eventNumber > revoked!.number
-  if (events.registry.clients().some((each) => isOther(each) && !equalBytes(each.id, own))) {
+    line.includes(each)
+      ? each.eventNumber > client.eventNumber || revoked === undefined
+      : label !== undefined && each.label === label && each.eventNumber > (revoked?.number ?? Infinity)
+  const active = events.registry.clients().filter((each) => each.revoked === undefined && !equalBytes(each.id, id))
+  if (active.some((each) => isOther(each) && !equalBytes(each.id, own))) {
     throw new CipherlogError(
       'ERR_REGISTRY_ID_USED',
-      `${nameOfClient(stolen)} has a successor already, so no other was added.`,
+      revoked === undefined
+        ? `The last replacement of ${nameOfClient(client)} is not finished, so no client was added. Run \`cipherlog clients replace ${toHex(id)} --finish\`, or revoke the successor if its secret is lost.`
+        : `${nameOfClient(client)} has a successor already, so no other was added.`,
     )
   }
   await keyring.save()
-  const only = keysetsAtRevocation(events.registry, stolen)
-  const options = { grants, reads: reader !== undefined, force: true, only, ...(label === undefined ? {} : { label }) }
+  const only = keysetsHeld(events.registry, client)
+  const options = {
+    grants,
+    reads: reader !== undefined,
+    force: true,
+    only,
+    ...predecessor(events.registry, id),
+    ...(label === undefined ? {} : { label }),
+  }
   const { invitation, lacking } = await invite(operator, events, request, options)
   if (job.hasDrafted) return own
   await acceptInvitation(keyring, invitation)
@@ -99,10 +184,12 @@ async function addSuccessor(job: Replacement, stolen: ClientEntry, keyring: Keyr
   return own
 }
 
-/** A grant to read may have come without the key, on purpose. */
-function keysetsAtRevocation(registry: Registry, { reader, revoked }: ClientEntry): Uint8Array[] {
+/** The keysets that a client has, or had at its revocation. A grant to read may have come without the key, on purpose. */
+function keysetsHeld(registry: Registry, { reader, revoked }: ClientEntry): Uint8Array[] {
   return registry.keysets().flatMap(({ id, suite, versions }) => {
-    const held = [...versions.values()].findLast(({ activatedBy = Infinity }) => activatedBy < revoked!.number)
+    const held = [...versions.values()].findLast(
+      ({ activatedBy = Infinity }) => activatedBy < (revoked?.number ?? Infinity),
+    )
     if (held === undefined || reader === undefined) return []
     const holders = [...readersOf(suite, held.version), ...(held.joined?.members ?? [])]
     return isAmong(

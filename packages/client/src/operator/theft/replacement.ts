@@ -1,6 +1,6 @@
 /** The steps that follow every theft: a new name key, and new keys of indexes. It collects what could not be done. */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
-import type { ClientEntry } from '@cipherlog/registry'
+import { successorsSince, type ClientEntry, type Registry } from '@cipherlog/registry'
 import { exposedIndexCount, nameOfClient } from '@cipherlog/registry/access'
 import type { EventSender } from '../event-sender.ts'
 import type { IndexWorkOptions } from '../indexes.ts'
@@ -19,6 +19,10 @@ export interface Renewed {
 /** After these, no other step would succeed either. */
 const isFatal = (error: unknown): boolean =>
   /^(ERR_(TIMEOUT|ABORTED|UNAVAILABLE|OUTCOME_UNKNOWN|VERIFY_.*)|)$/.test(errorCode(error) ?? '')
+
+/** The field that gives a successor the idempotency keys of a client. A theft cannot wait until the rules know it. */
+export const predecessor = ({ rulesVersion }: Registry, id: Uint8Array): { replaces?: Uint8Array } =>
+  rulesVersion >= successorsSince ? { replaces: id } : {}
 
 export class Replacement {
   readonly operator: Operator
@@ -89,10 +93,12 @@ export class Replacement {
   }
 
   /** @throws CipherlogError `ERR_REPLACEMENT_UNFINISHED` if a step has failed, unless a request must be signed first. */
-  finish(stolen: ClientEntry): Renewed {
+  finish({ id }: ClientEntry): Renewed {
     const { left, rotated, hasDrafted: needsSignatures } = this
     if (left.length === 0 || needsSignatures) return { rotated, indexes: this.#indexes, needsSignatures }
-    const message = `${nameOfClient(stolen)} is revoked, but the replacement is not finished. ${left.join(' ')} Then run it again.`
-    throw new CipherlogError('ERR_REPLACEMENT_UNFINISHED', message, { details: { client: stolen.id, left } })
+    const client = this.events.registry.client(id)!
+    const state = client.revoked === undefined ? 'still works' : 'is revoked'
+    const message = `${nameOfClient(client)} ${state}, but the replacement is not finished. ${left.join(' ')} Then run it again.`
+    throw new CipherlogError('ERR_REPLACEMENT_UNFINISHED', message, { details: { client: id, left } })
   }
 }

@@ -10,7 +10,7 @@
 import { encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { keyVersion, type KeyOperation, type KeysetMember, type KeyVersion } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { buildKeyEvent, readersOf, type Registry } from '@cipherlog/registry'
+import { buildKeyEvent, successorsSince, readersOf, type Registry } from '@cipherlog/registry'
 import { narrowedGrants } from './common-grants.ts'
 import type { LostEvent } from './lost-events.ts'
 import { operatorsAfter } from './lost-operators.ts'
@@ -208,7 +208,7 @@ function addLostReaders(draft: Draft, events: readonly LostEvent[]): void {
     const known = draft.registry.client(client)
     const added = registrationOf(client, events)
     if (known === undefined && added !== undefined) {
-      draft.attempt({ ...added, grants: [], reader })
+      draft.attempt({ ...withoutRights(draft, added, events), reader })
     } else if (known !== undefined && known.reader === undefined) {
       draft.attempt({ type: 'setGrants', client, grants: [...known.grants], reader })
     }
@@ -224,11 +224,25 @@ function addLostClients(draft: Draft, events: readonly LostEvent[]): void {
     if (operation.type !== 'revokeClient' && operation.type !== 'changeClientKey') continue
     if (draft.registry.client(operation.client) !== undefined) continue
     const added = registrationOf(operation.client, events)
-    const refusal = added === undefined ? 'No source has its registration.' : draft.attempt({ ...added, grants: [] })
+    const refusal =
+      added === undefined ? 'No source has its registration.' : draft.attempt(withoutRights(draft, added, events))
     if (refusal === undefined) continue
     const message = `The key of client ${toHex(operation.client)}, which the backup lacks, was revoked or replaced`
     draft.giveUp(operation, message, `${refusal} Do not add that client again.`)
   }
+}
+
+/** A lost registration as the restored registry takes it. It replaces the nearest predecessor there, if the rules know of any. */
+function withoutRights(
+  { registry }: Draft,
+  { replaces: named, ...added }: Operation<'addClient'>,
+  events: readonly LostEvent[],
+): Operation<'addClient'> {
+  let replaces = registry.rulesVersion >= successorsSince ? named : undefined
+  // The events of abandoned generations could form a circle.
+  for (let left = events.length; replaces !== undefined && registry.client(replaces) === undefined; left--)
+    replaces = left > 0 ? registrationOf(replaces, events)?.replaces : undefined
+  return { ...added, grants: [], ...(replaces && { replaces }) }
 }
 
 function registrationOf(client: Uint8Array, events: readonly LostEvent[]): Operation<'addClient'> | undefined {
