@@ -234,6 +234,7 @@ export const leafRecord = map(
     epochs: [10, list(0, 256, uint(0, 4_294_967_295))],
     verdicts: [11, list(0, 256, uint(0, 255))],
     numbers: [12, list(1, 256, uint())],
+    aborted: [13, list(1, 1024, uint())],
   },
 )
 

@@ -9,7 +9,7 @@
  * instance, and missing bodies are judged at the end.
  */
 import { decode, toHex } from '@cipherlog/core'
-import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
   argumentsIn,
@@ -29,6 +29,7 @@ import {
   type ListedErasures,
   type VerifiedLeaf,
 } from '@cipherlog/format'
+import { abortedIn } from '@cipherlog/format/decisions'
 import { settleLeaf } from '@cipherlog/format/rescue'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import {
@@ -37,6 +38,7 @@ import {
   decodeKeyEvent,
   isDiscarded,
   judgeBody,
+  rejectedBodiesSince,
   RetentionPeriods,
 } from '@cipherlog/registry'
 import { lossRemedy, AcceptedLosses } from './losses/accepted-losses.ts'
@@ -73,7 +75,13 @@ export class ErasedBodies {
   origin = ''
   /** By origin: the first leaf that the restore of a group has left out. */
   readonly leftOutFrom = new Map<string, number>()
+  /** The logs that may have continued while they were read. */
+  readonly liveOrigins = new Set<string>()
   readonly #missing: TableList<MissingBody>
+  /** By origin and leaf: what has become of each prepare that lacks a body. */
+  readonly #prepares: TableMap<'open' | 'aborted' | 'committed'>
+  /** By digest: the leaves of those prepares. */
+  readonly #preparedAt: TableMap<number>
   /** The namespaces that have a missing body. */
   readonly namespaces = new Set<string>()
   /** By key, partition or subject: its newest erasure in each log. */
@@ -109,6 +117,8 @@ export class ErasedBodies {
   constructor(tables = memoryTables, losses = new AcceptedLosses()) {
     this.losses = losses
     this.#missing = new TableList(tables.create())
+    this.#prepares = new TableMap(tables.create())
+    this.#preparedAt = new TableMap(tables.create())
     this.#erasures = new TableMap(tables.create())
     this.#unreplaced = new TableMap(tables.create())
     this.#firstWrites = new TableMap(tables.create())
@@ -152,6 +162,8 @@ export class ErasedBodies {
       if (isOwn && leaf.decided[0] !== verdicts.quarantined) this.#own.add(operation.name)
       return this.retention.seeEvent(operation, logTime)
     }
+    for (const prepare of abortedIn(entry)) this.#endPrepare(prepare, 'aborted')
+    if (bundle?.transaction !== undefined) this.#seePart(index, leaf)
     if (bundle !== undefined) this.#seeBundle(index, bundle, leaf)
     else if (kind === leafKinds.settle)
       this.#generation = decode(settleLeaf, decode(unsignedLeaf, signed)[0]).generation
@@ -170,6 +182,21 @@ export class ErasedBodies {
   seeBatchEnd(leaf: number): void {
     for (const subject of this.#erasedInBatch) this.#seeErasure(subject, leaf, 0)
     this.#erasedInBatch.clear()
+  }
+
+  #seePart(leaf: number, { signed, decided: [verdict], bodies }: VerifiedLeaf): void {
+    if (verdict === verdicts.applied || verdict === verdicts.quarantined) {
+      const prepare = this.#preparedAt.get(toHex(sha256(signed)))
+      if (prepare !== undefined) this.#endPrepare(prepare, 'committed')
+    } else if (verdict === verdicts.prepared && bodies.includes('zeros')) {
+      this.#preparedAt.set(toHex(sha256(signed)), leaf)
+      this.#prepares.set(`${this.origin}#${leaf}`, 'open')
+    }
+  }
+
+  #endPrepare(leaf: number, outcome: 'aborted' | 'committed'): void {
+    const name = `${this.origin}#${leaf}`
+    if (this.#prepares.get(name) === 'open') this.#prepares.set(name, outcome)
   }
 
   #seeBundle(leaf: number, { generation, heads }: CommandBundle, { decided, bodies, logTime }: VerifiedLeaf): void {
@@ -260,6 +287,9 @@ export class ErasedBodies {
           where,
           `The ciphertext of command ${command} is gone, in a leaf that a restore has left out.`,
         )
+      } else if (this.#mayBeAborted(missing)) {
+        const message = `The ciphertext of command ${command} is gone. Its transaction was open at the checkpoint, so a later leaf may abort it.`
+        remarks.finding('erased', where, message)
       } else if (!lacksTrails && this.losses.see(position)) {
         const message = `The value at ${position} in ${namespace} is lost, which was accepted. Only its head was checked.`
         remarks.finding('accepted loss', where, message)
@@ -316,8 +346,15 @@ export class ErasedBodies {
   }
 
   /** Such zeros are the normal form of a leaf, so no report counts them. */
-  #isDiscarded({ verdict, namespace }: MissingBody): boolean {
+  #isDiscarded({ verdict, namespace, origin, leaf }: MissingBody): boolean {
+    if (verdict === verdicts.prepared) return this.#prepares.get(`${origin}#${leaf}`) === 'aborted'
     return isDiscarded(verdict, this.#rulesVersion) && !this.#own.has(namespace)
+  }
+
+  /** A prepare has no effect, and the next audit sees either its abort or its second leaf. */
+  #mayBeAborted({ origin, leaf }: MissingBody): boolean {
+    const isOpen = this.#prepares.get(`${origin}#${leaf}`) === 'open'
+    return isOpen && this.liveOrigins.has(origin) && this.#rulesVersion >= rejectedBodiesSince
   }
 
   #isErasedAfter(position: Position, name: string | undefined): boolean {

@@ -46,6 +46,7 @@ export async function checkFiles(
   const { origin, size, rootHash } = trusted.checkpoint
   const { tail } = trusted
   tally.erased.origin = origin
+  if (reader.isLive) tally.erased.liveOrigins.add(origin)
   reader.onRead = (leaf) => tally.erased.losses.withoutRemains(origin, leaf)
   if (tail !== undefined) {
     store.forgetAbove(name, tail)

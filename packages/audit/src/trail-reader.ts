@@ -47,6 +47,10 @@ export class TrailReader {
     return reader
   }
 
+  get isLive(): boolean {
+    return this.#source.isLive === true
+  }
+
   #note(path: string, bytes: number | undefined): void {
     const tile = topFiles.has(path) ? undefined : tileOf(path)
     if (bytes === undefined && this.#source.sizeOf === undefined) {

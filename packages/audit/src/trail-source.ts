@@ -23,6 +23,8 @@ export interface TrailFile {
 }
 
 export interface TrailSource {
+  /** The log may continue while it is read, so a file can be newer than the checkpoint. */
+  readonly isLive?: boolean
   /**
    * All files, in any order. With `runs`, the source may name many files by one entry, so that the list stays short for a trail of
    * any length. A file's own entry takes precedence over a run.

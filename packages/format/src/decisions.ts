@@ -3,10 +3,12 @@
  * extends a hash chain by one link for each batch, and the batch record holds the head. A run of links therefore proves both
  * which transactions were decided in those batches, and that no others were.
  */
-import { array, bytes, constant, encode, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
+import { array, bytes, constant, decode, encode, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { digest, formatVersion, id16, timeMs } from './common.ts'
 import { decisionsPerRequestMax } from './transaction.ts'
+import { leafRecord } from './leaf-record.ts'
+import { leafKinds } from './numbers.ts'
 
 /** Links in one leaf. */
 export const decisionLinksMax = 4096
@@ -52,3 +54,10 @@ export const decisionsLeaf = record(
   { policyChain: [5, bytes(1, 4_194_304)] },
 )
 export type DecisionsLeaf = TypeOf<typeof decisionsLeaf>
+
+/** The leaves of the prepares that a leaf aborts. @param entry - any record of a tree. @throws DecodeError */
+export function abortedIn(entry: Uint8Array): readonly number[] {
+  // Both formats of records begin with a small map whose first value is the kind.
+  const endsLocks = entry[2] === leafKinds.decisions || entry[2] === leafKinds.settle
+  return (endsLocks ? decode(leafRecord, entry).aborted : undefined) ?? []
+}

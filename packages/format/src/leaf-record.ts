@@ -30,6 +30,8 @@ export const leafRecord = record(
      * its routing key after it, or 0 if it is neither.
      */
     numbers: [12, array(uint(), 256, 1)],
+    /** Rules 8, in a `decisions` or `settle` leaf: the leaves of the prepares whose locks it ends without a commit, ascending. */
+    aborted: [13, array(uint(), 1024, 1)],
   },
 )
 export type LeafRecord = TypeOf<typeof leafRecord>

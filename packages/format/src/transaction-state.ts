@@ -1,5 +1,5 @@
 /** Records of the state store for transactions across groups (rules 4). They are never signed or sent. */
-import { array, boolean, enumeration, record, uint, type TypeOf } from '@cipherlog/core'
+import { array, boolean, bytes, enumeration, record, uint, type TypeOf } from '@cipherlog/core'
 import { commandsPerBundleMax } from './command-bundle.ts'
 import { digest, id16, timeMs } from './common.ts'
 import { place } from './group-directory.ts'
@@ -29,10 +29,20 @@ export const storedLock = record(
     /** Whether the root log has committed the transaction. The bundle then waits for its second leaf. */
     committed: [6, boolean()],
   },
-  /** The root log has not decided the transaction in its first leaves up to this number. */
-  { undecidedIn: [7, uint()] },
+  {
+    /** The root log has not decided the transaction in its first leaves up to this number. */
+    undecidedIn: [7, uint()],
+    /** Rules 8: the leaf of the prepare. */
+    leaf: [8, uint()],
+  },
 )
 export type StoredLock = TypeOf<typeof storedLock>
+
+/**
+ * In a group (rules 8): the aborted prepares among 256 leaves, under the generation of their log and the number of their tile. Leaf `n` of
+ * the tile has bit `n % 8` of byte `n / 8`, counted from the lowest.
+ */
+export const storedAborted = record('stored-aborted', { leaves: [1, bytes(32)] })
 
 /** Keys that writers wait for in one group. */
 export const wantedKeysMax = 64

@@ -578,6 +578,7 @@ export const samples: readonly Sample[] = [
   sample(format.leafRecord, world.openingLeaf, 'session-opening'),
   sample(format.leafRecord, world.bundleLeaf, 'command-bundle'),
   sample(format.leafRecord, { ...world.bundleLeaf, numbers: [0, 1_000] }, 'numbered'),
+  sample(format.leafRecord, { ...world.genesisLeaf, kind: format.leafKinds.decisions, aborted: [12, 300] }, 'aborted'),
   sample(batch.registryHead, world.bundleBatch.registryHead),
   sample(batch.batchRecord, world.bundleBatch, 'without-cells'),
   sample(batch.batchRecord, world.batchWithStateRoot, 'with-state-root'),

@@ -52,6 +52,12 @@ export const transactionSamples: readonly Sample[] = [
     committed: false,
     keys: [{ key, mode: state.lockModes.write }],
   }),
+  sample(
+    state.storedLock,
+    { id, client: clientId, deadline: descriptor.deadline, bytes: 640, committed: false, keys: [], leaf: 12 },
+    'with-leaf',
+  ),
+  sample(state.storedAborted, { leaves: new Uint8Array(32).with(1, 0x10) }),
   sample(state.storedWantedKeys, [{ key, until: createdAt + 11_000 }]),
   sample(state.storedDecision, { until }),
   sample(state.storedDecideAnswer, { until, leaf: 12, verdicts: [0] }),

@@ -68,6 +68,7 @@ export async function estimateHeadBytes(sources: readonly TrailSource[]): Promis
 }
 
 class HttpTrail implements TrailSource {
+  readonly isLive = true
   readonly #url: string
   readonly #options: HttpTrailOptions
   readonly #mirrored: MirroredNotes | undefined

@@ -9,6 +9,7 @@ import {
   type CommandBundle,
   type VerifiedLeaf,
 } from '@cipherlog/format'
+import { abortedIn } from '@cipherlog/format/decisions'
 import { settledItemsMax } from '@cipherlog/format/rescue'
 import type { Ledger } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
@@ -164,13 +165,17 @@ export function erasedInLeaf(leaf: VerifiedLeaf, position: Erasure['position'], 
   ]
 }
 
-/** Overwrites the bodies in the new trail of a log that the serving logs have erased. No node would do it for a `settle` leaf. */
+/** Overwrites the bodies in the new trail of a log that the serving logs have erased or aborted. No node would do it for a `settle` leaf. */
 export async function overwriteErased(trail: TrailSink, size: number, serving: readonly RebuiltLog[]): Promise<void> {
-  if (serving.every(({ ledger }) => ledger.erasures.newest === undefined)) return
+  const hasErasures = serving.some(({ ledger }) => ledger.erasures.newest !== undefined)
+  if (!hasErasures && serving.every(({ ledger }) => ledger.role.kind !== 'group')) return
   for (let first = trail.trailFrom; first < size; first += tileWidthMax) {
     const bodies = []
     for (let leaf = first; leaf < Math.min(size, first + tileWidthMax); leaf++) {
-      if (kindOf(await trail.readEntry(leaf)) !== leafKinds.commandBundle) continue
+      const entry = await trail.readEntry(leaf)
+      for (const prepare of abortedIn(entry).filter((each) => each >= trail.trailFrom))
+        bodies.push({ leaf: prepare, commands: [...bundleIn(await trail.readSigned(prepare)).heads.keys()] })
+      if (!hasErasures || kindOf(entry) !== leafKinds.commandBundle) continue
       const commands = erasedCommands(leaf, bundleIn(await trail.readSigned(leaf)), serving)
       if (commands.length > 0) bodies.push({ leaf, commands })
     }

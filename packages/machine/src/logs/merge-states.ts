@@ -56,7 +56,7 @@ export async function mergeStates(
   }
   const { envelopes, clientSessions, sessions } = statePrefixes
   const ofEndedLogs = [clientSessions, sessions, groupPrefixes.clientSessions, groupPrefixes.sessions]
-  for (const prefix of [envelopes, subjects, ...ofEndedLogs]) {
+  for (const prefix of [envelopes, subjects, statePrefixes.aborted, ...ofEndedLogs]) {
     for await (const [key, value] of right.state.iterate(prefix)) {
       const own = state.get(key)
       // An envelope that either group has erased stays erased.

@@ -29,6 +29,7 @@ import {
 import { pollTally, storedVoter } from '@cipherlog/format/poll'
 import { storedAppendCounter, storedSubjectErasure, storedVersionUse } from '@cipherlog/format/state'
 import {
+  storedAborted,
   storedDecideAnswer,
   storedDecision,
   storedDecisionChain,
@@ -115,6 +116,7 @@ const kinds: Readonly<Record<string, RecordKind>> = {
   S: kind(41, storedSession, ({ number }, key) => number === readU64(key, 33)),
   b: kind(33, logEntry, ([signed], key) => equalBytes(sha256(signed), key.subarray(1))),
   l: kind(33, storedLock),
+  A: kind(17, storedAborted),
   W: kind(1, storedWantedKeys),
   w: kind(33, storedDecideAnswer),
   x: kind(17, storedDecision),

@@ -496,7 +496,7 @@ function recordDecided(
   const answer = { leaf, digest, verdicts: decided }
   recordBundle(context.state, bundle, bundle.session, bundle.firstSequence, bundle.heads.length, answer)
   if (bundle.transaction !== undefined && decided[0] === verdicts.prepared) {
-    lockPart(context, opened, bundle.transaction, proposal)
+    lockPart(context, opened, bundle.transaction, proposal, leaf)
   }
   return leafOfBundle(context, entry, decided, stamp, leaf)
 }

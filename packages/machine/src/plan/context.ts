@@ -112,11 +112,16 @@ export function leafWithoutBody(signed: Uint8Array, record: LeafRecord): LeafCon
   }
 }
 
-/** The plan of an unsigned entry about groups. @param change - changes the state when the entry is applied. */
+/**
+ * The plan of an unsigned entry about groups.
+ * @param change - changes the state when the entry is applied.
+ * @param aborted - that field of the leaf record.
+ */
 export function acceptUnsigned(
   { group }: PlanContext,
   { kind, signed }: Proposal,
   change: (leafIndex: number) => void,
+  aborted?: number[],
 ): Planned {
   return {
     outcome: 'accepted',
@@ -124,7 +129,7 @@ export function acceptUnsigned(
     admission: operatorsWork,
     run: (_proofs, stamp, leafIndex) => {
       change(leafIndex)
-      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed) })
+      return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed), aborted })
     },
   }
 }

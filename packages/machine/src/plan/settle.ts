@@ -8,6 +8,7 @@ import { settleLeaf } from '@cipherlog/format/rescue'
 import type { Proposal } from '../state/entry.ts'
 import { eraseSettled } from '../state/erasures.ts'
 import { positionOf } from '../state/positions.ts'
+import { abortedLeaves } from '../transactions/locks.ts'
 import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
 
 export function planSettle(context: PlanContext, proposal: Proposal): Planned {
@@ -22,15 +23,17 @@ export function planSettle(context: PlanContext, proposal: Proposal): Planned {
   if (generation !== context.generation || !fitsDirectory) {
     throw new RefusedError('ERR_OTHER_GROUP', 'The leaf of the rescue belongs to another log.')
   }
-  return acceptUnsigned(context, proposal, (leafIndex) => {
-    const ids = new Set(committed?.map(toHex))
-    for (const lock of committed === undefined ? [] : locks.all) {
-      if (ids.has(toHex(lock.id))) locks.update({ ...lock, committed: true })
-      else locks.free(lock)
-    }
+  const ids = new Set(committed?.map(toHex))
+  const { finished = [], ended = [] } = Object.groupBy(committed === undefined ? [] : locks.all, ({ id }) =>
+    ids.has(toHex(id)) ? 'finished' : 'ended',
+  )
+  const change = (leafIndex: number): void => {
+    for (const lock of finished) locks.update({ ...lock, committed: true })
+    for (const lock of ended) locks.abort(lock, generation)
     if (entries !== undefined) log.directory!.replaceFrom(entries, state)
     if (names.length + subjects.length + partitions.length === 0) return
     eraseSettled(state, leaf, positionOf(context, leafIndex), registry)
     erasures.applied(subjects.map(([keyset, subject]) => ({ keyset, subject })))
-  })
+  }
+  return acceptUnsigned(context, proposal, change, abortedLeaves(ended))
 }

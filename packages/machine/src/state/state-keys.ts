@@ -48,6 +48,7 @@ export const statePrefixes = {
   values: utf8('k'),
   appendCounters: utf8('o'),
   erasures: utf8('z'),
+  aborted: utf8('A'),
 } as const
 
 export const stateKeys = {
@@ -70,6 +71,8 @@ export const stateKeys = {
   /** The newest erasure of a key, or of a partition. */
   erasure: (namespace: string, key: Uint8Array) => concatBytes(statePrefixes.erasures, utf8(namespace), separator, key),
   newestErasure: utf8('Z'),
+  /** The aborted prepares in a tile of this log or of a predecessor. */
+  aborted: (generation: number, tile: number) => concatBytes(statePrefixes.aborted, u64(generation), u64(tile)),
   /** The envelopes of a subject: their ids follow. */
   subject: (keyset: Uint8Array, subject: Uint8Array) =>
     concatBytes(subjectPrefix, keyset, Uint8Array.of(subject.length), subject),

@@ -14,7 +14,7 @@ import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from '../
 import { checkedAttestation } from '../plan/root-sync.ts'
 import type { Proposal } from '../state/entry.ts'
 import { mapKey } from '../state/state.ts'
-import type { Lock } from './locks.ts'
+import { abortedLeaves, type Lock } from './locks.ts'
 import { checkKnowsTransactions } from './prepare.ts'
 
 /** The proposal of a `decisions` entry. */
@@ -65,10 +65,11 @@ export function planDecisions(context: PlanContext, proposal: Proposal): Planned
       'The decisions of the root log contain nothing new about the locks of this group.',
     )
   }
-  return acceptUnsigned(context, proposal, () => {
+  const change = (): void => {
     for (const lock of changed) locks.update(lock)
-    for (const lock of ended) locks.free(lock)
-  })
+    for (const lock of ended) locks.abort(lock, context.generation)
+  }
+  return acceptUnsigned(context, proposal, change, abortedLeaves(ended))
 }
 
 /** Whether no batch before the links can have committed the transaction. */

@@ -9,6 +9,7 @@ import { emptyBytes, encode, equalBytes } from '@cipherlog/core'
 import { appendOperation, entryKinds, logEntry, type CommandHead, type Condition } from '@cipherlog/format'
 import {
   lockModes,
+  storedAborted,
   storedLock,
   storedWantedKeys,
   wantedKeysMax,
@@ -17,11 +18,13 @@ import {
 } from '@cipherlog/format/transaction-state'
 import { checkOperation, routingKeyOf } from '@cipherlog/registry'
 import type { Proposal } from '../state/entry.ts'
-import { transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
+import { stateKeys, transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, mapKey, readStored, type State } from '../state/state.ts'
 
 /** A key is reserved this long for a rejected writer to try again. Checks that overlap could otherwise keep it out forever. */
 const reservedMs = 1_000
+
+const tileLeaves = 256
 
 /** The locks of one prepared bundle. */
 export interface Lock extends StoredLock {
@@ -36,6 +39,9 @@ export interface HeldKey extends LockedKey {
   readonly holders: ReadonlyMap<string, Uint8Array>
 }
 
+const abortedKey = (generation: number, leaf: number): Uint8Array =>
+  stateKeys.aborted(generation, Math.floor(leaf / tileLeaves))
+
 /** The keys that a command uses, with the lock that each needs. */
 export function keysOf({ namespace, op, key }: CommandHead, condition: Condition | undefined): LockedKey[] {
   if (op === appendOperation) return [{ key: routingKeyOf(namespace, key), mode: lockModes.append }]
@@ -45,6 +51,12 @@ export function keysOf({ namespace, op, key }: CommandHead, condition: Condition
   const own = { key: routingKeyOf(namespace, key), mode: op === checkOperation ? checked : lockModes.write }
   const other = condition?.otherKey
   return other === undefined ? [own] : [own, { key: routingKeyOf(namespace, other), mode: checked }]
+}
+
+/** The field `aborted` of the leaf that ends these locks without a commit. Locks have no leaves under rules 7. */
+export function abortedLeaves(ended: readonly Lock[]): number[] | undefined {
+  const leaves = ended.flatMap(({ leaf }) => leaf ?? []).sort((a, b) => a - b)
+  return leaves.length === 0 ? undefined : leaves
 }
 
 export class Locks {
@@ -153,6 +165,24 @@ export class Locks {
   update(lock: Lock): void {
     this.#bundles.set(mapKey(lock.digest), lock)
     this.#state.put(transactionKeys.lock(lock.digest), encode(storedLock, lock))
+  }
+
+  /** Ends a lock without a commit. One bit stays, so that a node can judge the bodies of the prepare without searching its trail. */
+  abort(lock: Lock, generation: number): void {
+    this.free(lock)
+    if (lock.leaf === undefined) return
+    const leaves = new Uint8Array(this.#abortedIn(generation, lock.leaf) ?? new Uint8Array(tileLeaves / 8))
+    leaves[(lock.leaf % tileLeaves) >> 3]! |= 1 << (lock.leaf % 8)
+    this.#state.put(abortedKey(generation, lock.leaf), encode(storedAborted, { leaves }))
+  }
+
+  /** Whether a leaf of this log, or of a predecessor, is a prepare whose bodies are not kept. */
+  isAborted(generation: number, leaf: number): boolean {
+    return ((this.#abortedIn(generation, leaf)?.[(leaf % tileLeaves) >> 3] ?? 0) & (1 << (leaf % 8))) !== 0
+  }
+
+  #abortedIn(generation: number, leaf: number): Uint8Array | undefined {
+    return readStored(this.#state, abortedKey(generation, leaf), storedAborted)?.leaves
   }
 
   free({ digest, keys }: Lock): void {

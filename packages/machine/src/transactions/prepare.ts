@@ -19,7 +19,14 @@ import {
   type TransactionDescriptor,
 } from '@cipherlog/format/transaction'
 import { lockedKeysMax, lockModes } from '@cipherlog/format/transaction-state'
-import { checkOperation, indexesSince, routingKeyOf, transactionsSince, type Registry } from '@cipherlog/registry'
+import {
+  checkOperation,
+  indexesSince,
+  rejectedBodiesSince,
+  routingKeyOf,
+  transactionsSince,
+  type Registry,
+} from '@cipherlog/registry'
 import type { PlanContext } from '../plan/context.ts'
 import type { OpenedBundle } from '../plan/open-bundle.ts'
 import { argumentsOf, isPartitionableAppend } from '../state/command-arguments.ts'
@@ -134,12 +141,14 @@ export function lockPart(
   { bundle, bytes, digest }: OpenedBundle,
   descriptor: TransactionDescriptor,
   proposal: Proposal,
+  leaf: number,
 ): void {
   const keys = keysOfPart(registry, bundle)
   const id = transactionId(bundle.cluster, bundle.client, descriptor)
   const { deadline } = descriptor
   const client = bundle.client.slice()
-  locks.take({ digest, id, client, deadline, bytes: sizeOf(bundle, bytes), keys, committed: false }, proposal)
+  const lock = { digest, id, client, deadline, bytes: sizeOf(bundle, bytes), keys, committed: false }
+  locks.take(registry.rulesVersion >= rejectedBodiesSince ? { ...lock, leaf } : lock, proposal)
 }
 
 /**

@@ -147,6 +147,14 @@ export class ContentIndex {
     return envelope?.wraps.every((each) => each.id !== own || each.log !== log || each.leaf !== leaf) ?? false
   }
 
+  /** Removes the bodies of a prepare that its log has aborted. */
+  abort(log: number, leaf: number, heads: readonly CommandHead[]): void {
+    for (const [command, { namespace, op, key, ciphertext }] of heads.entries()) {
+      const of = key === undefined ? '' : `${op === appendOperation ? 'append' : 'body'} ${nameOf(namespace, key)}`
+      if (ciphertext !== undefined) this.#removeBody(`${of} ${textOf({ log, leaf, command })}`, 'erased')
+    }
+  }
+
   /** @param name - the result of {@link nameOf}. It is skipped if another group has it. */
   async eraseName(log: number, name: string): Promise<void> {
     if (!this.#servesName(log, name)) return

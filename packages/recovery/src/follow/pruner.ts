@@ -1,5 +1,5 @@
 /**
- * Removes from a followed folder what the cluster has removed: erased content at once, and replaced content after the period of history.
+ * Removes from a followed folder what the cluster has removed: erased and aborted content at once, and replaced content after the period of history.
  * Its index also lists the leaves that lack a body, and gives the judge its facts.
  *
  * Invariant: only committed leaves cause a removal, so the folder always shows why something is missing. Files change before the
@@ -22,6 +22,7 @@ import {
   type ListedErasures,
   type VerifiedLeaf,
 } from '@cipherlog/format'
+import { abortedIn } from '@cipherlog/format/decisions'
 import { companionOf, decodeKeyEvent, isDiscarded, judgeBody, RetentionPeriods } from '@cipherlog/registry'
 import { createLevelStateStore, type AskedBodies } from '@cipherlog/storage'
 import type { ClusterView, KnownLog } from './cluster-view.ts'
@@ -249,6 +250,10 @@ export class Pruner {
     const { kind, signed, logTime: time, decided, bundle } = verified
     if (lacksBody(verified, this.#rulesVersion, this.isOwn)) this.noteIncomplete(log, leaf)
     if (leaf === 0) await this.#seeStart(view, index, known)
+    for (const prepare of abortedIn(verified.entry)) {
+      const { bundle: part } = await (await this.#folder.copyOf(known)).read(prepare)
+      index.abort(log, prepare, part!.heads)
+    }
     const erased = erasuresOf(verified, this.isOwn)
     if (kind === leafKinds.keyEvent && decided[0] !== verdicts.quarantined)
       this.#seeEvent(decodeKeyEvent(signed).event.operation, time, leaf, erased.listed)

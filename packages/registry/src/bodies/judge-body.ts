@@ -14,7 +14,7 @@ export interface BodyFacts {
   readonly canErase: boolean
   /** Some successor has erased its name or its subject. */
   readonly isErased: boolean
-  /** {@link isDiscarded} holds for its command. */
+  /** {@link isDiscarded} holds for its command, or a later leaf lists its prepare as aborted. */
   readonly isDiscarded: boolean
   /** The facts include the current ones of its owner and, if it has a subject, those of every successor. */
   readonly isComplete: boolean

@@ -21,7 +21,9 @@ export function judgeByStates(
   return judgeBody(head, {
     canErase: successors.every(({ ledger }) => ledger.erasures.canErase(head)),
     isErased: successors.some(({ ledger }) => ledger.erasures.of(leaf, bundle, [command]).length > 0),
-    isDiscarded: serving.some(({ ledger }) => isDiscarded(decided[command], ledger.registry.rulesVersion)),
+    isDiscarded:
+      serving.some(({ ledger }) => isDiscarded(decided[command], ledger.registry.rulesVersion)) ||
+      successors.some(({ ledger }) => ledger.locks.isAborted(bundle.generation, leaf)),
     isComplete: successors.length > 0,
     lifetime,
     retention,

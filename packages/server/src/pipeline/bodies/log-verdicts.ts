@@ -73,7 +73,7 @@ export async function judgeInLog(
     if (each !== log.ledger.generation && trail !== undefined && trail.size > 0)
       now = Math.max(now, await logTimeAt(trail, trail.size - 1))
   }
-  const { range, erasures, retention: state, registry, treeSize, generation: own } = log.ledger
+  const { range, erasures, locks, retention: state, registry, treeSize, generation: own } = log.ledger
   if (range === undefined || generation > own) return bodies.map(() => noVerdict)
   const periods = retentionOf(registry)
   // For its own trail the ledger knows when each period took effect. A restore or a merge replaces the times of its predecessors.
@@ -87,7 +87,8 @@ export async function judgeInLog(
     const { leaf, command, head, writtenAt, endsAt = Infinity } = body
     if (generation === own && leaf >= treeSize) return noVerdict
     const position = { generation, leaf, command }
-    const [canErase, isErased] = [erasures.canErase(head), hasErasures && erasures.covers(head, position)]
+    const canErase = erasures.canErase(head)
+    const isErased = (hasErasures && erasures.covers(head, position)) || locks.isAborted(generation, leaf)
     const judge = (endedAt?: number): BodyVerdict => {
       const lifetime = endedAt === undefined ? undefined : { writtenAt: writtenAt!, endedAt }
       // The node that asks has the record, and so judges a rejection itself.

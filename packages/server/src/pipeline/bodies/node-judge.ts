@@ -198,13 +198,17 @@ export class NodeJudge {
   }
 
   /**
-   * The commands that a ledger on this node has erased. Their bodies stay in the trail for a moment, and must not be served.
+   * The commands that a ledger on this node has erased or aborted. Their bodies stay in the trail for a moment, and must not be served.
    * @param own - the ledger that answers a reader.
    */
   erasedHere(leaf: number, bundle: CommandBundle, among: readonly number[], own?: Ledger): number[] {
-    if (own?.generation === bundle.generation && !own.hasEnded) return own.erasures.of(leaf, bundle, among)
-    const ledgers = new Set([own ?? [], this.#options.ledgersOf(bundle.generation)].flat())
-    const erased = [...ledgers].flatMap(({ erasures }) =>
+    const { generation, transaction, heads } = bundle
+    const isOwn = own?.generation === generation && !own.hasEnded
+    const ledgers = isOwn ? [own] : [...new Set([own ?? [], this.#options.ledgersOf(generation)].flat())]
+    if (transaction !== undefined && ledgers.some(({ locks }) => locks.isAborted(generation, leaf)))
+      return among.filter((command) => heads[command]!.ciphertext !== undefined)
+    if (isOwn) return own.erasures.of(leaf, bundle, among)
+    const erased = ledgers.flatMap(({ erasures }) =>
       erasures.newest === undefined ? [] : erasures.of(leaf, bundle, among),
     )
     return [...new Set(erased)].sort((a, b) => a - b)

@@ -1,6 +1,6 @@
 /**
- * The last leaves of a trail as of a batch record, for a snapshot. Bodies that were erased or overdue by then are zeros, whether
- * this replica has overwritten them yet or not. So the bytes of a snapshot are the same on every replica.
+ * The last leaves of a trail as of a batch record, for a snapshot. Bodies that were erased, aborted or overdue by then are zeros,
+ * whether this replica has overwritten them yet or not. So the bytes of a snapshot are the same on every replica.
  *
  * A node that is short of space lets retention drop bodies of these leaves. One that is overwritten only in part, during that
  * drop or after a crash, also counts as zeros.
@@ -19,22 +19,30 @@ type EdgeBundle = BundleOfLeaf & { readonly entry: Uint8Array }
 export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
 
 /**
- * @param treeSize - the size of the tree at the batch record. The ledger may have advanced since.
+ * @param treeSize - the size of the tree at the batch record. The ledger must be there at the call, and may advance afterwards.
  * @param isDisputed - the replicas' snapshots differ, perhaps because only some have dropped bodies. All that retention may drop
  *   are then zeros. Snapshots of 0.6.0 do that only then, so this is not the rule.
  * @param judge - the snapshots still differ, so every body that is gone is zeros.
  */
 export function edgeAsOf(
   trail: EdgeTrail & Pick<TrailStore, 'marks' | 'damaged'>,
-  ledger: Pick<Ledger, 'erasures' | 'retention' | 'logTime' | 'successors'>,
+  ledger: Pick<Ledger, 'erasures' | 'retention' | 'logTime' | 'successors' | 'locks' | 'generation'>,
   treeSize: number,
   isDisputed = false,
   judge?: BodyJudge,
 ): EdgeTrail {
   // The remains of a lost body would fail every snapshot, and erasures wait for one.
   const lost = trail.marks.lostIn(trailFromOf(treeSize) / packLeaves)
+  const { locks, generation } = ledger
+  const from = trailFromOf(treeSize)
+  const aborted = new Set<number>()
+  for (let leaf = from; leaf < treeSize; leaf++) if (locks.isAborted(generation, leaf)) aborted.add(leaf)
+  // An open prepare may be aborted and overwritten before the snapshot is written.
+  const open = new Map(
+    locks.all.flatMap((lock) => ((lock.leaf ?? -1) >= from ? [[lock.leaf!, locks.proposalOf(lock).body]] : [])),
+  )
   if (
-    lost.length === 0 &&
+    lost.length + aborted.size + open.size === 0 &&
     judge === undefined &&
     ledger.erasures.newest === undefined &&
     !ledger.retention.wasEverLimited
@@ -52,7 +60,7 @@ export function edgeAsOf(
     readEntry: (leaf) => trail.readEntry(leaf),
     readSigned: (leaf) => trail.readSigned(leaf),
     async readBody(leaf) {
-      const body = await trail.readBody(leaf)
+      const body = open.get(leaf) ?? (await trail.readBody(leaf))
       if (body.length === 0) return body
       const last = await (bundles ??= lastBundles(trail, treeSize))
       erased ??= ledger.erasures.among([...last.values()], treeSize)
@@ -61,6 +69,7 @@ export function edgeAsOf(
       overdue ??= ends && findOverdue(ends, [...last.values()], logTime)
       const gone = [
         ...erased(leaf),
+        ...(aborted.has(leaf) ? found.bundle.heads.keys() : []),
         ...(overdue?.get(leaf) ?? []),
         ...unlessDamaged(trail, leaf, () => dropped(ledger, found, body)),
       ]

@@ -9,6 +9,7 @@ import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailScrubbing } from '@cipherlog/storage'
 import type { TrailHealth } from '../../node-api.ts'
 import type { Marker } from '../marker.ts'
+import { AbortedBodies } from '../transactions/aborted-bodies.ts'
 import { CuttingLosses } from './cutting-losses.ts'
 import { RestoredLineage, type RestoredLineageOptions } from './restored-lineage.ts'
 import { TrailChecker } from './trail-checker.ts'
@@ -61,6 +62,7 @@ export class TrailScrubber {
   readonly #repairs: TrailRepairs
   readonly #checker: TrailChecker
   readonly #restored: RestoredLineage
+  readonly #aborted: AbortedBodies
   /** Digests of the questions about bodies that were all gone. Only the restore of a group changes that, so later passes need not ask. */
   #explained = new BoundedCache<string, true>(explainedMax)
   #position: Omit<ScrubPosition, 'damaged'>
@@ -91,6 +93,7 @@ export class TrailScrubber {
     const { entries = () => undefined, runs = () => false } = options.groups ?? {}
     const forgetVerdicts = (): void => void (this.#explained = new BoundedCache(explainedMax))
     this.#restored = new RestoredLineage({ entries, runs, trails: options.trails, forgetVerdicts, onFatal })
+    this.#aborted = new AbortedBodies(clock, (error) => this.#failed(error))
     this.cuts = new CuttingLosses(options.canErase)
     this.#position = position
     this.#marked = { at: clock.monotonic(), damaged: namesOf(damaged) }
@@ -152,6 +155,12 @@ export class TrailScrubber {
       )
       .catch(unlessUnavailable)
     await this.#repairs.hurry(trail, tile)
+    if (this.#hasGroups) await this.#aborted.catchUp(trail.store)
+  }
+
+  /** Only groups prepare transactions. */
+  get #hasGroups(): boolean {
+    return this.#options.groups?.entries() !== undefined
   }
 
   #scrubbing({ origin, judge, isLeft }: LocalTrail, beforeRead: TrailScrubbing['beforeRead']): TrailScrubbing {
@@ -189,6 +198,7 @@ export class TrailScrubber {
       this.#repairs.look(() => trails() ?? [])
       this.#restored.look()
       this.#checker.look(trails() ?? [])
+      if (this.#hasGroups) this.#aborted.look(trails()?.map(({ store }) => store) ?? [])
       this.#mark(now)
       this.#readingLosses ??= this.cuts
         .look(trails() ?? [])
@@ -246,6 +256,7 @@ export class TrailScrubber {
           this.#scrubbing(trail, (bytes) => this.#turn(bytes)),
         )
         .catch(unlessUnavailable)
+      if (this.#hasGroups) await this.#aborted.repeat(trail.store, next)
       this.#position = { origin: trail.origin, tile: next + 1, passedAt }
       // Tiles in an archive are skipped without a read, and must not hold up the event loop.
       await this.#turn(0)
@@ -289,6 +300,7 @@ export class TrailScrubber {
     this.#stopped = true
     this.#repairs.stop()
     this.#checker.stop()
+    this.#aborted.stop()
     this.#resume?.()
   }
 
