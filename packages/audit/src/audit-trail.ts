@@ -199,12 +199,7 @@ export async function rebuildInto(
   options: Parameters<typeof rebuildState>[1] & Unsigned & OnBatch & { readonly checksOnly?: boolean | undefined },
 ): Promise<RebuiltState> {
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
-  const { report, replayed, trusted, groups, wrapDigests } = await audit(
-    store,
-    source,
-    options,
-    options.allowMissingGroups ?? true,
-  )
+  const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options, true)
   const { only } = options
   const isRestorable = only === undefined ? store.isRestorable : groups?.get(toHex(only))?.result?.isRestorable
   if (!isRestorable || replayed?.state === undefined || trusted === undefined) {
@@ -268,14 +263,18 @@ async function audit(
   store: ReplayStore,
   source: TrailSource,
   options: AuditOptions & Watchers & Unsigned & HeadsOnly & OnBatch,
-  allowMissingGroups = options.allowMissingGroups,
+  isRebuild = false,
 ): Promise<Audited> {
+  const { allowMissingGroups = isRebuild } = options
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures, headsOnly, onBatch } = options
-  const tools: ReplayTools = { verifier, signatures, machines, headsOnly, onBatch }
+  const losses = new AcceptedLosses(options.acceptedLosses, options.passesLosses)
+  // A broken term is on the log for ever, and must not make every later backup unusable.
+  const acceptsEarlyErasure = (position: string) => losses.acceptsRestore(position) || isRebuild
+  const tools: ReplayTools = { verifier, signatures, machines, headsOnly, onBatch, acceptsEarlyErasure }
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks, tools.headsOnly)
-  const erased = new ErasedBodies(store.scratch, new AcceptedLosses(options.acceptedLosses, options.passesLosses))
+  const erased = new ErasedBodies(store.scratch, losses)
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const ofLogs = new CheckpointsOfLogs(earlier)
   const ofThisLog = earlier.filter(({ origin }) => origin === undefined)

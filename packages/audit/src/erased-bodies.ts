@@ -35,6 +35,7 @@ import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import {
   checkOperation,
   claimOperation,
+  countOperation,
   decodeKeyEvent,
   isDiscarded,
   judgeBody,
@@ -229,7 +230,7 @@ export class ErasedBodies {
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
       if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
       // These replace no value, so they explain no missing body.
-      if (op === checkOperation || op === claimOperation || op === appendOperation) continue
+      if (op === checkOperation || op === claimOperation || op === countOperation || op === appendOperation) continue
       if (key !== undefined && (this.isBeforeOlderTrails || this.namespaces.has(namespace))) {
         this.#seeWrite(keyName(namespace, key), { generation, leaf, command, logTime })
       }

@@ -25,6 +25,7 @@ import {
   zeroedCommands,
   type BatchRecord,
   type CommandBundle,
+  type ListedErasures,
 } from '@cipherlog/format'
 import { followedEvents } from '@cipherlog/format/group-leaves'
 import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
@@ -40,6 +41,8 @@ import {
   type Successor,
 } from '@cipherlog/machine'
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
+import { openGroupStart } from '@cipherlog/registry'
+import { settleLeaf } from '@cipherlog/format/rescue'
 import { describeDifference } from './difference.ts'
 import { announcedBodyBytes, kindOf } from './leaf-check.ts'
 import { byTheRules, LeafProblem } from './leaf-problem.ts'
@@ -86,6 +89,8 @@ export interface ReplayTools {
   readonly signatures?: VerifyBeside | undefined
   /** No body is read. */
   readonly headsOnly?: boolean | undefined
+  /** Whether the caller knows that the restore at this position has erased events of a permanent log within their term. */
+  readonly acceptsEarlyErasure?: ((position: string) => boolean) | undefined
   /** Gets the state at each batch record, and where a replay continues. It must not change it. */
   readonly onBatch?: ((batch: ReplayedBatch) => Promise<void> | undefined) | undefined
 }
@@ -166,6 +171,8 @@ export class Replay {
    * proposes the hand-over only after it has applied every second leaf, and so after their quarantines.
    */
   readonly secondLeavesOnTrust: number[] = []
+  /** The leaves with which a restore or a rescue has erased partitions of a permanent log within their term. */
+  readonly earlyErasures: { readonly leaf: number; readonly namespace: string; readonly partitions: number }[] = []
   /** SHA-256 of the wraps of each envelope that was applied, by its id. */
   readonly wrapDigests: State
 
@@ -302,6 +309,8 @@ export class Replay {
     this.proofsChecked += left.length
     const made = ledger.apply(kind, plan, proofsGood, stamp)
     this.#noteWraps(leaf, made.verdicts)
+    if (kind === leafKinds.settle)
+      this.#noteEarly(ledger, leaf.index, decode(settleLeaf, decode(unsignedLeaf, leaf.signed)[0]))
     return [made]
   }
 
@@ -326,8 +335,16 @@ export class Replay {
     }
     for (const { signed: quarantine, logIndex } of quarantines) ledger.lookAhead(quarantine, logIndex)
     this.#ledger = ledger
+    this.#noteEarly(ledger, 0, successor ? successor.erasures : older && openGroupStart(signed).start.erasures)
     await this.#recordRoot(closed)
     return [leaf, closed.leaf]
+  }
+
+  /** The ledger applies such a list unchanged, because a refusal would block a recovery. */
+  #noteEarly({ reads }: Ledger, leaf: number, listed: Pick<ListedErasures, 'partitions'> | undefined): void {
+    const early = listed?.partitions?.filter(([namespace, id]) => reads.isWithinTerm(namespace, id)) ?? []
+    for (const [namespace, { length }] of Map.groupBy(early, ([name]) => name))
+      this.earlyErasures.push({ leaf, namespace, partitions: length })
   }
 
   /** The key events that a group synced with this leaf. Its trail leaves them out, because the root log has them. */

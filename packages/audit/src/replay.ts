@@ -3,7 +3,7 @@
  *
  * It stops at the first leaf that the rules do not allow, because later leaves depend on it.
  */
-import { equalBytes, fromHex, toHex } from '@cipherlog/core'
+import { counted, equalBytes, fromHex, toHex } from '@cipherlog/core'
 import type { Ledger, State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrustedTree } from './checkpoints.ts'
@@ -123,8 +123,10 @@ export async function replay(
         : 'this checkpoint does not cover the quarantine; audit a newer trail'
     reader.remarks.finding(code, `leaf ${leaf}`, `The leaf is recorded as quarantined, but ${but}.`)
   }
+  reportEarlyErasures(ledger, reader, tools)
   if (ledger.trustsVerdicts) return result(false, true)
-  if (ledger.quarantinedOnTrust.length === 0 && ledger.ledger?.openLeaves === 0) {
+  // A later audit that continued here would not repeat these remarks.
+  if (ledger.quarantinedOnTrust.length + ledger.earlyErasures.length === 0 && ledger.ledger?.openLeaves === 0) {
     store.end(name, size, toHex(ledger.rootHash!))
   }
   // The first pass has checked the signed roots of smaller sizes.
@@ -132,6 +134,18 @@ export async function replay(
   const complete = ledger.rootHash !== undefined && equalBytes(ledger.rootHash, checkpoint.rootHash)
   if (!complete) reader.remarks.problem('ERR_AUDIT_ROOT', 'checkpoint', wrongRoot)
   return result(complete)
+}
+
+function reportEarlyErasures({ earlyErasures, ledger }: Replay, { remarks }: TrailReader, tools: ReplayTools): void {
+  for (const { leaf, namespace, partitions } of earlyErasures) {
+    const position = `${ledger!.origin}#${leaf}.0`
+    const what = `A restore has erased ${counted(partitions, 'partition')} of the permanent log ${namespace} before the end of the term.`
+    if (tools.acceptsEarlyErasure?.(position) === true) remarks.finding('erased early', `leaf ${leaf}`, what)
+    else {
+      const remedy = `Ask the operators who signed it. To audit the rest, add \`--accept-loss ${position}\`, or the option \`acceptedLosses\`.`
+      remarks.problem('ERR_AUDIT_PERMANENT', `leaf ${leaf}`, `${what} ${remedy}`)
+    }
+  }
 }
 
 function begin(start: ReplayStart, tools: ReplayTools, { store, name }: CheckedFiles): Replay {

@@ -5,7 +5,7 @@
 import { durationMs, unitMs } from '@cipherlog/core'
 import { UsageError } from './exit-codes.ts'
 
-/** One year: longer than any duration in the formats. */
+/** 365 days: only a retention and the term of a permanent log can be longer. */
 const durationMsMax = 31_536_000_000
 
 /** Milliseconds. @throws UsageError `ERR_USAGE`, also above 365 days. */
@@ -31,9 +31,17 @@ export function parseLongDuration(text: string): number {
   return parseDuration(text)
 }
 
+/** As {@link parseLongDuration}, for a retention or the term of a permanent log, which can last many years. */
+export function parseYears(text: string, msMax: number): number {
+  const ms = durationMs(text) ?? 0
+  if (ms <= durationMsMax || text.endsWith('m')) return parseLongDuration(text)
+  if (ms > msMax) throw new UsageError(`${text} is longer than the ${formatDuration(msMax)} that a log accepts.`)
+  return ms
+}
+
 /** The coarsest exact unit: 90000 → `90s`. */
 export function formatDuration(ms: number): string {
-  for (const unit of ['d', 'h', 'm', 's']) {
+  for (const unit of ['y', 'd', 'h', 'm', 's']) {
     const size = unitMs[unit]!
     if (ms >= size && ms % size === 0) return `${ms / size}${unit}`
   }

@@ -8,7 +8,7 @@ import {
   type StoredValue,
 } from '@cipherlog/format'
 import { lockModes } from '@cipherlog/format/transaction-state'
-import { routingKeyOf } from '@cipherlog/registry'
+import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { givenNames } from './cells/cell-names.ts'
 import { isGone, newestValue } from './state/newest-value.ts'
 import { checkServes, type PlanContext } from './plan/context.ts'
@@ -20,6 +20,7 @@ import { decodeStored } from './state/state.ts'
 import type { EnvelopeUse } from './state/envelope-hints.ts'
 import { storedEnvelopeOf } from './state/envelopes.ts'
 import { valueRecord, valuesAfterErasures } from './state/erased-partitions.ts'
+import { permanentUntil } from './plan/permanence.ts'
 
 export class LedgerReads {
   readonly #context: PlanContext
@@ -28,6 +29,13 @@ export class LedgerReads {
   constructor(context: PlanContext, logTime: () => number) {
     this.#context = context
     this.#logTime = logTime
+  }
+
+  /** Whether this log serves a partition of a permanent log whose newest event is within the term. */
+  isWithinTerm(namespace: string, partition: Uint8Array): boolean {
+    const { range } = this.#context.log
+    if (range === undefined || !rangeContains(range, routingKeyOf(namespace, partition))) return false
+    return this.#logTime() < permanentUntil(this.#context, { namespace, key: partition })
   }
 
   /**

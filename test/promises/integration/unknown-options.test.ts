@@ -138,6 +138,7 @@ const ofOperator: Calls = {
   setOperators: [[odd], [{ recovery: odd }], [{}, odd]],
   setPlacement: [[odd], [{}, odd]],
   setRetention: [['a', 1, odd]],
+  extendPermanence: [['a', 1, odd]],
   setZone: [[bytes, 'zone', odd]],
   submit: [[{ type: 'setRules', ...odd }], [{}, odd]],
   submitSigned: [[[], odd]],

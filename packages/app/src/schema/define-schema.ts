@@ -17,6 +17,8 @@ import {
 import { durationMs, encode, refuseUnknownOptions } from '@cipherlog/core'
 import { grant, namespaceName, readPolicies, type Grant } from '@cipherlog/format'
 import { indexesMax } from '@cipherlog/format/indexes'
+import { permanentMsMax } from '@cipherlog/registry'
+import { minutesOrMonths } from '@cipherlog/common/units'
 import { checkCircuit, type CheckedCircuit } from './circuits.ts'
 import { allows, grantsOf } from './rights.ts'
 import { withStoredName } from './statistics.ts'
@@ -70,7 +72,7 @@ const kindsOfMachine: Readonly<Record<NamespaceSchema['machine'], Partial<Option
     noDelete: ['boolean'],
     parameter: ['number'],
   },
-  log: ofLog,
+  log: { ...ofLog, permanent: ['string'] },
   files: ofFiles,
   counter: ofAmounts,
   vector: { ...ofAll, vector: ['object'] },
@@ -140,7 +142,8 @@ function checkEach<T, R>(
 }
 
 function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespace {
-  const { machine, value, columns, search, indexes = {}, keep, readPolicy = 'public' } = declared
+  const { machine, value, columns, search, indexes = {}, keep, permanent } = declared
+  const { readPolicy = permanent === undefined ? 'public' : 'granted' } = declared
   const { ordered, noDelete, circuit, parameter, vector, store, expiresIn } = declared
   encode(namespaceName, name)
   if (!Object.hasOwn(kindsOfMachine, machine))
@@ -177,6 +180,7 @@ function checkNamespace(name: string, declared: NamespaceSchema): CheckedNamespa
     machine: machine === 'files' ? 'kv' : machine,
     readPolicy: readPolicies[readPolicy],
     retention: retentionOf(keep),
+    permanentMs: termOf(declared),
     ordered,
     noDelete,
     circuit,
@@ -191,8 +195,24 @@ function retentionOf(keep = 'all'): WantedNamespace['retention'] {
   if (keep === 'all') return undefined
   const keepMs = keep === 'newest' ? 0 : durationMs(keep)
   if (keepMs === undefined)
-    throw new RangeError('keep must be a duration such as 30d, or newest, or all; the units are s, h and d')
+    throw new RangeError('keep must be a duration such as 30d, or newest, or all; the units are s, h, d and y')
   return { keepMs }
+}
+
+function termOf({ permanent, subject, keep }: NamespaceSchema): number | undefined {
+  if (permanent === undefined) return undefined
+  const doubt = minutesOrMonths(permanent)
+  if (doubt !== undefined) throw new RangeError(`the term ${doubt}`)
+  const permanentMs = durationMs(permanent) ?? 0
+  if (permanentMs === 0 || permanentMs > permanentMsMax)
+    throw new RangeError('permanent must be a duration such as 400d or 25y, and at most 100y')
+  if (subject !== undefined)
+    throw new RangeError(
+      'the events of a permanent log cannot be erased by a subject; keep personal data in a kv namespace, and append a reference',
+    )
+  if ((retentionOf(keep)?.keepMs ?? Infinity) < permanentMs)
+    throw new RangeError(`keep would drop events within their term; keep them for at least ${permanent}`)
+  return permanentMs
 }
 
 function checkClient(name: string, client: ClientSchema, namespaces: CheckedSchema['namespaces']): Grant[] {

@@ -55,9 +55,14 @@ export interface NamespaceOptions extends ValueFunctions<never>, Partial<Statist
   readonly indexes?: Readonly<Record<string, Omit<NewIndex, 'lockOutWriters'>>> | undefined
   /** The retention: a duration such as `400d`, `newest` or `all`. Default: the present one, or `all` for a new namespace. */
   readonly keep?: string | undefined
+  /**
+   * The term of a new `log`, such as `25y`, in which the replicas refuse to erase or drop an event. It can later only grow.
+   * A year has 366 days.
+   */
+  readonly permanent?: string | undefined
   /** If true, each handle and each search must name a partition. */
   readonly partitioned?: boolean | undefined
-  /** Decides which clients may fetch the ciphertext. Default: `public`. */
+  /** Decides which clients may fetch the ciphertext. Default: `public`, and `granted` for a permanent log. */
   readonly readPolicy?: 'public' | 'granted' | undefined
   /** If true, names are stored in plaintext and in order. */
   readonly ordered?: boolean | undefined
@@ -75,8 +80,11 @@ type Of<M, Names extends keyof NamespaceOptions> = { readonly machine: M } & Pic
 
 /** A namespace, with the options of its machine. */
 export type NamespaceSchema =
-  | Of<'kv', Exclude<keyof NamespaceOptions, 'vector' | keyof StatisticsDeclaration>>
-  | Of<'log', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'value' | 'store' | 'columns' | 'search'>
+  | Of<'kv', Exclude<keyof NamespaceOptions, 'vector' | 'permanent' | keyof StatisticsDeclaration>>
+  | Of<
+      'log',
+      'readPolicy' | 'keep' | 'permanent' | 'partitioned' | 'subject' | 'value' | 'store' | 'columns' | 'search'
+    >
   | Of<'files', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'expiresIn'>
   | Of<'counter', 'readPolicy' | 'circuit'>
   | (Of<'vector', 'readPolicy' | 'vector'> & Required<Pick<NamespaceOptions, 'vector'>>)

@@ -20,6 +20,8 @@ export class AcceptedLosses {
   /** Each is `origin#leaf`. */
   readonly #leaves: ReadonlySet<string>
   readonly #acceptsAll: boolean
+  /** The accepted positions that name a restore. */
+  readonly #restores = new Set<string>()
 
   /** @throws TypeError unless the positions are a list of texts. */
   constructor(positions: readonly string[] = [], acceptsAll = false) {
@@ -35,6 +37,12 @@ export class AcceptedLosses {
     const [isAccepted, hasRoom] = [this.#positions.has(position), this.lost.length < listedMax]
     if (isAccepted || hasRoom) this.lost.push(position)
     return isAccepted || (this.#acceptsAll && hasRoom)
+  }
+
+  /** Whether the user has accepted the leaf with which a restore has erased events of a permanent log. */
+  acceptsRestore(position: string): boolean {
+    if (this.#positions.has(position)) this.#restores.add(position)
+    return this.#restores.has(position)
   }
 
   /** A node keeps the damaged remains of a lost value on its disk. They are read as zeros, as the node serves them. */
@@ -54,7 +62,7 @@ export class AcceptedLosses {
   }
 
   reportUnused(remarks: Remarks): void {
-    const lost = new Set(this.lost)
+    const lost = new Set([...this.lost, ...this.#restores])
     for (const position of [...this.#positions].filter((each) => !lost.has(each)))
       remarks.finding('no such loss', position, 'This audit has found no lost value there, so nothing was accepted.')
   }

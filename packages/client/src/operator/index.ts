@@ -41,3 +41,4 @@ export type { ReplaceClientOptions, ReplacedClient } from './theft/replace-clien
 export type { Warned } from './access/report.ts'
 export type { ChangedGrants, SetGrantsOptions } from './access/set-grants.ts'
 export type { Warning } from '@cipherlog/core'
+export type { KeyActivationOptions, KeyRotationOptions, NewKeysetOptions } from './calls/key-options.ts'

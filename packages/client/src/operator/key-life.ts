@@ -6,6 +6,7 @@ import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import {
+  checkMayDestroy,
   decodeKeyEvent,
   expiredReaders,
   isRotationWithheld,
@@ -130,7 +131,10 @@ export async function destroyKeyVersion(
   const { log } = events
   const operation = { type: 'endKeyVersion', keyset, keyEpoch, to: keyEnds.destroyed } as const
   const wasDestroyed = isInEffect(operation, (await log.view.refresh()).registry)
-  if (!wasDestroyed) await checkNotNeeded(log, keyset, keyEpoch, readers, 'destroyed')
+  if (!wasDestroyed) {
+    checkMayDestroy(events.registry.namespaces(), keyset)
+    await checkNotNeeded(log, keyset, keyEpoch, readers, 'destroyed')
+  }
   const event = await submitOnce(events, operation)
   const { registry } = log.view.current
   const counters = registry.keyset(keyset)!.suite === suites.elgamalBjj ? summedUnder(registry, keyset) : []

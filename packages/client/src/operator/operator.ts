@@ -11,10 +11,8 @@ import {
   type CosignerMember,
   type Grant,
   type KeyOperation,
-  type KeysetMember,
   type NamespaceDefinition,
   type PlacementLimits,
-  type Suite,
 } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import type { Cipherlog } from '../cipherlog.ts'
@@ -39,6 +37,7 @@ import {
   optionsOf,
   wantedNamespaceFields,
 } from './calls/definition-fields.ts'
+import type { KeyActivationOptions, KeyRotationOptions, NewKeysetOptions } from './calls/key-options.ts'
 import { addClients, type AddClientsOptions, type ListedClient, type RegisteredClient } from './client-list.ts'
 import { EventSender } from './event-sender.ts'
 import { submitOnce, type FinalOperation } from './final-events.ts'
@@ -50,7 +49,7 @@ import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { addRecoveryKit, type AddedKit } from './kit/add-kit.ts'
 import { scheduleWarnings } from './kit/only-copies.ts'
 import { replaceNameKey, type ReplacedNameKey } from './name-key.ts'
-import { createNamespace, setRetention } from './schema/definitions.ts'
+import { createNamespace, extendPermanence, setRetention } from './schema/definitions.ts'
 import { ensureNamespace, type EnsuredNamespace, type WantedNamespace } from './schema/namespaces.ts'
 import { storedDefinitionOf } from './schema/statistics.ts'
 import { addNode, setCosigners, setZone, type NewNode } from './nodes.ts'
@@ -323,14 +322,7 @@ export class Operator {
    * @returns the keyset's id, 16 bytes, and the event that activated it.
    */
   async createKeyset(
-    options: CallOptions & {
-      readonly suite: Suite
-      readonly readers: readonly Keyring[]
-      readonly members?: readonly KeysetMember[]
-      readonly readyMin?: number
-      readonly label?: string
-      readonly recoverable?: boolean | undefined
-    },
+    options: NewKeysetOptions,
   ): Promise<{ readonly keyset: Uint8Array; readonly event: AppliedEvent } & Warned> {
     checkOptions('createKeyset', options, optionsOf.createKeyset)
     return this.#calls.warned(['createKeyset'], options, (operator, events) => createKeyset(operator, events, options))
@@ -352,17 +344,7 @@ export class Operator {
    *   next.
    */
   async rotateKey(
-    options: CallOptions & {
-      readonly keyset: Uint8Array
-      readonly readers: readonly Keyring[]
-      readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])
-      readonly graceMs?: number | undefined
-      /**
-       * With false, the secret stays off the log, so that the version can be destroyed, and the keyring has its only copy. For a sole
-       * reader this choice lasts until a rotation passes true. Several `readers` of hpke-xwing must repeat it in each rotation.
-       */
-      readonly recoverable?: boolean | undefined
-    },
+    options: KeyRotationOptions,
   ): Promise<{ readonly keyEpoch: number; readonly graceMs: number; readonly event: AppliedEvent } & Warned> {
     checkOptions('rotateKey', options, optionsOf.rotateKey)
     return this.#calls.warned(['rotateKey'], options, (operator, events) => rotateKey(operator, events, options))
@@ -372,14 +354,7 @@ export class Operator {
    * Activates a pending version. Those of `readers` that hold it sign that they are ready.
    * @throws RefusedError `ERR_REGISTRY_KEY_STATE` if another of its readers is a revoked client.
    */
-  activateKeyVersion(
-    options: CallOptions & {
-      readonly keyset: Uint8Array
-      readonly keyEpoch: number
-      readonly readers: readonly Keyring[]
-      readonly graceMs: number
-    },
-  ): Promise<AppliedEvent & Warned> {
+  activateKeyVersion(options: KeyActivationOptions): Promise<AppliedEvent & Warned> {
     return this.#calls.warned(
       ['activateKeyVersion', [options, fieldsOf.activateKeyVersion]],
       options,
@@ -507,6 +482,7 @@ export class Operator {
    * Creates a namespace, which cannot be removed again. By default anyone can read its ciphertext (`readPolicy`). A `kv`
    * namespace can name a registered `circuit`, whose rule each put must then follow, and a `parameter` for that rule.
    * A deletion lets a name begin anew under its rule, which `noDelete: true` prevents (rules 5).
+   * A `log` with `permanentMs` is permanent (rules 8). It needs a keyset of its own, and its `readPolicy` defaults to `granted`.
    * A counter without a `circuit` gets `range-32`, which needs no prover package and no ceremony.
    * @param options.force - accepts that readers of other namespaces with the same keyset can open this one without a grant.
    */
@@ -580,6 +556,16 @@ export class Operator {
   ): Promise<AppliedEvent & Warned> {
     return this.#calls.warned(['setRetention', [options, fieldsOf.submit]], options, (_, events) =>
       setRetention(events, namespace, keepMs, options),
+    )
+  }
+
+  /**
+   * Lengthens the term of a permanent log, for all of its events. Nobody can shorten it again. A retention must be lengthened first.
+   * @param permanentMs - the new term, at most 100 years.
+   */
+  extendPermanence(namespace: string, permanentMs: number, options: CallOptions = {}): Promise<AppliedEvent & Warned> {
+    return this.#calls.warned(['extendPermanence', [options, fieldsOf.submit]], options, (_, events) =>
+      extendPermanence(events, namespace, permanentMs, options),
     )
   }
 

@@ -10,6 +10,7 @@ import {
   namespacesWithPartitions,
   partitionErasuresSince,
   routingKeyOf,
+  type Registry,
 } from '@cipherlog/registry'
 import { isPartitionOfFiles, type FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
@@ -37,7 +38,7 @@ export interface PartitionErasureOptions<Name extends string = string> extends C
 export interface PartitionScope<Name extends string = string> extends CallOptions {
   /** `all` means every namespace of the cluster that can have partitions, whether a schema declares it or not. */
   readonly namespaces: readonly Name[] | 'all'
-  /** The namespaces in which the partition keeps its records on purpose. */
+  /** The namespaces in which the partition keeps its records on purpose. With `all`, it must name each permanent log. */
   readonly except?: readonly string[] | undefined
 }
 
@@ -163,6 +164,7 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
     await refreshByQuorum(view, () => Promise.all(scopes.filter(exists).map(logOf)))
     await requireRules(view, partitionErasuresSince, 'erasures of partitions')
     await checkMayWrite(writer.identity, view)
+    checkNotPermanent(view.current.registry, scopes, target)
     for (const { namespace } of scopes) await checkNamespace(writer, namespace)
   })
   const plans = []
@@ -174,6 +176,24 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
     plans.push({ scope, id, files, deleteEntries: await planEntries(context, scope, deadline) })
   }
   return plans
+}
+
+/**
+ * Only the replicas know whether the term of a partition is over, and their rejection would leave the call half done. So a
+ * permanent log is erased only by a call of its own.
+ * @throws PolicyError `ERR_POLICY_PERMANENT`
+ */
+function checkNotPermanent(registry: Registry, scopes: readonly NameScope[], { named }: Target): void {
+  const namespaces = scopes.flatMap(({ namespace }) =>
+    registry.namespace(namespace)?.permanentMs === undefined ? [] : namespace,
+  )
+  if (namespaces.length === 0 || named?.length === 1) return
+  const remedy = named === undefined ? 'Name each of these in except' : 'Leave these out'
+  throw new PolicyError(
+    'ERR_POLICY_PERMANENT',
+    `The erasure includes the permanent ${namespaces.length === 1 ? 'log' : 'logs'} ${namespaces.join(', ')}, so nothing was erased. ${remedy}. Once the newest event of the partition is as old as the term, erase it in a call that names only that log.`,
+    { details: { namespaces } },
+  )
 }
 
 /** @throws PolicyError `ERR_POLICY_NAMESPACE`, `ERR_POLICY_GRANT` */

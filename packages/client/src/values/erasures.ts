@@ -293,12 +293,18 @@ export function eraseBlinded(
   return withDeadline(writer.clock, options, async (deadline) => {
     const done: Done[] = []
     if (partitions.length > 0) await requireRules(writer.view, partitionErasuresSince, 'erasures of partitions')
-    for (const each of partitions) done.push(await erasePartitionId(writer, each, deadline))
+    // A permanent log may reject the erasure for years, which must not hold up the others.
+    const { permanent = [], other = [] } = Object.groupBy(partitions, ({ namespace }) =>
+      writer.view.current.registry.namespace(namespace)?.permanentMs === undefined ? 'other' : 'permanent',
+    )
+    for (const each of other) done.push(await erasePartitionId(writer, each, deadline))
     for (const name of names) done.push(await eraseKey(writer, name, deadline))
     for (const ofOne of Map.groupBy(subjectsInKeysets, ({ subject }) => toHex(subject)).values()) {
       const keysets = new Set(ofOne.map(({ keyset }) => toHex(keyset)))
       done.push(...(await eraseBlindedSubjects(writer, [ofOne[0]!.subject], options, keysets)))
     }
-    return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
+    if (subjects.length > 0) done.push(...(await eraseBlindedSubjects(writer, subjects, options)))
+    for (const each of permanent) done.push(await erasePartitionId(writer, each, deadline))
+    return done
   })
 }

@@ -47,6 +47,8 @@ export interface Rewrapped {
   readonly done: number
   /** The number that another reader must confirm with the same call. Until then, former readers can get them too. */
   readonly unconfirmed: number
+  /** Present for the keyset of a permanent log, whose rewraps stay unconfirmed. New readers can use them all the same. */
+  readonly isPermanent?: true
   /** The number that this keyring cannot open, so that another reader must rewrap them. */
   readonly lacking: number
   /** Rewraps that held a wrong key, and the signing keys of the readers who made them. They were replaced. */
@@ -78,7 +80,10 @@ interface Task {
   readonly publicKey: Uint8Array
   /** The signing key of this reader. */
   readonly signingKey: Uint8Array
-  readonly isOnlyReader: boolean
+  /** Nobody may confirm a rewrap. */
+  readonly isPermanent: boolean
+  /** This reader confirms its own rewraps. */
+  readonly confirmsAlone: boolean
 }
 
 /** Rewraps what the log's keyring can open. `Cipherlog.rewrap` describes it. */
@@ -94,6 +99,7 @@ export function rewrapKeyset(
     const task = taskOf(log, (await view.refresh()).registry, keyset, identity.client)
     return view.logs.unlessEnded(async () => {
       const total: Total = { keyEpoch: task.keyEpoch, done: 0, unconfirmed: 0, lacking: 0, faulty: [] }
+      if (task.isPermanent) total.isPermanent = true
       for (const each of await view.logs.newestOf()) {
         const bundler = new Bundler({ clock, random, deadlineMs, identity, ...each })
         for await (const page of envelopePages(each, task.namespace)) {
@@ -168,7 +174,10 @@ export async function hasEnvelopesOnlyUnder(
   })
 }
 
-/** The number of content keys that would be lost with a key version. Damaged envelopes count only beside sound ones. */
+/**
+ * The number of content keys that would be lost with a key version. Damaged envelopes count only beside sound ones. The versions
+ * of a permanent log are only retired, which can be undone, so an unconfirmed rewrap is enough there.
+ */
 export function envelopesNeeding(
   { view }: Pick<Cipherlog, 'view'>,
   keyset: Uint8Array,
@@ -182,7 +191,9 @@ export function envelopesNeeding(
     let count = 0
     for (const log of await view.logs.newestOf()) {
       for await (const page of envelopePages(log, namespace.name)) {
-        for (const { copies } of page) {
+        for (const { copies, offered } of page) {
+          const isOffered = offered && decode(wrapsCodec, offered.wraps).some(({ wrapEpoch }) => wrapEpoch > keyEpoch)
+          if (isOffered === true && namespace.permanentMs !== undefined) continue
           const under = copies.filter(({ oldestEpoch }) => oldestEpoch === keyEpoch)
           // Opening takes milliseconds, and one sound envelope decides.
           if (under.length > 0 && (count > 0 || !(await areDamaged(under, registry, keyrings)))) count++
@@ -218,8 +229,18 @@ function taskOf({ keyring }: Cipherlog, registry: Registry, keyset: Uint8Array, 
     })
   }
   const { name } = namespace
-  const isOnlyReader = members.length === 1
-  return { registry, namespace: name, keyset, keyEpoch, publicKey, signingKey: reader.signingKey, isOnlyReader }
+  const isPermanent = namespace.permanentMs !== undefined
+  const confirmsAlone = members.length === 1 && !isPermanent
+  return {
+    registry,
+    namespace: name,
+    keyset,
+    keyEpoch,
+    publicKey,
+    signingKey: reader.signingKey,
+    isPermanent,
+    confirmsAlone,
+  }
 }
 
 interface PageContext {
@@ -266,13 +287,13 @@ class Page {
       else if (verdict !== verdicts.applied)
         throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`)
       else if (isLast[i]!) this.#total.done++
-      else if (!this.#task.isOnlyReader) this.#total.unconfirmed++
+      else if (!this.#task.confirmsAlone) this.#total.unconfirmed++
     }
   }
 
   /** The commands that an envelope needs now. */
   async #next({ key: id, fixed, offered, copies }: StoredEnvelope): Promise<SealedCommand[]> {
-    const { keyEpoch, signingKey, isOnlyReader } = this.#task
+    const { keyEpoch, signingKey, isPermanent, confirmsAlone } = this.#task
     const envelope = decode(keyEnvelope, fixed, 1024)
     if (copies.every(({ wraps }) => decode(wrapsCodec, wraps).every(({ wrapEpoch }) => wrapEpoch === keyEpoch))) {
       this.#total.done++
@@ -281,7 +302,7 @@ class Page {
     if (offered !== undefined) {
       const isOwn = equalBytes(offered.madeBy, publicKeyOf(signingKey))
       const state = await this.#check(id, envelope, offered.wraps)
-      if (state === 'right' && isOwn && !isOnlyReader) {
+      if (state === 'right' && (isPermanent || (isOwn && !confirmsAlone))) {
         this.#total.unconfirmed++
         return []
       }
@@ -291,7 +312,7 @@ class Page {
     try {
       const contentKey = await this.#context.envelopes.open(id, this.#log)
       const made = await this.#rewrap(id, contentKey)
-      return isOnlyReader ? [made, this.#confirm(id, labelledHash(labels.envelopeId, made.head.args!))] : [made]
+      return confirmsAlone ? [made, this.#confirm(id, labelledHash(labels.envelopeId, made.head.args!))] : [made]
     } catch (error) {
       const code = errorCode(error)
       // Its subject was erased after the envelope was listed.

@@ -56,7 +56,7 @@ export const subjectOptionKinds: OptionKinds<SubjectOptions> = { subject: ['stri
 export interface SubjectErasureOptions<Name extends string = string> extends CallOptions {
   /**
    * The `kv` and `log` namespaces in which the subject is erased, including those of files. The client then needs the grant
-   * `erase` only there. Default: all namespaces with sealed values.
+   * `erase` only there. Default: all namespaces with sealed values. A permanent log has no subjects.
    */
   readonly namespaces?: readonly Name[] | undefined
 }
@@ -279,9 +279,9 @@ async function untilBatchesEnd(done: readonly Done[], options: CallOptions): Pro
   await Promise.all([...lastOfLog.values()].map((each) => each.receipt(options)))
 }
 
-/** An application's own machine keeps its records. */
-const hasSubjects = ({ suite, application }: NamespaceDefinition): boolean =>
-  suite === suites.hpkeXwing && application === undefined
+/** An application's own machine keeps its records, and the keyset of a permanent log takes no subject. */
+const hasSubjects = ({ suite, application, permanentMs }: NamespaceDefinition): boolean =>
+  suite === suites.hpkeXwing && application === undefined && permanentMs === undefined
 
 /** The namespaces of each keyset for sealed values. Those of index entries count as the namespaces that they index. */
 function erasableKeysets(registry: Registry, only?: ReadonlySet<string>): Map<string, string[]> {

@@ -9,6 +9,8 @@ import {
   checkOperation,
   erasureWithoutKeySince,
   grantsOfCheck,
+  grantsOfCount,
+  isCount,
   rangeCircuits,
   shownName,
   statisticsNamed,
@@ -114,7 +116,7 @@ export function activeVersion(view: ProvenView, keyset: Uint8Array): ActiveVersi
 }
 
 /**
- * The key version that an erasure names. It seals nothing, so from rules 5 on any version will do.
+ * The key version that an erasure or a count names. It seals nothing, so from rules 5 on any version will do.
  * @throws PolicyError `ERR_POLICY_KEYSET` under older rules, if the log would reject the erasure.
  */
 export function versionForErasure(proven: ProvenView, keyset: Uint8Array): ActiveVersion {
@@ -147,7 +149,11 @@ export function usableEpoch({ registry, laterEvents }: ProvenView, keyset: Uint8
  * @throws PolicyError `ERR_POLICY_GRANT`.
  */
 export async function checkGrant(view: LogView, client: Uint8Array, namespace: string, op: string): Promise<void> {
-  const operations = op === checkOperation ? grantsOfCheck : [op]
+  const operations = isCount(op, view.current.registry.namespace(namespace), view.current.registry.rulesVersion)
+    ? grantsOfCount
+    : op === checkOperation
+      ? grantsOfCheck
+      : [op]
   const grant = await view.find(({ registry, batchRecord }) =>
     operations.find((each) => registry.grantFor(client, namespace, each, batchRecord.logTime) !== undefined),
   )

@@ -23,7 +23,7 @@ export type Change<T = Value> = ChangeFacts & { readonly name: string } & (
   )
 
 /** A record of a `log` namespace. */
-export interface Appended<T = Value> extends ChangeFacts, Pick<WatchEntry, 'tags'> {
+export interface Appended<T = Value> extends ChangeFacts, Pick<WatchEntry, 'tags' | 'number'> {
   readonly op: 'append'
   readonly value: T
 }

@@ -20,6 +20,12 @@ export function permanentLogOf(
   return Iterator.from(namespaces).find((each) => each.permanentMs !== undefined && equalBytes(each.keyset, keyset))
 }
 
+/** The sentences that a person reads before a term is set. The date shows a slip such as `25y` for `25d`. */
+export function describeTerm(namespace: string, permanentMs: number, now: number): string {
+  const end = new Date(now + Math.min(permanentMs, permanentMsMax)).toISOString().slice(0, 10)
+  return `Each event of ${namespace} stays for ${spellDuration(permanentMs)}, so one of today stays until ${end}. Nobody can shorten that, or free the space earlier, so give its writers a quota (bytesPerMinute).`
+}
+
 /** Checks the term of a namespace as an event would leave it. */
 export function checkTerm(state: Pick<RegistryState, 'rulesVersion'>, definition: NamespaceDefinition): void {
   const { name, machine, application, permanentMs, retention } = definition

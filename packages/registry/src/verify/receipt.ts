@@ -39,6 +39,7 @@ import { openEntry, openRootAttestation, verifyCheckpointOrEnd } from './group-d
 import { ownCopy } from '../model/own-copy.ts'
 import { openPolicyChain, splitView, type PolicyView } from './policy-chain.ts'
 import { isLostTree, tailOf } from './rescued-end.ts'
+import { countOperation } from '../model/append-counts.ts'
 
 /** Bytes of an encoded receipt. */
 export const receiptBytesMax = policyChainBytesMax + 524_288
@@ -260,6 +261,11 @@ export interface VerifiedReceipt {
   readonly verdict?: Verdict
   /** Head of the named command, if its bundle was passed in. */
   readonly head?: CommandHead
+  /**
+   * Rules 8, in a `log` namespace: the number of the named append in its partition, or the newest number that the named
+   * `count` has found. The 0 of a count shows only if its bundle was passed in.
+   */
+  readonly number?: number
 }
 
 /**
@@ -301,11 +307,16 @@ function openLeaf(parts: {
       throw new VerificationError('ERR_VERIFY_LEAF', `The leaf has no command ${command}; they count from 0.`)
     }
     const head = heads?.[command]
+    const number = leafRecord.numbers?.[command]
+    // Every other command of the bundle has a zero.
+    const isNumbered =
+      number !== undefined && (number > 0 || (head?.op === countOperation && verdict === verdicts.applied))
     return {
       position: `${origin}#${leafIndex}.${command}`,
       ...verified,
       verdict,
       ...(head === undefined ? {} : { head }),
+      ...(isNumbered && { number }),
     }
   }
 }

@@ -101,7 +101,7 @@ export function addReceipt(program: CliCommand): void {
         ...(options.command === undefined ? {} : { command: options.command }),
       }
       const verified = namingFiles(file, options.bundle, () => verifyReceipt({ ...input, requireApplied: false }))
-      const { position, leafRecord, checkpoint, verdict, head, lostInRestore } = verified
+      const { position, leafRecord, checkpoint, verdict, head, number, lostInRestore } = verified
       const logTime = new Date(leafRecord.logTime).toISOString()
       const verdicts = (leafRecord.verdicts ?? []).map(verdictName)
       // The name of a verdict alone, such as `changed`, can read like a success.
@@ -120,7 +120,7 @@ export function addReceipt(program: CliCommand): void {
         ...(lostInRestore === true ? ['a restore has removed this leaf from the log'] : []),
       ]
       const isErasure = head !== undefined && verdict === verdictNumbers.applied && erasesPartition(head)
-      const key = isErasure || head?.op === appendOperation ? head.key : undefined
+      const key = isErasure || head?.op === appendOperation || number !== undefined ? head?.key : undefined
       const partitionId = key?.length === partitionIdBytes ? toHex(key) : undefined
       const value = {
         position,
@@ -131,6 +131,7 @@ export function addReceipt(program: CliCommand): void {
         ...(verdict === undefined ? {} : { verdict: verdictName(verdict) }),
         ...(head === undefined ? {} : { namespace: head.namespace, operation: head.op }),
         ...(partitionId === undefined ? {} : { partitionId }),
+        ...(number === undefined ? {} : { number }),
         ...(isErasure ? { erasesPartition: true } : {}),
         checkpoint: {
           origin: checkpoint.origin,
@@ -145,6 +146,7 @@ export function addReceipt(program: CliCommand): void {
         `verdicts  ${leafRecord.verdicts?.map(inWords).join(', ') || 'none'}`,
         ...(head === undefined ? [] : [`command   ${head.op} in ${head.namespace}: ${inWords(verdict!)}`]),
         ...(partitionId === undefined ? [] : [`partition ${partitionId}`]),
+        ...(number === undefined ? [] : [`number    ${number}`]),
         ...(isErasure ? [`effect    erases the whole partition ${partitionId} in ${head.namespace}`] : []),
         ...[...new Set(rejected)].map((each) => `reason    ${verdictTexts(each)[0]}.`),
         `tree      ${checkpoint.size} leaves, ${checkpoint.rescued ? 'signed by operators in a rescue' : 'cosigned'} ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,

@@ -264,14 +264,24 @@ function addRewrapKeys(keys: CliCommand): void {
     })
 }
 
-export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, damaged = [] }: Rewrapped): string {
+export function rewrappedText({
+  keyEpoch,
+  done,
+  unconfirmed,
+  lacking,
+  faulty,
+  damaged = [],
+  isPermanent,
+}: Rewrapped): string {
   const keys = (count: number): string => `${count} content ${count === 1 ? 'key' : 'keys'}`
   return [
     `${keys(done)} can be opened with version ${keyEpoch} only. Former readers keep what they have copied.`,
     ...(unconfirmed === 0
       ? []
       : [
-          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open. New readers can open the values already. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
+          isPermanent
+            ? `New readers can open ${keys(unconfirmed)} too. A permanent log also keeps the old wraps, which former readers can open if they get them.`
+            : `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open. New readers can open the values already. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
         ]),
     ...(lacking === 0
       ? []

@@ -1,15 +1,18 @@
-/** Creates a namespace from its whole definition, and changes its retention. */
-import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
-import { allowsKey, shownName } from '@cipherlog/registry'
+/** Creates a namespace from its whole definition, and changes its retention and its term. */
+import type { NamespaceDefinition } from '@cipherlog/format'
+import { allowsKey, permanentLogsSince, shownName } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
-import { defaultCircuit, requireRulesForWrites } from '../../verify/namespaces.ts'
+import { defaultCircuit, requireRules, requireRulesForWrites } from '../../verify/namespaces.ts'
 import { judgeCircuits, logTimeOf, warningOf } from '../access/findings.ts'
 import { KeyOpensMoreError } from '../access/grant-warnings.ts'
+import type { LogView } from '../../verify/log-view.ts'
 import type { EventSender } from '../event-sender.ts'
 import { namespacesOf } from '../kit/coverage.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import { isAmong, localReaders } from '../reader-keys.ts'
+import { usualReadPolicy } from './compare.ts'
 import { requireFreeName } from './statistics.ts'
+import { checkArgument } from '../../model/arguments.ts'
 
 type Given = Parameters<Operator['createNamespace']>[0]
 
@@ -19,7 +22,7 @@ export async function createNamespace(
   given: Given,
   { force, ...options }: WaitOptions & { readonly force?: boolean | undefined },
 ): Promise<AppliedEvent> {
-  await requireRulesForWrites(events.log.view, 'new namespaces')
+  await requireRulesForNamespace(events.log.view, given)
   let definition!: NamespaceDefinition
   const event = await events.submit(async () => {
     definition = await withDefaults(events, given)
@@ -29,6 +32,25 @@ export async function createNamespace(
   }, options)
   events.warn(...judgeCircuits(events.registry, [definition]).map(warningOf))
   return event
+}
+
+/** @throws PolicyError `ERR_POLICY_RULES` */
+export function requireRulesForNamespace(view: LogView, { permanentMs }: Pick<Given, 'permanentMs'>): Promise<void> {
+  if (permanentMs === undefined) return requireRulesForWrites(view, 'new namespaces')
+  return requireRules(view, permanentLogsSince, 'permanent logs')
+}
+
+/** As {@link Operator.extendPermanence}. */
+export async function extendPermanence(
+  events: EventSender,
+  namespace: string,
+  permanentMs: number,
+  options: WaitOptions,
+): Promise<AppliedEvent> {
+  checkArgument('the namespace', namespace, 'string')
+  checkArgument('the term, in milliseconds,', permanentMs, 'number')
+  await requireRulesForNamespace(events.log.view, { permanentMs })
+  return events.submit({ type: 'extendPermanence', namespace, permanentMs }, options)
 }
 
 /** The readers of a keyset that serves no namespace yet were chosen for the first one. The creator has named the keyset itself. */
@@ -52,7 +74,7 @@ async function requireGrantedReaders(events: EventSender, { name, keyset, poll }
 }
 
 async function withDefaults(events: EventSender, given: Given): Promise<NamespaceDefinition> {
-  const definition = { readPolicy: readPolicies.public, ...given }
+  const definition = { ...given, readPolicy: given.readPolicy ?? usualReadPolicy(given) }
   const { application, circuit, machine } = definition
   if (application !== undefined && application.isolated === undefined) {
     return { ...definition, application: { ...application, isolated: true } }

@@ -6,7 +6,6 @@
 import { Semaphore, encode, errorCode } from '@cipherlog/core'
 import {
   namespaceDefinition,
-  readPolicies,
   suiteNames,
   suites,
   type Circuit,
@@ -17,13 +16,14 @@ import {
 import { checkDefinition, shownName } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
 import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
-import { defaultCircuit, requireRulesForWrites } from '../../verify/namespaces.ts'
+import { defaultCircuit } from '../../verify/namespaces.ts'
 import { logTimeOf } from '../access/findings.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
 import { isAmong, localReaders, readersMax } from '../reader-keys.ts'
 import { readersFor } from '../readers.ts'
-import { requireSame } from './compare.ts'
+import { requireSame, usualReadPolicy } from './compare.ts'
+import { requireRulesForNamespace } from './definitions.ts'
 import { requireFreeName, resolveEarlyGrants } from './statistics.ts'
 
 /** A definition of which only the name and the machine are required. */
@@ -87,11 +87,11 @@ async function findOrCreate(
   await view.refresh()
   let existing = await find()
   if (existing === undefined) {
-    await requireRulesForWrites(view, 'new namespaces')
+    await requireRulesForNamespace(view, wanted)
     await resolveEarlyGrants(events, wanted)
     const { keyset, members } =
       wanted.keyset === undefined ? await newKeyset(operator, events, wanted) : { keyset: wanted.keyset, members: [] }
-    const { suite = (await events.keyset(keyset)).suite, readPolicy = readPolicies.public } = wanted
+    const { suite = (await events.keyset(keyset)).suite, readPolicy = usualReadPolicy(wanted) } = wanted
     try {
       await operator.createNamespace({ ...wanted, suite, keyset, readPolicy }, { force })
       await takeBackKey(operator, events.log, { name: wanted.name, keyset }, members)
@@ -153,7 +153,7 @@ export async function checkNewNamespace(
     )
   }
   const suite = (wanted.suite ?? usual) as Suite
-  const { readPolicy = readPolicies.public } = wanted
+  const { readPolicy = usualReadPolicy(wanted) } = wanted
   const circuit = wanted.circuit ?? (suite === suites.elgamalBjj ? await defaultCircuit(view) : undefined)
   const definition = { ...withoutSpeltOutDefaults(wanted), suite, readPolicy, circuit, keyset: new Uint8Array(16) }
   // The log would refuse these mistakes too, but keep the keyset.

@@ -142,7 +142,8 @@ function changeOf(entry: StoredEntry): Change | Appended {
     logTime,
     receipt,
   }
-  if (op === 'append') return { op, value: value!, ...(tags && { tags }), ...facts }
+  if (op === 'append')
+    return { op, value: value!, ...(tags && { tags }), ...(entry.number && { number: entry.number }), ...facts }
   if (op === 'delete') return { op, name: name!, value: undefined, ...facts }
   const { args } = entry.stored.head
   const expiry = args && argumentsIn(args)?.expiry

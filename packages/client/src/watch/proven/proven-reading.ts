@@ -50,7 +50,8 @@ export function provenReading(whole: LogContext, namespaces: readonly string[] |
     proven: (source) => sharedLeaves(source, { wants, bodies }),
     async stepsOf(context, read: ProvenLeaf & LeafOfLog, isLastResort, signal) {
       // A loss outside the range must not stop a reader that begins or ends within its leaf.
-      const entries = (await entriesOf(context, read, undefined, true)).filter(read.isInRange ?? (() => true))
+      const all = await entriesOf(context, { ...read, isProven: true }, undefined, true)
+      const entries = all.filter(read.isInRange ?? (() => true))
       for (const [i, entry] of entries.entries()) {
         const { problem, namespace, position, leaf, command, logTime } = entry
         if (problem !== erased && problem !== notGranted) continue

@@ -2,7 +2,7 @@
 import type { CommandBundle } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { checkOperation, claimOperation } from '@cipherlog/registry'
+import { checkOperation, claimOperation, countOperation } from '@cipherlog/registry'
 
 /** The leaf record of an entry, its hashes and a batch record take at most this much. */
 const leafBytes = 1024
@@ -12,7 +12,7 @@ const tileBytesOfLeaf = 140
 const companionBytesMax = 1024
 
 const removing: ReadonlySet<string> = new Set(['delete', eraseOperation])
-const withoutValue: ReadonlySet<string> = new Set([envelopeOperation, checkOperation, claimOperation])
+const withoutValue: ReadonlySet<string> = new Set([envelopeOperation, checkOperation, claimOperation, countOperation])
 
 /** An entry is stored in the write-ahead log and in the trail. */
 export const storedBytes = (payloadBytes: number): number => 2 * payloadBytes + leafBytes
