@@ -270,3 +270,16 @@ test('a restore warns of lost rewraps if a keyset has a former reader or a revok
   expect(warningsAfter(...rotation('second', 2, [0]))).toEqual([warning])
   expect(warningsAfter(...rotation('second', 2, [0, 1]), stolen)).toEqual([warning])
 })
+
+test.each([8, 3])(
+  'a lost and revoked successor returns in the line that a backup under rules %i can hold',
+  (rulesVersion) => {
+    const raise: KeyOperation = { type: 'setRules', rulesVersion: 8 }
+    const successor = (name: string, of: string) => ({ ...addClient(name, [everything]), replaces: idOf(of) })
+    const lost = logWith(raise, successor('cy 2', 'cy'), successor('cy 3', 'cy 2'), revoke('cy 3'))
+    const { operations, notRepeated } = planOf(eventsOf(lost), rulesVersion === 8 ? logWith(raise) : logWith())
+    const line = rulesVersion === 8 ? { replaces: idOf('cy') } : {}
+    expect(operations).toEqual([{ ...addClient('cy 3', []), ...line }, revoke('cy 3')])
+    expect(notRepeated.filter(({ client }) => client !== undefined)).toEqual([])
+  },
+)

@@ -1,7 +1,7 @@
 /** Statistics through the command and the example, on a real node. */
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { realpath, stat, utimes, writeFile } from 'node:fs/promises'
+import { readFile, realpath, stat, utimes, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { promisify } from 'node:util'
@@ -186,6 +186,17 @@ test('a site imports from a pipe with only its secret, and cannot read', async (
     emptyCells: ['pipd'],
     warnings: [expect.stringContaining('"pipd"')],
   })
+})
+
+test('a successor does not import a file that its predecessor may have imported', async () => {
+  const [file, out] = [await fileOf('replaced.csv', january), `${schema}.secret`]
+  const words = ['import', 'flights', file, '--schema', schema, '--cell', 'replaced']
+  const first = (await cipherlog(['clients', 'add', 'lab', '--grant', 'flights', '--secret'])).stdout.trim()
+  expect(await cipherlog(words, [], { CIPHERLOG_SECRET: first })).toMatchObject({ code: 0 })
+  expect(await cipherlog(['clients', 'replace', 'lab', '--out', out])).toMatchObject({ code: 0 })
+  const again = await cipherlog(words, [], { CIPHERLOG_SECRET: await readFile(out, 'utf8') })
+  expect(again.stderr).toContain('ERR_POLICY_OTHER_SECRET')
+  expect(await figures('--cell', 'replaced')).toMatchObject({ rows: 4 })
 })
 
 test('no argument is ignored, and a command without the schema says that it needs one', async () => {

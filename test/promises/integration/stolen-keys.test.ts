@@ -75,7 +75,7 @@ test('the successor of a stolen secret has its keys and no others, and a second 
   const stolen = await addReader('shop')
   await cipherlog('clients grant shop --add --grant stock:read')
   await cipherlog('put stock pens 3')
-  expect((await attempt('clients replace shop --out ~shop.secret')).code).toBe(2)
+  expect((await attempt('clients replace shop')).code).toBe(2)
   const done = JSON.parse(await cipherlog('clients replace shop --stolen --out ~shop.secret --json')) as object
   expect(done).toMatchObject({ rotated: [{ keyEpoch: 2 }], indexes: [{ namespace: 'orders', index: 'customer' }] })
   const second = secretIn('shop.secret')

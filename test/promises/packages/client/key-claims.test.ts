@@ -2,12 +2,13 @@
 import { utf8 } from '@cipherlog/core'
 import { entryKinds, suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import type { ConnectOptions } from '../../../../packages/client/src/connect-options.ts'
 import { allOf, dialManyValues } from '../../../../packages/client/src/fixtures/many-values.fixture.ts'
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
-import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import type { Identity } from '../../../../packages/client/src/keys/identity.ts'
 import { openSent } from '../../../../packages/client/src/write/session-recovery.ts'
 
 const repeated = { code: 'ERR_REJECTED_REPEATED' }
@@ -209,4 +210,61 @@ test('a key holds for eight days after its write, although its claim has expired
   await putAfter(7, 'a')
   await expect(putAfter(2, 'x')).rejects.toMatchObject(repeated)
   expect(await names()).toEqual(['a'])
+})
+
+describe('with a successor', () => {
+  const byOtherSecret = { ...repeated, details: { byOtherSecret: true } }
+  async function replaced(options: { isSplit?: boolean } = {}) {
+    const world = await started({ rulesVersion: 8, ...options })
+    const add = async () => {
+      let identity!: Identity
+      await world.synced(async () => {
+        identity = await world.operator.addClient({ grants: [everything], replaces: world.identity.client })
+      })
+      return world.connect({ identity: { client: identity.client, secretKey: identity.secretKey } })
+    }
+    return { ...world, add }
+  }
+
+  test('one of the two writes under a key at once, whether their names are in one group or two', async () => {
+    const { connect, add, names } = await replaced()
+    const workers = [await connect(), await add()]
+    for (const [job, pair] of ['ax', 'xa', 'ab', 'aa'].entries()) {
+      const results = await Promise.allSettled(
+        workers.map((log, i) => log.kv('jobs').put(`${pair[i]}${job}`, 1, { idempotencyKey: `${job}` })),
+      )
+      expect(results.filter(({ status }) => status === 'rejected')).toMatchObject([{ reason: byOtherSecret }])
+    }
+    expect((await names()).map((name) => name[1]).sort()).toEqual(['0', '1', '2', '3'])
+  })
+
+  test('a write that is delayed after its claim has no effect once a successor, which it does not know, takes the key', async () => {
+    const { slowWorker, add, names } = await replaced()
+    const slow = await slowWorker('put', async () => (await add()).kv('jobs').put('x', 1, { idempotencyKey }))
+    await expect(slow.kv('jobs').put('a', 1, { idempotencyKey })).rejects.toMatchObject(byOtherSecret)
+    expect(await names()).toEqual(['x'])
+  })
+
+  test('a key from before a split is refused with its first position, also in an atomic call', async () => {
+    const { connect, add, split, names } = await replaced({ isSplit: false })
+    const { position: first } = await (await connect()).kv('jobs').put('a', 1, { idempotencyKey })
+    await (await connect()).kv('orders').put('a', 1, { idempotencyKey })
+    await split()
+    const log = await add()
+    const jobs = log.kv('jobs')
+    for (const name of 'ax')
+      await expect(jobs.put(name, 1, { idempotencyKey })).rejects.toMatchObject({ ...repeated, details: { first } })
+    await expect(
+      log.atomic([log.kv('orders', { partition: 'p' }).toPut('y', 1)], { idempotencyKey }),
+    ).rejects.toMatchObject(byOtherSecret)
+    expect(await names()).toEqual(['a'])
+  })
+
+  test('older rules refuse it, and say how to raise them', async () => {
+    const { operator, identity } = await started({ rulesVersion: 7 })
+    await expect(operator.addClient({ grants: [everything], replaces: identity.client })).rejects.toMatchObject({
+      code: 'ERR_POLICY_RULES',
+      message: expect.stringContaining('cluster rules 8'),
+    })
+  })
 })
