@@ -377,6 +377,7 @@ export const commandArguments = map(
     unlessUsed: [11, bytes(32)],
     indexes: [12, uint(1)],
     tags: [13, list(1, 4, bytes(16))],
+    clears: [14, uint(1, 3)],
   },
 )
 

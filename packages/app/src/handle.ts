@@ -81,15 +81,13 @@ export interface Binding {
   readonly release?: () => Promise<void>
 }
 
-type HandleOptions = KvOptions & { readonly withoutPartition?: boolean }
-
 export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): App<S> {
   const { namespaces } = binding.schema
   const plain = Cipherlog.prototype
   const safeguards = Cipherlog.safeguardsOf(log)
   safeguards.declarations = declarationsOf(binding.schema, binding.warn)
   safeguards.onWarning = binding.warn
-  const checked = (machine: string, name: string, given: HandleOptions | undefined): KvOptions | undefined => {
+  const checked = (machine: string, name: string, given: KvOptions | undefined): KvOptions | undefined => {
     const declared = namespaces.get(name)
     // Files are stored through `kv` handles.
     if (declared === undefined || (machine === 'kv' && declared.machine === 'files')) return given
@@ -97,16 +95,15 @@ export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): 
       throw new TypeError(
         `the schema gives ${name} the machine ${declared.machine}; use a namespace with the machine ${machine}`,
       )
-    if (declared.partitioned !== true || given?.partition !== undefined) return given
-    const { withoutPartition, ...others } = given ?? {}
-    if (withoutPartition !== true) throw partitionMissing(name)
-    return others
+    if (declared.partitioned === true && given?.partition === undefined && given?.withoutPartition !== true)
+      throw partitionMissing(name)
+    return given
   }
   let closing: Promise<void> | undefined
   Object.assign(log, {
-    kv: (name: string, options?: HandleOptions) => plain.kv.call(log, name, checked('kv', name, options)),
-    log: (name: string, options?: HandleOptions) => plain.log.call(log, name, checked('log', name, options)),
-    files(name: string, options?: HandleOptions) {
+    kv: (name: string, options?: KvOptions) => plain.kv.call(log, name, checked('kv', name, options)),
+    log: (name: string, options?: KvOptions) => plain.log.call(log, name, checked('log', name, options)),
+    files(name: string, options?: KvOptions) {
       const files = plain.files.call(log, name, checked('files', name, options))
       // The records of a file always have partitions, so the check of records cannot tell.
       if (options?.withoutPartition === true) files.put = () => Promise.reject(partitionMissing(name))

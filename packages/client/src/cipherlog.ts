@@ -476,13 +476,13 @@ export class Cipherlog {
    * @param options.partition - the handle appends to this partition, such as a tenant, and reads only that one. Requires
    *   rules 5. Without it, the handle reads only the records that have no partition.
    */
-  log<T = Value>(namespace: string, options: { readonly partition?: string | undefined } = {}): AppendLog<T> {
+  log<T = Value>(namespace: string, options: KvOptions = {}): AppendLog<T> {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('log', options, { partition: ['string'] })
+    checkOptions('log', options, kvOptionKinds)
     const { readMsMax = readMsMaxDefault } = this.#options
     const context = { ...this.#streams, writer: this.#writer, session: this.#session, readMsMax }
     const files = (name: string, partition: string) => this.files(name, { partition })
-    return new AppendLog<T>(namespace, { ...context, files }, options.partition)
+    return new AppendLog<T>(namespace, { ...context, files }, options)
   }
 
   /** Returns a handle for files of any size in a `kv` namespace. With groups, it requires the grant `transact`. */

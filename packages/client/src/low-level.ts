@@ -15,6 +15,7 @@ import { eraseBlinded, type BlindedErasures } from './values/erasures.ts'
 import { deliver } from './write/delivery.ts'
 import type { Done } from './write/done.ts'
 import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './write/session.ts'
+import { requireStated } from './write/log-declarations.ts'
 import { sealedCommand } from './write/seal-context.ts'
 import type { Write } from './write/write.ts'
 import type { Writer } from './write/writer.ts'
@@ -71,6 +72,8 @@ export class LowLevel {
     if ((subject ?? expiresIn) !== undefined)
       throw new TypeError('lowLevel cannot give a record the subject or the expiry of a schema; use put() or append()')
     const context = await contexts.of(write.place)
+    const { name } = context.namespace
+    requireStated(name, context.proven.registry.declarationOf(name), safeguards.unstatedOf(name, false, {}))
     const contentKey = await envelopes.forSealing(context.identity.client, context.namespace, context.active)
     const command = sealedCommand({ write, context, args: undefined }, contentKey, random)
     const envelope = contentKey.takeCommand()

@@ -101,6 +101,9 @@ export function expiryTime(expiry: Expiry, logTime: number): number {
 /** The most tags of an append. Each costs 17 bytes in its head, and a term in the trail index. */
 export const tagsMax = 4
 
+/** The bits of `clears`. */
+export const cleared = { subject: 1, expiry: 2 } as const
+
 export const commandArguments = refine(
   record(
     'command-arguments',
@@ -144,6 +147,8 @@ export const commandArguments = refine(
       indexes: [12, uint(Number.MAX_SAFE_INTEGER, 1)],
       /** Rules 5, only for an append: its blinded tags, in the order of their bytes. */
       tags: [13, array(id16, tagsMax, 1)],
+      /** Rules 8, only for a put: what it drops on purpose if the live value has it. 1 is the subject, 2 the expiry, 3 both. */
+      clears: [14, uint(3, 1)],
     },
   ),
   (value) => (Object.values(value).every((field) => field === undefined) ? 'there is no argument' : undefined),

@@ -351,6 +351,16 @@ export const keyOperation = choice('key-operation', {
   announceBackup: [27, record('announce-backup', {}, { node: [1, peerId] })],
   /** Rules 5: changes the field indexes of a namespace. */
   setIndexes: [28, setIndexes],
+  /** Rules 8: replaces what the log says of a namespace's records, for clients without a schema. It changes no verdict. */
+  declare: [
+    29,
+    record('declare', {
+      namespace: [1, namespaceName],
+      subjects: [2, boolean()],
+      partitions: [3, boolean()],
+      expiry: [4, boolean()],
+    }),
+  ],
   /** Rules 8: raises the term of a permanent log, for all of its events. */
   extendPermanence: [
     30,

@@ -107,6 +107,8 @@ export const verdicts = {
   unclaimed: 26,
   /** The command does not name the newest change of its namespace's indexes (rules 5). */
   indexes: 27,
+  /** The put says nothing of a subject or an expiry that the live value has (rules 8). */
+  omitted: 28,
   /** The command could remove an event of a permanent log before the end of its term (rules 8). */
   permanent: 29,
   /** The namespace's state machine does not accept such a command: wrong operation, key, arguments or bodies. */

@@ -43,6 +43,10 @@ const texts: Readonly<Record<Exclude<keyof typeof verdicts, 'applied'>, Texts>> 
     'It could remove an event of a permanent log before the end of its term',
     'Such a log has no subjects, and a partition can be erased only once its newest event is as old as the term.',
   ],
+  omitted: [
+    'It omitted the subject or the expiry of the value that it would replace',
+    'State both, or remove them explicitly.',
+  ],
   voted: ['Its client has already voted in the poll', 'No action is needed: the first ballot counts.'],
   pollClosed: ['The poll had not opened yet, or had closed', ''],
   pollRunning: ['A trustee tried to open a poll before its close', 'Open it after the close.'],

@@ -164,6 +164,7 @@ export {
   snapshotsByBytesSince,
   unknownRules,
 } from './model/rules.ts'
+export type { DeclaredFlags } from './model/declarations.ts'
 export {
   assembleGroupStart,
   buildGroupStart,

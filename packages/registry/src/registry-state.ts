@@ -37,6 +37,7 @@ import {
   withRules,
   withVersion,
 } from './model/key-versions.ts'
+import type { DeclaredFlags } from './model/declarations.ts'
 import { rulesAfterStart } from './model/rules.ts'
 import { numbersAppends } from './model/append-counts.ts'
 
@@ -81,6 +82,8 @@ export interface RegistryState {
   readonly namespaces: ReadonlyMap<string, NamespaceDefinition>
   /** By the name of the indexed namespace. */
   readonly indexes: ReadonlyMap<string, NamespaceIndexes>
+  /** By the name of the namespace. */
+  readonly declarations: ReadonlyMap<string, DeclaredFlags>
   /** The logs that were created under rules that number appends. */
   readonly numberedFromStart: ReadonlySet<string>
   /** The number of the event that created each poll. */
@@ -116,6 +119,7 @@ export interface MutableRegistryState extends RegistryState {
   readonly keysets: Map<string, KeysetEntry>
   readonly namespaces: Map<string, NamespaceDefinition>
   readonly indexes: Map<string, NamespaceIndexes>
+  readonly declarations: Map<string, DeclaredFlags>
   readonly numberedFromStart: Set<string>
   readonly pollEvents: Map<string, number>
   readonly endEvents: Map<string, number>
@@ -142,6 +146,7 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
     keysets: new Map(),
     namespaces: new Map(),
     indexes: new Map(),
+    declarations: new Map(),
     numberedFromStart: new Set(),
     pollEvents: new Map(),
     endEvents: new Map(),
@@ -170,6 +175,7 @@ export function copyOfState(state: MutableRegistryState): MutableRegistryState {
     keysets: new Map(state.keysets),
     namespaces: new Map(state.namespaces),
     indexes: new Map(state.indexes),
+    declarations: new Map(state.declarations),
     numberedFromStart: new Set(state.numberedFromStart),
     pollEvents: new Map(state.pollEvents),
     endEvents: new Map(state.endEvents),
@@ -285,6 +291,10 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       for (const name of companion === undefined ? [namespace] : [namespace, companion])
         state.namespaces.set(name, { ...state.namespaces.get(name)!, retention })
       return
+    }
+    case 'declare': {
+      const { type: _, namespace, ...flags } = operation
+      return void state.declarations.set(namespace, flags)
     }
     case 'extendPermanence': {
       const { namespace, permanentMs } = operation

@@ -35,6 +35,7 @@ import type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 import { checkOperation } from './events/check-operation.ts'
 import { type CosignerSetEntry, isTransitionSize, setsFor } from './model/cosigner-sets.ts'
 import { openGenesis, type OpenedGenesis } from './model/genesis.ts'
+import type { DeclaredFlags } from './model/declarations.ts'
 import { findGrant } from './model/grants.ts'
 import { badStart, checkGroupStart, openGroupStart, type OpenedGroupStart } from './events/group-start.ts'
 import { grantsInIndexed, indexesOf, type NamespaceIndexes } from './events/indexes.ts'
@@ -390,6 +391,11 @@ export class Registry {
     return grantsInIndexed(indexes, namespace, operation)
       .map((each) => findGrant(entry.grants, indexes.namespace, each, logTime))
       .find((grant) => grant !== undefined)
+  }
+
+  /** Undefined if no schema has declared anything of the namespace. */
+  declarationOf(namespace: string): DeclaredFlags | undefined {
+    return this.#state.declarations.get(namespace)
   }
 
   /** The field indexes that a namespace has or had, or whose entries it holds. */

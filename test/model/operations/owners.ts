@@ -159,7 +159,7 @@ export const owners = {
     if ((old?.subject ?? old?.expiresAt) === undefined) return send(scene, step, [write], async () => [await put()])
     assert.equal(
       await put().then(() => 'applied', codeOf),
-      'ERR_POLICY_OMITTED',
+      'ERR_REJECTED_OMITTED',
       'a put that drops a subject or an expiry',
     )
   }),

@@ -71,7 +71,7 @@ test('a plain put may be refused, but its value never goes with the one that it 
   const read = await plain.get('room-7')
   expect([
     [undefined, 'bought by Gil', undefined],
-    ['ERR_POLICY_OMITTED', undefined, undefined],
+    ['ERR_REJECTED_OMITTED', undefined, undefined],
   ]).toContainEqual([refusal, read?.value, read?.expiresAt])
 })
 

@@ -108,7 +108,7 @@ export function expireAll(
   return rewriteEach(log, namespace, options, {
     plan: ({ value, expiresAt }) => (expiresAt === undefined ? value : undefined),
     async run({ name, partition }) {
-      const kv = Kv.declare(plainKv(log, namespace, partition), new Map())
+      const kv = Kv.declare(plainKv(log, namespace, partition), new Map(), { isExact: true })
       // An `update` could not leave alone a record that has got an expiry since the list.
       for (;;) {
         const read = await kv.get(name, { signal })

@@ -7,6 +7,7 @@ import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
 import { shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { allows } from '../schema/rights.ts'
+import { planDeclaration } from './declarations.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
 
 const importAccess = () => import('@cipherlog/client/access')
@@ -46,11 +47,8 @@ function refuseMinutes(keep: string): void {
 const retentionText = (keepMs: number | undefined): string =>
   keepMs === undefined ? 'all' : keepMs === 0 ? 'newest' : spellDuration(keepMs)
 
-async function planCreation(
-  log: Cipherlog,
-  { machine, wanted, keep = 'all', ordered }: CheckedNamespace,
-  { steps }: Tasks,
-): Promise<Task> {
+async function planCreation(log: Cipherlog, declared: CheckedNamespace, { steps }: Tasks): Promise<Task> {
+  const { machine, wanted, keep = 'all', ordered } = declared
   const step = { action: 'create-namespace', target: wanted.name } as const
   if (machine === 'poll') {
     return {
@@ -62,12 +60,17 @@ async function planCreation(
   refuseMinutes(keep)
   const planned = steps.flatMap(({ circuit }) => circuit ?? [])
   await (await importAccess()).checkNewNamespace(log, wanted, log.view.current.registry, planned)
+  const declaration = planDeclaration(log, declared)
   return {
     ...step,
     risk: 'safe',
     message: `Create the ${machine === 'statistics' ? machine : `${machine} namespace`} ${shownName(wanted.name)}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
-    eventsMax: 3,
-    run: (operator, options) => operator.ensureNamespace(wanted, options),
+    eventsMax: declaration === undefined ? 3 : 4,
+    async run(operator, options, warn) {
+      const created = await operator.ensureNamespace(wanted, options)
+      await declaration?.run!(operator, options, warn)
+      return created
+    },
   }
 }
 

@@ -11,6 +11,7 @@ import { checkSchema, grantsOfClient, type CheckedSchema } from '../schema/defin
 import { findBlindIndexes } from '../schema/index-fields.ts'
 import type { Schema } from '../schema/types.ts'
 import { planCircuits } from './circuits.ts'
+import { planDeclaration } from './declarations.ts'
 import { planIndexes, planNamespace } from './namespaces.ts'
 import { arrange, type Phase } from './phases.ts'
 import { stepOf, type Plan, type Task, type Tasks } from './step.ts'
@@ -123,6 +124,11 @@ export async function planTasks(log: Cipherlog, schema: CheckedSchema, { keyring
   plan.steps.sort((a, b) => Number(b.action === 'add-client') - Number(a.action === 'add-client'))
   plan.steps.unshift(...planCircuits(log, schema))
   for (const declared of schema.namespaces.values()) await planNamespace(log, declared, plan)
+  // Only here, because no program needs a declaration to start. The creation of a namespace includes its own.
+  for (const [name, declared] of schema.namespaces) {
+    const step = log.view.current.registry.namespace(name) && planDeclaration(log, declared)
+    if (step !== undefined) plan.steps.push(step)
+  }
   for (const name of schema.namespaces.keys()) await planIndexes(log, schema, name, plan)
   // Only here, because a program with a secret must start whatever its indexes are.
   for (const [name, declared] of schema.namespaces) {

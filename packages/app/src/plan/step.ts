@@ -12,6 +12,7 @@ export interface Step {
     | 'create-namespace'
     | 'change-namespace'
     | 'set-retention'
+    | 'declare'
     | 'create-index'
     | 'drop-index'
     | 'add-client'

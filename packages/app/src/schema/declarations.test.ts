@@ -109,7 +109,7 @@ test('every way of writing has the declared subject and expiry, unless an option
   expect(warnings).toEqual([])
 })
 
-test('an update and a transaction keep a stored subject and lifetime, and give the declared subject to a value without', async () => {
+test('an update and a transaction keep a stored subject and lifetime, and give the declared subject to a value that merely lacks one', async () => {
   const { app, plain } = await bound(
     defineSchema({ namespaces: { orders: { machine: 'kv', subject: ({ name }) => name, expiresIn: '400d' } } }),
   )
@@ -120,10 +120,26 @@ test('an update and a transaction keep a stored subject and lifetime, and give t
     expect(await factsOf(plain, 'a')).toEqual(['bob', 3])
     await plain.kv('orders').put('a', 1, { subject: null, expiresAt: null })
     await write()
+    await write()
+    expect(await factsOf(plain, 'a')).toEqual([undefined, undefined])
+    await plain.kv('orders').put('a', 1)
+    await write()
     expect(await factsOf(plain, 'a')).toEqual(['a', undefined])
     await kv.put('a', 1)
     expect(await factsOf(plain, 'a')).toEqual(['a', 400])
   }
+})
+
+test('a record that the schema gives nobody drops its subject, and gets the next owner', async () => {
+  const value = z.object({ buyer: z.string().nullable() })
+  const { app, plain } = await bound(
+    defineSchema({ namespaces: { orders: { machine: 'kv', value, subject: (record) => record.value.buyer } } }),
+  )
+  await plain.kv('orders').put('a', { buyer: 'ada' }, { subject: 'ada' })
+  await app.kv('orders').put('a', { buyer: null })
+  expect(await factsOf(plain, 'a')).toEqual([undefined, undefined])
+  await app.kv('orders').update('a', () => ({ buyer: 'bob' }))
+  expect(await factsOf(plain, 'a')).toEqual(['bob', undefined])
 })
 
 test('a subject that is undefined refuses the write, and null stands for nobody', async () => {
@@ -138,7 +154,7 @@ test('a subject that is undefined refuses the write, and null stands for nobody'
   await expect(app.lowLevel.sealPut('orders', 'a', { buyer: 'ada' })).rejects.toThrow('lowLevel cannot give')
 })
 
-const omits = (...omitted: string[]) => ({ code: 'ERR_POLICY_OMITTED', details: { omitted } })
+const omits = (...omitted: string[]) => ({ code: 'ERR_REJECTED_OMITTED', details: { omitted } })
 
 test.each(['put', 'atomic', 'file'])(
   'without a declaration, a %s is refused if it drops the subject or the expiry that was read',

@@ -49,6 +49,10 @@ const words: Words = {
       : `Expires replaced records of ${namespace} after ${days(keepMs)}.`,
   extendPermanence: ({ namespace, permanentMs }) =>
     `Extends the term of the permanent log ${namespace} to ${days(permanentMs)}.`,
+  declare: (operation) => {
+    const flags = (['subjects', 'partitions', 'expiry'] as const).filter((each) => operation[each])
+    return `Declares that ${operation.namespace} has ${new Intl.ListFormat('en-GB').format(flags) || 'no subjects, partitions or expiry'}.`
+  },
   setIndexes: ({ namespace, definitions }) =>
     definitions === undefined ? `Leaves ${namespace} without indexes.` : `Changes the indexes of ${namespace}.`,
   changeClientKey: ({ client }, nameOf) => `Gives ${nameOf(client)} a new signing key.`,

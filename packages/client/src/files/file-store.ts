@@ -20,7 +20,6 @@ import { checkSource } from './source.ts'
 import { readManifest, Uploader, type StartedSource } from './upload.ts'
 import { usedSources } from './unread-source.ts'
 import { refuseAsText } from '../model/response-body.ts'
-import type { Write } from '../write/write.ts'
 
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
@@ -46,9 +45,9 @@ const getOptionKinds: OptionKinds<FileGetOptions> = {
 
 export class FileStore {
   readonly #layout: Layout
-  readonly #scope: Pick<Kv, 'namespace' | 'partition'>
+  readonly #scope: Kv
 
-  constructor(host: FileHost, scope: Pick<Kv, 'namespace' | 'partition'>) {
+  constructor(host: FileHost, scope: Kv) {
     this.#layout = new Layout(host, scope)
     this.#scope = scope
   }
@@ -60,13 +59,15 @@ export class FileStore {
     const file = { name: checkedName(name), value: given.meta as Value | undefined }
     const options = Kv.safeguardsOf(manifests).withDefaults('files', this.#scope, file, given)
     const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
-    await readWithDeadline(host.replicas, options, () => this.#checkNamespace())
+    await readWithDeadline(host.replicas, options, async () => {
+      await this.#checkNamespace()
+      await Kv.requireStated(this.#scope, options)
+    })
     // This also refuses wrong names and options before the bytes are sent.
-    const trial: Write = manifests.toPut(name, { meta: meta as NonNullable<Manifest['meta']> }, ofValue)
-    if (trial.content!.length > metaBytesMax) {
+    const trial = manifests.toPut(name, { meta: meta as NonNullable<Manifest['meta']> }, ofValue)
+    if (trial.content.length > metaBytesMax) {
       throw new RangeError('meta must not exceed 64 KiB; store the rest as a value or a file of its own')
     }
-    if (trial.check !== undefined) await withDeadline(host.clock, options, trial.check)
     await this.#sweepIfDue({ timeoutMs, signal })
     return new Uploader(this.#layout, name, options).run(source)
   }
@@ -104,9 +105,10 @@ export class FileStore {
   async delete(name: string, options: CallOptions & Pick<ValueOptions, 'ifPosition'>): Promise<boolean> {
     checkOptions('delete', options, { ...callOptionKinds, ifPosition: ['string'] })
     const layout = this.#layout
+    await readWithDeadline(layout.host.replicas, options, () => Kv.requireStated(this.#scope))
     const ofCalls = { timeoutMs: options.timeoutMs, signal: options.signal }
     const { value } = await layout.host.transaction(async (tx) => {
-      const old = await readManifest(layout, tx, name, options)
+      const old = (await readManifest(layout, tx, name, options))?.value
       // Any write makes the log check that the file is absent. A deletion of the name would store it without a subject.
       if (old === undefined) tx.delete(layout.loose, 'none', housekeeping)
       else tx.delete(layout.manifests, name)
@@ -117,8 +119,9 @@ export class FileStore {
     return value.existed
   }
 
-  erase(name: string, options: CallOptions): Promise<Done[]> {
+  async erase(name: string, options: CallOptions): Promise<Done[]> {
     checkOptions('erase', options, callOptionKinds)
+    await readWithDeadline(this.#layout.host.replicas, options, () => Kv.requireStated(this.#scope))
     return eraseFile(this.#layout, name, options)
   }
 

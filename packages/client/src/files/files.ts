@@ -80,11 +80,13 @@ export class Files {
   readonly namespace: string
   readonly partition: string | undefined
   readonly #host: FileHost
+  readonly #scope: Kv
 
-  constructor(host: FileHost, { namespace, partition }: Pick<Kv, 'namespace' | 'partition'>) {
+  constructor(host: FileHost, scope: Kv) {
     this.#host = host
-    this.namespace = namespace
-    this.partition = partition
+    this.#scope = scope
+    this.namespace = scope.namespace
+    this.partition = scope.partition
   }
 
   /**
@@ -152,6 +154,6 @@ export class Files {
   }
 
   async #store(): Promise<FileStore> {
-    return new (await import('./file-store.ts')).FileStore(this.#host, this)
+    return new (await import('./file-store.ts')).FileStore(this.#host, this.#scope)
   }
 }

@@ -14,6 +14,7 @@ import type { AtomicWrite } from '../values/atomic.ts'
 import type { ValueOptions } from '../values/condition.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import { Kv } from '../values/kv.ts'
+import type { OrNone } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 import type { FieldIndex } from './field-index.ts'
 
@@ -60,8 +61,9 @@ export async function deleteEntry(
   return { ...write, place: { ...write.place, findSubject: undefined } }
 }
 
-function outliving(expiry: Expiry | undefined): ExpiryOptions {
-  if (expiry === undefined) return {}
+/** The entry that is replaced may have an expiry, from an earlier value or from another record. */
+function outliving(expiry: Expiry | undefined): OrNone<ExpiryOptions> {
+  if (expiry === undefined) return { expiresAt: null }
   return expiry.type === 'at'
     ? { expiresAt: Math.min(expiry.time + marginMs, timeMsMax) }
     : { expiresIn: Math.min(expiry.ms + marginMs, Number.MAX_SAFE_INTEGER) }

@@ -45,7 +45,10 @@ async function attempt(writer: Writer, committer: Committer, call: Call, isFirst
     if ('done' in resolved) return repeated(resolved)
     carrier = resolved
   }
-  const all = carrier ? given.with(0, { ...given[0]!, args: decode(commandArguments, carrier.args!) }) : given
+  // The name key may have been replaced since the first attempt.
+  if (!isFirst) await Promise.all(call.writes.flatMap(({ check }) => check?.(deadline) ?? []))
+  const args = carrier && { ...decode(commandArguments, carrier.args!), clears: given[0]!.args?.clears }
+  const all = args ? given.with(0, { ...given[0]!, args }) : given
   let outcome
   try {
     outcome = await committer.commit({ all, writeCount: all.length }, deadline, isFirst)

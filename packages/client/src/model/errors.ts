@@ -75,6 +75,8 @@ const advice: Readonly<Record<string, string>> = {
   aborted: 'Its client has aborted the transaction.',
   unclaimed: 'It does not have the claim on its idempotency key; write again.',
   indexes: 'The indexes of its namespace have changed; write again, so that they are kept.',
+  omitted:
+    'The present value has a subject or an expiry, which the put omits. Pass them again, or remove them with subject: null and expiresAt: null (--without-subject, --without-expiry; withoutSubject, withoutExpiry).',
   voted: 'This client has already voted, and its first ballot counts.',
   pollClosed: 'The poll has not opened yet, or has closed.',
   pollRunning: 'The poll has not closed by log time; try again after its close.',

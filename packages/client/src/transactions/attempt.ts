@@ -267,7 +267,8 @@ export class Attempt {
       const { kv, name, read, found, write } = entry
       const { op, content, options } = write!
       const kept = op === 'put' ? this.#subjectAndExpiryOf(entry, write!) : subjectOfDeletion(found, options)
-      return Kv.commandOf(kv, op, name, content, read === undefined ? kept : { ...kept, ifPosition: found?.position })
+      const given = read === undefined ? kept : { ...kept, ifPosition: found?.position }
+      return Kv.commandOf(kv, op, name, content, write!.isAfterDeletion ? { ...given, dropsAll: true } : given)
     })
     writes.push(...this.#appends.map((command) => command()))
     const checks = this.#checksOf([...this.#entries.values()].filter(({ write }) => write === undefined))
@@ -347,11 +348,10 @@ export class Attempt {
     { kv, name, found }: Entry,
     { content, options, isAfterDeletion }: PendingWrite,
   ): TransactionPutOptions {
-    const [old, { safeguards }] = [isAfterDeletion ? undefined : found, this.#writer]
-    const declared = safeguards.declarations.get(kv.namespace)
-    if (declared?.machine !== 'kv' || (declared.subject ?? declared.expiresIn) === undefined)
-      return subjectAndExpiryAfter(old, options)
-    const record = { name: checkedName(name), value: decodeContent(content.slice()).value }
+    const [old, safeguards] = [isAfterDeletion ? undefined : found, Kv.safeguardsOf(kv as Kv)]
+    // Only the function of a subject needs the value.
+    const needsValue = safeguards.declarations.get(kv.namespace)?.subject !== undefined
+    const record = { name: checkedName(name), value: needsValue ? decodeContent(content.slice()).value : undefined }
     const kept = old === undefined ? options : safeguards.ofRewrite(kv, record, old, options)
     return safeguards.withDefaults('kv', kv, record, kept)
   }

@@ -125,7 +125,7 @@ class Undo {
   #kvOf({ partition }: Name): Kv {
     const { log, writer } = this.#context
     const kv = kvAt<Value>({ reader: log.reader, writer }, { namespace: this.#options.namespace, partition })
-    return Kv.declare(kv, (this.#declarations ??= forRestoring(writer.safeguards.declarations)))
+    return Kv.declare(kv, (this.#declarations ??= forRestoring(writer.safeguards.declarations)), { isExact: true })
   }
 
   async #decide({ target, position, hasLaterWrite, isErased, earlier }: TouchedName): Promise<void> {
@@ -256,11 +256,8 @@ function isSame(present: Read | undefined, wanted: EarlierValue | undefined): bo
   )
 }
 
-/** Null keeps a schema from giving the value a subject or an expiry that it did not have. */
-const attributesOf = ({ subjectId, expiresAt }: EarlierValue) => ({
-  ...(subjectId === undefined ? { subject: null } : { subjectId }),
-  expiresAt: expiresAt ?? null,
-})
+/** A value without a subject replaces none that has one, so the put need not clear it. */
+const attributesOf = ({ subjectId, expiresAt }: EarlierValue) => ({ subjectId, expiresAt: expiresAt ?? null })
 
 const changedMeanwhile = (change: Change): CipherlogError =>
   new CipherlogError('ERR_REJECTED_CHANGED', `${describeName(change)} was written or erased meanwhile, or has expired.`)

@@ -25,8 +25,10 @@ import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/wat
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { OrNone } from '../write/update-options.ts'
+import type { Write } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
+import { statesPartition, type KvOptions } from './kv.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 import { refuseAsText, type ResponseBody } from '../model/response-body.ts'
 
@@ -95,8 +97,10 @@ export class AppendLog<T = Value> {
   /** Undefined for the handle of the records that have no partition. */
   readonly partition: string | undefined
   readonly #context: AppendLogContext
+  readonly #statesPartition: boolean
 
-  constructor(namespace: string, context: AppendLogContext, partition?: string) {
+  constructor(namespace: string, context: AppendLogContext, { partition, withoutPartition }: KvOptions = {}) {
+    this.#statesPartition = statesPartition({ partition, withoutPartition })
     this.namespace = namespace
     this.partition = partition === undefined ? undefined : checkedPartition(partition)
     this.#context = context
@@ -118,11 +122,12 @@ export class AppendLog<T = Value> {
       : writer.encodeRecord(this, '', value as Value, tags)
     const subject = this.#subjectOf(value as Value, options)
     const place = { namespace: this.namespace, machine: 'log', op: appendOperation, subject } as const
+    const unstated = this.#unstatedOf(options)
     const { idempotencyKey } = options
     return withDeadline(writer.clock, options, (deadline) => {
       const call = { deadline, idempotencyKey }
-      if (this.partition === undefined && tags === undefined) return writer.write({ place, content }, call)
-      const build = () => this.#commandOf(content, tags, subject)
+      if (this.partition === undefined && tags === undefined) return writer.write({ place, content, unstated }, call)
+      const build = () => this.#commandOf(content, tags, subject, unstated)
       if (this.#isReady) return writer.write(build(), call)
       // The call takes its turn in the queue now, so that later calls do not overtake it.
       const now = () => writer.contexts.beforeSending(deadline, () => this.#untilReady()).then(build)
@@ -171,7 +176,11 @@ export class AppendLog<T = Value> {
     options: ReplicateOptions = {},
   ): Promise<Replicated<State, Command, Result>> {
     const { startMachine } = await import('../replicate/start.ts')
-    const records = new AppendLog<unknown>(this.namespace, { ...this.#context, isOfMachine: true }, this.partition)
+    const records = new AppendLog<unknown>(
+      this.namespace,
+      { ...this.#context, isOfMachine: true },
+      { partition: this.partition, withoutPartition: this.#statesPartition && this.partition === undefined },
+    )
     const started = await startMachine(records, this.#context, machine, options)
     return started as Replicated<State, Command, Result>
   }
@@ -232,13 +241,19 @@ export class AppendLog<T = Value> {
     const subject = handle.#subjectOf(value, options)
     return async () => {
       if (!handle.#isReady) await retryTransient(writer.done.replicas, ofReads, () => handle.#untilReady())
-      return handle.#commandOf(content, tags, subject)
+      return handle.#commandOf(content, tags, subject, handle.#unstatedOf(options))
     }
   }
 
   #subjectOf(value: Value, given: OrNone<SubjectOptions>): Uint8Array | undefined {
     const { writer } = this.#context
     return subjectOfWrite(writer, writer.safeguards.withDefaults('log', this, { name: '', value }, given))
+  }
+
+  /** An append has no expiry of its own. */
+  #unstatedOf({ subject, subjectId }: OrNone<SubjectOptions>): Write['unstated'] {
+    const { safeguards } = this.#context.writer
+    return safeguards.unstatedOf(this.namespace, this.#statesPartition, { subject, subjectId, expiresAt: null })
   }
 
   #scopeOf({ tags }: TagOptions): AppendScope {
@@ -255,17 +270,23 @@ export class AppendLog<T = Value> {
     await findNamespace(view, this.namespace, 'log')
   }
 
-  #commandOf(content: Uint8Array, tags: Tags | undefined, subject: Uint8Array | undefined): AtomicWrite {
+  #commandOf(
+    content: Uint8Array,
+    tags: Tags | undefined,
+    subject: Uint8Array | undefined,
+    unstated: Write['unstated'],
+  ): AtomicWrite {
     const { namespace, partition } = this
     const blinded = this.#context.writer.names.selectionOf(this, tags)
     const key = partition === undefined ? undefined : blinded.partition
-    const command: AtomicWrite = {
+    const command: AtomicWrite & Write = {
       namespace,
       partition,
       name: '',
       place: { namespace, machine: 'log', op: appendOperation, key, subject },
       content,
       args: tags && { tags: [...blinded.tags] },
+      unstated,
       now: () => command,
     }
     return command

@@ -1,7 +1,7 @@
 /** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
 import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
-import { hasRule, routingKeyOf } from '@cipherlog/registry'
+import { hasRule, omissionsSince, routingKeyOf } from '@cipherlog/registry'
 import type { IndexInfo, LookupValue } from '../indexes/field-index.ts'
 import type { FindOptions } from '../indexes/find.ts'
 import type { Indexes } from '../indexes/indexes.ts'
@@ -43,13 +43,18 @@ import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
 import type { CaughtUp } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
-import type { CheckOfStored, Declarations, Safeguards } from '../write/safeguards.ts'
+import { requireStated } from '../write/log-declarations.ts'
+import type { Attributes, CheckOfStored, Declarations, Safeguards } from '../write/safeguards.ts'
 import {
+  clearsOf,
+  givesExpiry,
   givesSubject,
+  noSubjectOrExpiry,
   replacingOptionKinds,
   subjectAndExpiryAfter,
   updateOptionKinds,
   type OrNone,
+  type SubjectAndExpiry,
   type UpdateOptions,
 } from '../write/update-options.ts'
 import type { Write, WriteCallOptions, WriteTarget } from '../write/write.ts'
@@ -119,9 +124,17 @@ export interface KvOptions {
    * names share a partition.
    */
   readonly partition?: string | undefined
+  /** Says that a handle has no partition on purpose, although the schema of the namespace declares partitions. */
+  readonly withoutPartition?: boolean | undefined
 }
 
-export const kvOptionKinds: OptionKinds<KvOptions> = { partition: ['string'] }
+export const kvOptionKinds: OptionKinds<KvOptions> = { partition: ['string'], withoutPartition: ['boolean'] }
+
+/** @throws TypeError if the options contradict each other. */
+export function statesPartition({ partition, withoutPartition = false }: KvOptions): boolean {
+  if (withoutPartition && partition !== undefined) throw new TypeError('give partition or withoutPartition, not both')
+  return withoutPartition || partition !== undefined
+}
 
 /** Options of `put`. */
 export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
@@ -148,6 +161,9 @@ type KvOperation = 'put' | 'delete' | 'check'
 /** The options of a write, with the look-up of a deletion's subject if they name none. */
 type WithSubject<T> = T & Pick<WriteTarget, 'findSubject'>
 
+/** With `dropsAll`, a put stands for a deletion too, so it may drop whatever the old value has. */
+type CommandOptions = OrNone<ValueOptions & ExpiryOptions> & { readonly dropsAll?: boolean }
+
 const replacesValue = (options: OrNone<ValueOptions>): boolean =>
   !hasCondition(options) || options.ifPosition !== undefined
 
@@ -157,6 +173,7 @@ interface KvWrite extends AtomicWrite {
   /** Whether the log can check its condition only after a read. */
   readonly needsRead: boolean
   readonly check?: Write['check']
+  readonly unstated: Write['unstated']
 }
 
 /**
@@ -170,15 +187,17 @@ export class Kv<T = Value> {
   readonly #writer: Writer
   /** Only the internal handles for the entries of indexes lack it. */
   readonly #streams: StreamContext | undefined
+  readonly #statesPartition: boolean
   #safeguards: Safeguards
 
   constructor(
     namespace: string,
     reader: Reader,
     writer: Writer,
-    { partition }: KvOptions = {},
+    { partition, withoutPartition }: KvOptions = {},
     streams?: StreamContext,
   ) {
+    this.#statesPartition = statesPartition({ partition, withoutPartition })
     this.#streams = streams
     this.#safeguards = writer.safeguards
     this.namespace = namespace
@@ -204,8 +223,9 @@ export class Kv<T = Value> {
    * @throws TypeError, RangeError on a name or value that cannot be sealed, before anything is sent.
    * @throws CipherlogError `ERR_RULE_BROKEN`, `ERR_RULE_ERASED`, `ERR_PROVER_MISSING` in a namespace with a circuit, before
    *   anything is sent.
-   * @throws PolicyError `ERR_POLICY_OMITTED` if this connection has read the value that the put replaces, and the put says nothing of
-   *   a subject or an expiry which that value has. Pass them again, or null.
+   * @throws RejectedError `ERR_REJECTED_OMITTED` if the put says nothing of a subject or an expiry that the present value has.
+   *   Pass them again, or null.
+   * @throws PolicyError `ERR_POLICY_DECLARED` if this connection has no schema, and the put lacks an option that the log declares.
    * @throws CipherlogError `ERR_NOT_UNIQUE` if another record has the value of a unique index. Nothing is written then.
    * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
@@ -388,9 +408,17 @@ export class Kv<T = Value> {
   }
 
   /** Makes a handle follow a schema that its connection does not know, for a backfill or an undo. */
-  static declare(kv: Kv, declarations: Declarations): Kv {
-    kv.#safeguards = kv.#safeguards.declaring(declarations)
+  static declare(kv: Kv, declarations: Declarations, options?: { readonly isExact: boolean }): Kv {
+    kv.#safeguards = kv.#safeguards.declaring(declarations, options)
     return kv
+  }
+
+  /** For calls whose commands do not show what the caller has stated. Throws as {@link requireStated}. */
+  static async requireStated(kv: Kv<unknown>, given?: SubjectAndExpiry): Promise<void> {
+    const { namespace } = kv
+    const { registry } = await kv.#writer.view.fresh()
+    const unstated = kv.#safeguards.unstatedOf(namespace, kv.#statesPartition, given)
+    requireStated(namespace, registry.declarationOf(namespace), unstated)
   }
 
   /** @internal For merging copies: whether a name has had a value, and has none now. */
@@ -455,11 +483,12 @@ export class Kv<T = Value> {
           }
           if (value === undefined) return undefined
           const record = { name: checkedName(name), value: value as Value }
-          const { subjectId, expiresAt } = read ?? {}
+          const { subjectId, withoutSubject, expiresAt } = read ?? {}
+          const old = { subjectId, withoutSubject, expiresAt, value: replaced }
           const kept =
             read === undefined
               ? subjectAndExpiryAfter(undefined, options)
-              : this.#safeguards.ofRewrite(this, record, { subjectId, expiresAt, value: replaced }, options)
+              : this.#safeguards.ofRewrite(this, record, old, options)
           const ofWrite = { ...kept, ifPosition: read?.position }
           try {
             return await this.#put(name, value, ofWrite, deadline, { replaced: replaced as Value | undefined })
@@ -523,6 +552,7 @@ export class Kv<T = Value> {
         await view.logs.find(() => routingKeyOf(namespace, names.keyOf(namespace, stored, partition))),
       ]
       await contexts.beforeSending(deadline, () => refreshByQuorum(view, findLog))
+      await Kv.requireStated(this)
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, deadline)
       const [current, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
@@ -560,37 +590,49 @@ export class Kv<T = Value> {
     if (knowsStored) ofStored?.(ofUpdate?.replaced)
     const options = safeguards.withDefaults('kv', this, { name: stored, value: value as Value }, given)
     const write = this.#writeOf('put', name, stored, content, options, expiryOf(options))
-    const checks = [
-      replacesValue(options) ? this.#checkOfReplacement(stored, given) : undefined,
-      ofStored && !knowsStored ? this.#checkOfStored(stored, given.ifPosition, ofStored) : undefined,
-    ].filter((each) => each !== undefined)
-    if (checks.length === 0) return write
+    const replaces = replacesValue(options)
+    const remembered = replaces ? safeguards.notePut(this, stored, given, hasCondition(given)) : undefined
+    const mayOmit = replaces && !(givesSubject(options) && givesExpiry(options)) && ofUpdate === undefined
+    const checksStored = ofStored !== undefined && !knowsStored
+    if (remembered === undefined && !mayOmit && !checksStored) return write
+    // The log may yet tell this client of a new name key, so the check decides later whether it reads.
+    const mustRead = () => remembered !== undefined || (mayOmit && this.#hasValuesUnseenByLog)
     const check: Write['check'] = async (deadline) => {
-      for (const each of checks) await each(deadline)
+      if (mustRead()) await this.#refuseOmissions(stored, given, remembered, deadline)
+      if (checksStored) await this.#checkStored(stored, given.ifPosition, ofStored, deadline)
     }
-    return { ...write, needsRead: true, check }
+    return { ...write, needsRead: write.needsRead || checksStored || mustRead(), check }
   }
 
   /** A put with a condition is judged by the value of that position, so that a conflict stays a conflict. */
-  #checkOfStored(name: string, at: string | undefined, check: CheckOfStored): Write['check'] {
-    return async (deadline) => {
-      const read = async () => {
-        const newest = await this.get(name, { signal: deadline?.signal })
-        return at === undefined || newest?.position === at ? newest : this.get(name, { at, signal: deadline?.signal })
-      }
-      check((await ifReadable(this.#writer, this, deadline, read))?.value as Value | undefined)
+  async #checkStored(name: string, at: string | undefined, check: CheckOfStored, deadline?: Deadline): Promise<void> {
+    const read = async () => {
+      const newest = await this.get(name, { signal: deadline?.signal })
+      return at === undefined || newest?.position === at ? newest : this.get(name, { at, signal: deadline?.signal })
     }
+    check((await ifReadable(this.#writer, this, deadline, read))?.value as Value | undefined)
   }
 
-  /** Undefined unless the put would drop something that this connection has read. That may be outdated, so the check reads again. */
-  #checkOfReplacement(name: string, given: OrNone<ValueOptions & ExpiryOptions>): Write['check'] {
-    const remembered = this.#safeguards.notePut(this, name, given, hasCondition(given))
-    if (remembered === undefined) return undefined
-    return async (deadline) => {
-      const read = async () => (await this.get(name, { signal: deadline?.signal })) ?? {}
-      const live = await ifReadable(this.#writer, this, deadline, read)
-      this.#safeguards.refuseOmissions(this, name, given, live ?? remembered)
+  /** The log compares a put only with the value under the same stored key, which changes with the name key. */
+  get #hasValuesUnseenByLog(): boolean {
+    const { view, names } = this.#writer
+    return view.current.registry.rulesVersion >= omissionsSince && names.areSeveral(this.namespace)
+  }
+
+  /** @param remembered - what this connection has read before. That may be outdated, so it counts only if no read is possible. */
+  async #refuseOmissions(
+    name: string,
+    given: OrNone<ValueOptions & ExpiryOptions>,
+    remembered: Attributes | undefined,
+    deadline: Deadline | undefined,
+  ): Promise<void> {
+    const read = async () => {
+      const live = await this.get(name, { signal: deadline?.signal })
+      // As on the log, a condition that fails comes first.
+      return (given.ifPosition === undefined || live?.position === given.ifPosition ? live : undefined) ?? {}
     }
+    const live = (await ifReadable(this.#writer, this, deadline, read)) ?? remembered
+    if (live !== undefined) this.#safeguards.refuseOmissions(this, name, given, live)
   }
 
   /** Prepares a {@link Kv.delete} for `log.atomic`. Nothing is sent yet. */
@@ -627,7 +669,7 @@ export class Kv<T = Value> {
     op: KvOperation,
     name: string,
     content: Uint8Array,
-    options: OrNone<ValueOptions & ExpiryOptions>,
+    options: CommandOptions,
   ): Promise<AtomicWrite> {
     if (!kv.#isKnown) await kv.#find(undefined)
     // A deletion with a condition has read the value, and with it the subject.
@@ -682,14 +724,22 @@ export class Kv<T = Value> {
     name: string,
     stored: string,
     content: Uint8Array,
-    options: WithSubject<OrNone<ValueOptions>>,
+    options: WithSubject<CommandOptions>,
     expiry?: Expiry,
   ): KvWrite {
     const { namespace, partition } = this
     if (op === 'delete' || expiry !== undefined) this.#checkMayRemove()
     const condition = hasCondition(options) ? this.#conditionOf(name, stored, options) : undefined
-    const args = condition === undefined && expiry === undefined ? undefined : { condition, expiry }
     const place = this.#targetOf(op, stored, options)
+    const clears =
+      op === 'put'
+        ? clearsOf(options.dropsAll ? subjectAndExpiryAfter(noSubjectOrExpiry, options) : options)
+        : undefined
+    const args = (condition ?? expiry ?? clears) === undefined ? undefined : { condition, expiry, clears }
+    const unstated =
+      op === 'check'
+        ? undefined
+        : this.#safeguards.unstatedOf(namespace, this.#statesPartition, op === 'put' ? options : undefined)
     const now = () => this.#asChecked(this.#writeOf(op, name, stored, content, options, expiry))
     const { ifPosition } = options
     const needsRead =
@@ -698,7 +748,7 @@ export class Kv<T = Value> {
       ifPosition === undefined
         ? undefined
         : new ValueBasis({ reader: this.#reader, writer: this.#writer }, this, name, ifPosition)
-    return { namespace, partition, name, place, content, args, now, basis, needsRead }
+    return { namespace, partition, name, place, content, args, unstated, now, basis, needsRead }
   }
 
   #checkMayRemove(): void {

@@ -78,7 +78,7 @@ test('a value whose subject is erased while it is read counts as absent, unless 
     return (await reader.kv('orders').get('1'))?.value
   }
   expect(await readDuring(() => Promise.resolve())).toBeUndefined()
-  expect(await readDuring(() => shop.kv('orders').put('1', 'anonymous'))).toBe('anonymous')
+  expect(await readDuring(() => shop.kv('orders').put('1', 'anonymous', { subject: null }))).toBe('anonymous')
 })
 
 test('a client that lacks the erase right in some namespace is told which right it needs, and where', async () => {

@@ -85,7 +85,7 @@ describe('bundles', () => {
     await log.kv('orders').put('warm', 0)
     const first = log.kv('orders').put('same', 1, { subject: 'somebody' })
     const missing = log.log('orders').append('not a log')
-    const last = missing.catch(() => log.kv('orders').put('same', 2))
+    const last = missing.catch(() => log.kv('orders').put('same', 2, { subject: null }))
     const [earlier, later] = await Promise.all([first, last])
     expect(256 * earlier.leaf + earlier.command).toBeLessThan(256 * later.leaf + later.command)
   })

@@ -8,6 +8,7 @@ import type { FirstCommand } from './done.ts'
 import { knownCommand } from './first-command.ts'
 import { argumentsWith } from './idempotency-key.ts'
 import { claimIfNeeded } from './key-claims.ts'
+import { argumentsUnder } from './seal-context.ts'
 import type { Call, ResolvedWrite } from './write.ts'
 import type { Writer } from './writer.ts'
 
@@ -59,7 +60,7 @@ export class IdempotentWrites {
     const command = isAtomic
       ? { namespace: target.namespace, op: 'atomic', content: this.#digestsOf(writes) }
       : { ...target, content }
-    const keyed = await argumentsWith(call.idempotencyKey!, command, writer, write.args)
+    const keyed = await argumentsWith(call.idempotencyKey!, command, writer, argumentsUnder(context, write))
     // A proof is expensive. Under a rule, a repetition might not even be provable from the values that the first call left.
     const isProven = write.seal !== undefined || hasRule(context.namespace)
     const askFirst = isRefused || isProven || (isAtomic ? writer.view.logs.areMany : this.#newKeys < newKeysAskedMax)

@@ -1,12 +1,16 @@
 /**
  * Keeps the writes of a connection from changing a subject or an expiry by omission (docs/reference/erasure.md). A schema declares them
- * for a namespace. Without a declaration, the connection refuses a put that drops what it has read.
+ * for a namespace. The log rejects a put that drops one. Where it cannot, under older rules or for a value under an earlier name key,
+ * the connection refuses a put that drops what it has read.
  *
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */
-import { BoundedCache, emitWarning, PolicyError, type Clock, type Warning } from '@cipherlog/core'
+import { BoundedCache, emitWarning, type Clock, type Warning } from '@cipherlog/core'
+import { verdicts } from '@cipherlog/format'
+import type { DeclaredFlags } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
 import { checkedName, encodedAlone, type Value } from '../model/content.ts'
+import { RejectedError } from '../model/errors.ts'
 import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
 
 /** A record as it is about to be written. The name of an append is empty, and the value of a file is its `meta`. */
@@ -46,8 +50,9 @@ export const forRestoring = (declarations: Declarations): Declarations =>
   )
 
 /** The subject and the expiry of a stored value. */
-interface Attributes {
+export interface Attributes {
   readonly subjectId?: string | undefined
+  readonly withoutSubject?: true | undefined
   readonly expiresAt?: number | undefined
 }
 
@@ -71,6 +76,8 @@ export class Safeguards {
   declarations: Declarations = new Map()
   onWarning: (warning: Warning) => void = emitWarning
   checkRecord: RecordCheck | undefined
+  /** Whether the writes repeat stored values, whose subjects and expiries no declaration changes or demands. */
+  #isExact = false
   readonly #warned = new Set<string>()
   /** Only the names whose value had a subject or an expiry. */
   readonly #reads = new BoundedCache<string, Attributes>(readsBytesMax)
@@ -81,8 +88,10 @@ export class Safeguards {
   }
 
   /** Safeguards for a schema that the connection does not know. */
-  declaring(declarations: Declarations): Safeguards {
-    return Object.assign(new Safeguards(this.#connection), { declarations })
+  declaring(declarations: Declarations, { isExact = false } = {}): Safeguards {
+    const safeguards = Object.assign(new Safeguards(this.#connection), { declarations })
+    safeguards.#isExact = isExact
+    return safeguards
   }
 
   /** Warns once for each cause. By default the message stands for its cause. */
@@ -115,9 +124,25 @@ export class Safeguards {
     given: Given,
   ): Given {
     const declared = this.declarations.get(namespace)
-    if (declared?.machine !== machine) return given
-    const subject = givesSubject(given) ? undefined : declaredSubjectOf(namespace, declared, { partition, name, value })
+    if (declared?.machine !== machine || this.#isExact) return given
+    const subject =
+      givesSubject(given) || declared.subject === undefined
+        ? undefined
+        : (declaredSubjectOf(namespace, declared, { partition, name, value }) ?? null)
     return { ...given, ...subjectAndExpiryAfter({ subject, expiresIn: declared.expiresIn }, given) }
+  }
+
+  /**
+   * The options that a write lacks, for a comparison with what the log declares. Undefined if a schema decides.
+   * @param given - undefined for a write that stores no value.
+   */
+  unstatedOf(namespace: string, statesPartition: boolean, given?: SubjectAndExpiry): DeclaredFlags | undefined {
+    if (this.#isExact || this.declarations.has(namespace)) return undefined
+    return {
+      partitions: !statesPartition,
+      subjects: given !== undefined && !givesSubject(given),
+      expiry: given !== undefined && !givesExpiry(given),
+    }
   }
 
   /** The declared subject of a name, unless it depends on the value. */
@@ -157,9 +182,9 @@ export class Safeguards {
     old: Attributes & { readonly value: unknown },
     given: SubjectAndExpiry,
   ): SubjectAndExpiry {
-    const subject = (givesSubject(given) ? undefined : this.#newOwner(scope, record, old)) ?? {
-      subjectId: old.subjectId,
-    }
+    const subject =
+      (givesSubject(given) ? undefined : this.#newOwner(scope, record, old)) ??
+      (old.withoutSubject ? { subject: null } : { subjectId: old.subjectId })
     return subjectAndExpiryAfter({ ...subject, expiresAt: old.expiresAt ?? null }, given)
   }
 
@@ -170,18 +195,22 @@ export class Safeguards {
     old: Attributes & { readonly value: unknown },
   ): Pick<SubjectAndExpiry, 'subject'> | undefined {
     const declared = this.declarations.get(namespace)
-    if (declared?.machine !== 'kv' || declared.subject === undefined || old.subjectId === undefined) return undefined
-    const subjectOf = (each: unknown): string | undefined => {
+    if (declared?.machine !== 'kv' || declared.subject === undefined || this.#isExact) return undefined
+    if (old.subjectId === undefined && old.withoutSubject !== true) return undefined
+    const subjectOf = (each: unknown): string | null | undefined => {
       try {
-        return checkedName(declared.subject!({ partition, name, value: each as Value })!)
+        const text = declared.subject!({ partition, name, value: each as Value })
+        return text === null ? null : checkedName(text)
       } catch {
         // The function may not know an older form of the value, whose subject then came from elsewhere.
         return undefined
       }
     }
     const before = subjectOf(old.value)
-    if (before === undefined || (before === subjectOf(value) && !templateAccident.test(before))) return undefined
-    if (!this.#connection.isIdOf(old.subjectId, before)) return undefined
+    if (before === undefined || (before === subjectOf(value) && !templateAccident.test(before ?? ''))) return undefined
+    const wasDeclared =
+      old.subjectId === undefined ? before === null : before !== null && this.#connection.isIdOf(old.subjectId, before)
+    if (!wasDeclared) return undefined
     return { subject: declaredSubjectOf(namespace, declared, { partition, name, value }) ?? null }
   }
 
@@ -203,15 +232,15 @@ export class Safeguards {
     return undefined
   }
 
-  /** @throws PolicyError `ERR_POLICY_OMITTED` if a put with these options would drop the subject or the expiry of the live value. */
+  /** @throws RejectedError `ERR_REJECTED_OMITTED` if a put with these options would drop the subject or the expiry of the live value. */
   refuseOmissions(scope: NameScope, name: string, given: SubjectAndExpiry, live: Attributes): void {
     const omitted = this.#omissions(scope, name, given, live)
     if (omitted.length === 0) return
     const { namespace } = scope
-    const message = `The put was not sent, because it omits the ${omitted.join(' and the ')} of the value that it replaces in ${namespace}.`
-    throw new PolicyError('ERR_POLICY_OMITTED', [message, ...omitted.map((each) => remedies[each])].join(' '), {
-      details: { namespace, omitted },
-    })
+    const cause = `The put was not sent, because it omits the ${omitted.join(' and the ')} of the value that it replaces in ${namespace}.`
+    const error = new RejectedError(verdicts.omitted, '')
+    const message = [cause, ...omitted.map((each) => remedies[each])].join(' ')
+    throw Object.assign(error, { message, details: { ...error.details, namespace, omitted } })
   }
 
   #omissions(

@@ -3,8 +3,8 @@
  * key version. The result is a {@link SealContext}, from which the command is built.
  */
 import { CipherlogError, encode, toHex, type Random } from '@cipherlog/core'
-import { commandArguments, type NamespaceDefinition } from '@cipherlog/format'
-import { checkOperation, erasuresSince, transactionsSince, type Registry } from '@cipherlog/registry'
+import { commandArguments, type CommandArguments, type NamespaceDefinition } from '@cipherlog/format'
+import { checkOperation, erasuresSince, omissionsSince, transactionsSince, type Registry } from '@cipherlog/registry'
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
@@ -27,6 +27,7 @@ import {
 import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import { needsGuard } from './erasure-guard.ts'
 import { HeadTemplate } from './head-template.ts'
+import { requireStated } from './log-declarations.ts'
 import type { Command } from './seal-bundle.ts'
 import type { SealedCommand } from './session.ts'
 import type { ResolvedWrite, Write, WriteTarget } from './write.ts'
@@ -37,7 +38,7 @@ export interface SealContext {
   readonly proven: ProvenView
   readonly namespace: NamespaceDefinition
   readonly active: ActiveVersion
-  /** Changes with the name key, with the active version of any keyset, and with any indexes. */
+  /** Changes with the rules, with the name key, with the active version of any keyset, and with any indexes. */
   readonly keyVersions: string
   /** Whether the write needs index entries. */
   readonly isIndexed: boolean
@@ -70,8 +71,7 @@ export class SealContexts {
   resolveIfReady(write: Write): ResolvedWrite | undefined {
     if (write.needsRead === true || write.place.findSubject !== undefined || needsGuard(write)) return undefined
     const context = this.#cached(write.place)
-    if (context === undefined) return undefined
-    return { write, context, args: argsOf(write) }
+    return context && resolvedUnder(context, write)
   }
 
   /** Looks up the subjects and contexts of writes. The contexts are from one view, so they have the same key versions. */
@@ -83,7 +83,7 @@ export class SealContexts {
       const resolved: ResolvedWrite[] = []
       for (const write of writes) {
         const context = this.#cached(write.place) ?? (await this.of(write.place, deadline))
-        resolved.push({ write, context, args: argsOf(write) })
+        resolved.push(resolvedUnder(context, write))
       }
       if (resolved.every(({ context }) => context.proven === resolved[0]!.context.proven)) return resolved
     }
@@ -185,10 +185,28 @@ export function isIndexed(registry: Registry, { namespace, op }: Pick<WriteTarge
 
 function keyVersionsOf({ registry }: ProvenView): string {
   const epochs = registry.keysets().map(({ id }) => registry.activeEpoch(id))
-  return [registry.nameKeys.length, registry.lastIndexEvent, ...epochs].join()
+  return [registry.rulesVersion, registry.nameKeys.length, registry.lastIndexEvent, ...epochs].join()
 }
 
-const argsOf = ({ args, encodedArgs }: Write) => encodedArgs ?? (args && encode(commandArguments, args))
+/** @throws as {@link requireStated}. */
+function resolvedUnder(context: SealContext, write: Write): ResolvedWrite {
+  const { namespace } = write.place
+  requireStated(namespace, context.proven.registry.declarationOf(namespace), write.unstated)
+  const args = argumentsUnder(context, write)
+  return { write, context, args: write.encodedArgs ?? (args && encode(commandArguments, args)) }
+}
+
+/** Whether a put drops something on purpose, and cannot say so. If the rules are raised meanwhile, it must be sealed again. */
+export function lacksClears({ write, context }: Pick<ResolvedWrite, 'write' | 'context'>): boolean {
+  return write.args?.clears !== undefined && context.proven.registry.rulesVersion < omissionsSince
+}
+
+/** The arguments of a write that the rules know. */
+export function argumentsUnder(context: SealContext, write: Write): CommandArguments | undefined {
+  if (!lacksClears({ write, context })) return write.args
+  const others = { ...write.args, clears: undefined }
+  return Object.values(others).some((each) => each !== undefined) ? others : undefined
+}
 
 /** The write with the subject that it looks up, if it does. */
 async function withSubject(write: Write, deadline: Deadline | undefined): Promise<Write> {

@@ -1,4 +1,5 @@
 /** A value that is read, changed and written again keeps its subject and its expiry, unless the caller gives others. */
+import { cleared } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
@@ -35,6 +36,12 @@ export const givesSubject = ({ subject, subjectId }: SubjectAndExpiry): boolean 
 
 export const givesExpiry = ({ expiresIn, expiresAt }: SubjectAndExpiry): boolean =>
   expiresIn !== undefined || expiresAt !== undefined
+
+/** The argument by which a put tells the log what it drops on purpose. */
+export function clearsOf({ subject, subjectId, expiresIn, expiresAt }: SubjectAndExpiry): number | undefined {
+  const ofSubject = subject === null && subjectId === undefined ? cleared.subject : 0
+  return ofSubject | (expiresAt === null && expiresIn === undefined ? cleared.expiry : 0) || undefined
+}
 
 /** The given subject and expiry. Each one that is not given comes from `fallback`, such as the value that a write replaces. */
 export function subjectAndExpiryAfter(fallback: SubjectAndExpiry = {}, given: SubjectAndExpiry = {}): SubjectAndExpiry {

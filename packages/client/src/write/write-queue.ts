@@ -10,7 +10,8 @@
  *
  * 1. Calls in flight together have the same key versions, so a key event rejects all from one of them on. After a key
  *    event, a failed envelope or a returned call, the queue holds until every call in flight is answered.
- * 2. Calls in flight to one name also have the same envelopes and the same kind of claim, so they are rejected alike.
+ * 2. Calls in flight to one name also have the same envelopes, the same kind of claim, and lack the same `clears`, so
+ *    they are rejected alike.
  *
  * A call that is proven or seals itself only begins in order, because it would delay all later calls. So does a call
  * that keeps indexes, but it also waits for the earlier calls to its names.
@@ -19,6 +20,7 @@
 import { tracing } from '@cipherlog/api/tracing'
 import { toHex, TransientMap } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
+import { lacksClears } from './seal-context.ts'
 import type { Call, ResolvedWrite, SealedWrite } from './write.ts'
 
 /** Seals and enqueues a call whose turn has come. Returns false if {@link WriteQueue.admit} has refused it. */
@@ -154,9 +156,9 @@ export class WriteQueue {
   }
 }
 
-/** Whether a log can reject a write for its envelope or claim, and yet apply the next write to the name. */
-const canFailAlone = ({ write, keyed }: SealedWrite): boolean =>
-  write.place.subject !== undefined || keyed !== undefined
+/** Whether a log can reject a write for what it was sealed under, and yet apply the next write to the name. */
+const canFailAlone = (sealed: SealedWrite): boolean =>
+  sealed.write.place.subject !== undefined || sealed.keyed !== undefined || lacksClears(sealed)
 
 /** A partition is no name. Otherwise its appends under different subjects would each wait for the one before. */
 function namesOf(writes: readonly SealedWrite[]): string[] {
@@ -168,5 +170,7 @@ function namesOf(writes: readonly SealedWrite[]): string[] {
 function sealedUnderOf(writes: readonly SealedWrite[]): string {
   const { keyed } = writes[0]!
   const envelopes = new Set(writes.map(({ contentKey }) => contentKey && toHex(contentKey.envelope)))
-  return `${keyed === undefined ? 'no key' : keyed.turn === undefined ? 'no claim' : 'claim'} ${[...envelopes].join()}`
+  const claim = keyed === undefined ? 'no key' : keyed.turn === undefined ? 'no claim' : 'claim'
+  const lacking = writes.filter(lacksClears).map(({ write }) => write.args!.clears)
+  return `${claim} ${[...envelopes].join()} ${lacking.join()}`
 }

@@ -1,5 +1,6 @@
 /** The records of a write on its way through the stages of {@link file://./writer.ts}. */
 import type { CommandArguments } from '@cipherlog/format'
+import type { DeclaredFlags } from '@cipherlog/registry'
 import type { ContentKey } from '../keys/envelopes.ts'
 import type { Deadline } from '../model/deadline.ts'
 import type { MachineName } from '../verify/namespaces.ts'
@@ -46,6 +47,8 @@ export interface Write {
    */
   readonly content?: Uint8Array | undefined
   readonly args?: CommandArguments | undefined
+  /** True for each option that neither the caller nor a schema has stated. */
+  readonly unstated?: DeclaredFlags | undefined
   /** Instead of `args`, for a state machine with arguments of its own. */
   readonly encodedArgs?: Uint8Array | undefined
   /** Rebuilds the write under the current name key, with a condition that the log can check. */

@@ -4,6 +4,7 @@
  */
 import { encode, equalBytes, utf8ToString } from '@cipherlog/core'
 import {
+  cleared,
   expiryTime,
   sealedValueBytesMin,
   storedValue,
@@ -49,6 +50,7 @@ export const kvMachine: StateMachine = {
     if (args?.condition !== undefined && !holds(args.condition, head.key!, context)) return verdicts.changed
     if (args?.transition !== undefined && !follows(args.transition, head.key!, context)) return verdicts.changed
     if (head.op === checkOperation) return verdicts.applied
+    if (head.op === 'put' && context.refusesOmissions === true && omits(head, context)) return verdicts.omitted
     const key = stateKeys.value(namespace.name, head.key!)
     if (head.op === 'put') state.put(key, encode(storedValue, valueOf(context, head)))
     else if (context.hasEarlierNames === true)
@@ -85,6 +87,15 @@ function valueOf(context: CommandContext, { envelope: id }: CommandHead): Stored
   return args?.expiry === undefined ? value : { ...value, expiresAt: expiryTime(args.expiry, logTime) }
 }
 
+/** Whether a put says nothing of a subject or an expiry that the live value has. */
+function omits({ key, envelope }: CommandHead, context: CommandContext): boolean {
+  const { args: { clears = 0, expiry } = {}, envelopes, state } = context
+  const statesSubject = (clears & cleared.subject) !== 0 || envelopes!.hasSubject(state, envelope!)
+  const statesExpiry = (clears & cleared.expiry) !== 0 || expiry !== undefined
+  const live = statesSubject && statesExpiry ? undefined : liveAt(context, key!)
+  return (!statesSubject && live?.envelope !== undefined) || (!statesExpiry && live?.expiresAt !== undefined)
+}
+
 /** Whether the name has the commitment that the proof starts from. An erased value keeps its commitment. */
 function follows({ previous }: Transition, key: Uint8Array, context: CommandContext): boolean {
   const stored = storedAt(context, key)?.commitment
@@ -105,15 +116,17 @@ function holds(condition: Condition, key: Uint8Array, context: CommandContext): 
     const keys = otherKey === undefined ? [key] : [key, otherKey]
     return context.logTime < unwrittenUntil && keys.every((each) => storedAt(context, each) === undefined)
   }
-  const valueAt = (stored: Uint8Array): StoredValue | undefined => {
-    const value = storedAt(context, stored)
-    return value === undefined || isGone(value, context.logTime, context.envelopes) ? undefined : value
-  }
-  const [own, other] = [valueAt(key), otherKey && valueAt(otherKey)]
+  const [own, other] = [liveAt(context, key), otherKey && liveAt(context, otherKey)]
   const newest = own === undefined || (other !== undefined && isAfter(other, own)) ? other : own
   if (newest === undefined || position === undefined) return newest === position
   const { generation = 0, leaf, command } = newest
   return generation === position.generation && leaf === position.leaf && command === position.command
+}
+
+/** The value under a key, unless it is deleted, expired or erased. */
+function liveAt(context: CommandContext, key: Uint8Array): StoredValue | undefined {
+  const value = storedAt(context, key)
+  return value === undefined || isGone(value, context.logTime, context.envelopes) ? undefined : value
 }
 
 /**

@@ -29,6 +29,8 @@ export interface CommandContext {
   readonly envelopes?: Pick<EnvelopeOwners, 'hasSubject' | 'hasErased'> | undefined
   /** For the machine `kv`: an older value of the same name may be stored under an earlier name key. */
   readonly hasEarlierNames?: boolean
+  /** For the machine `kv`: a put must state the subject and the expiry that the live value has. */
+  readonly refusesOmissions?: boolean
   /** For the machine `kv`: the key range of the log. The state may hold other keys for a while. */
   readonly kept?: KeyRange | undefined
   /** The client that has signed the command, 16 bytes. */

@@ -40,6 +40,7 @@ import {
   isCount,
   keyCommitmentsSince,
   slicesPerCellMax,
+  omissionsSince,
   unerasedConditionsSince,
   type Registry,
 } from '@cipherlog/registry'
@@ -555,6 +556,7 @@ function applyCommand(
       generation: context.generation,
       envelopes: knowsErasures ? context.envelopes : undefined,
       hasEarlierNames: hasEarlierNames(context.registry, route.namespace),
+      refusesOmissions: rulesVersion >= omissionsSince,
       kept: context.log.kept,
       client: bundle.client,
       slicesPerCellMax: slicesPerCellMax(context.registry, head.suite),

@@ -23,6 +23,7 @@ import {
   hasRule,
   idempotencyKeysSince,
   indexesSince,
+  omissionsSince,
   partitionedAppendsSince,
   transactionsSince,
   unerasedConditionsSince,
@@ -58,6 +59,8 @@ export function argumentsOf(
       if (found.claimed !== undefined && op !== claimOperation) return undefined
     }
     if (found.indexes !== undefined && (rulesVersion < indexesSince || namespace.machine !== 'kv')) return undefined
+    if (found.clears !== undefined && (rulesVersion < omissionsSince || namespace.machine !== 'kv' || op !== 'put'))
+      return undefined
     if (found.expiry !== undefined && namespace.noDelete === true) return undefined
     const isAppend = isPartitionableAppend(op, namespace, rulesVersion)
     if (found.tags !== undefined && !isAppend) return undefined

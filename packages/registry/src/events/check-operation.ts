@@ -21,6 +21,7 @@ import { checkEndKeyVersion, checkSetKeyRules } from '../model/key-life.ts'
 import { checkReplaceNameKey } from './name-keys.ts'
 import { checkNewOperators, checkRefusal } from './operator-sets.ts'
 import type { RegistryState } from '../registry-state.ts'
+import { checkDeclare } from '../model/declarations.ts'
 import { checkSetRules } from '../model/rules.ts'
 import { checkExtendPermanence } from '../model/permanence.ts'
 
@@ -56,6 +57,8 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
       return checkCreateNamespace(state, operation)
     case 'setRetention':
       return checkSetRetention(state, operation)
+    case 'declare':
+      return checkDeclare(state, operation)
     case 'extendPermanence':
       return checkExtendPermanence(state, operation)
     case 'setIndexes':

@@ -24,7 +24,7 @@ import {
   type SigningRole,
 } from '../model/operator-signatures.ts'
 import { refuse } from '../model/refusal.ts'
-import { permanentLogsSince, requireRules } from '../model/rules.ts'
+import { declarationsSince, permanentLogsSince, requireRules } from '../model/rules.ts'
 
 /** Bytes of a signed key event: the event and at most 16 signatures. */
 export const signedKeyEventBytesMax = keyEventBytesMax + 4096
@@ -135,6 +135,8 @@ export function decodeKeyEvent(signed: Uint8Array): OpenedKeyEvent {
  * @throws {@link RefusedError} `ERR_REGISTRY_UNDECODABLE`.
  */
 export function checkKnownToRules(state: { readonly rulesVersion: number }, operation: KeyOperation): void {
+  if (operation.type === 'declare')
+    requireRules(state, declarationsSince, 'know no declarations', 'ERR_REGISTRY_UNDECODABLE')
   const isPermanent = operation.type === 'createNamespace' && operation.permanentMs !== undefined
   if (isPermanent || operation.type === 'extendPermanence')
     requireRules(state, permanentLogsSince, 'know no permanent logs', 'ERR_REGISTRY_UNDECODABLE')

@@ -22,6 +22,7 @@ export const afterRestore: ReadonlySet<unknown> = new Set(['ERR_POLICY_GENERATIO
 const statusOfCode: Readonly<Record<string, number>> = {
   ERR_SQL: 400,
   ERR_KEY_MISSING: 403,
+  ERR_POLICY_DECLARED: 400,
   ERR_POLICY_CLIENT: 403,
   ERR_POLICY_GRANT: 403,
   ERR_POLICY_READ: 403,
@@ -32,7 +33,7 @@ const statusOfCode: Readonly<Record<string, number>> = {
   ERR_FILE_ABANDONED: 409,
   ERR_FILE_GONE: 409,
   ERR_NOT_UNIQUE: 409,
-  ERR_POLICY_OMITTED: 409,
+  ERR_REJECTED_OMITTED: 409,
   ERR_TRANSACTION_CONFLICT: 409,
   ERR_REJECTED_CHANGED: 412,
   ERR_TOO_LARGE: 413,

@@ -6,7 +6,17 @@ import { z } from 'zod'
 import { bytesIn, rangeOf } from './byte-range.ts'
 import { RequestError } from './errors.ts'
 import { anyValue, callQuery, fileAnswer, fileBody, present, route, storedFile } from './route.ts'
-import { conditionOf, confirmed, pageOf, paging, partition, replacing, subjectAndExpiryOf } from './value-routes.ts'
+import {
+  conditionOf,
+  confirmed,
+  pageOf,
+  paging,
+  partition,
+  replacing,
+  scope,
+  scopeOf,
+  subjectAndExpiryOf,
+} from './value-routes.ts'
 
 const timeoutMs = callQuery.timeoutMs.describe('The time limit of each step, in milliseconds.')
 
@@ -50,7 +60,7 @@ const put = route({
   path: get.path,
   summary: 'Store a file of any size, whole or not at all',
   query: z.strictObject({
-    partition,
+    ...scope,
     ...replacing,
     meta: z.string().optional().describe('JSON that lists show with the file.'),
     timeoutMs,
@@ -60,9 +70,9 @@ const put = route({
   answer: storedFile,
   async handle(call) {
     const { log, namespace, name, query, body } = call
-    const { partition, timeoutMs } = query
+    const { timeoutMs } = query
     const options = { ...subjectAndExpiryOf(query), timeoutMs, meta: parseMeta(query.meta), ...conditionOf(call) }
-    const { position, size, sha256 } = await log.files(namespace, { partition }).put(name, body, options)
+    const { position, size, sha256 } = await log.files(namespace, scopeOf(query)).put(name, body, options)
     return { json: { position, size, sha256 }, position }
   },
 })
@@ -79,12 +89,12 @@ const remove = route({
   method: 'DELETE',
   path: get.path,
   summary: 'Delete a file',
-  query: z.strictObject({ partition, timeoutMs }),
+  query: z.strictObject({ ...scope, timeoutMs }),
   headers: ['if-match'],
   answer: z.strictObject({ wasStored: z.boolean() }),
   async handle(call) {
-    const { partition, timeoutMs } = call.query
-    const files = call.log.files(call.namespace, { partition })
+    const { timeoutMs } = call.query
+    const files = call.log.files(call.namespace, scopeOf(call.query))
     return { json: { wasStored: await files.delete(call.name, { timeoutMs, ...conditionOf(call) }) } }
   },
 })

@@ -22,7 +22,7 @@ import {
   written,
   type ServerEvent,
 } from './route.ts'
-import { partition, subject, tags } from './value-routes.ts'
+import { partition, replacing, scope, scopeOf, subject, subjectAndExpiryOf, tags } from './value-routes.ts'
 
 const tagsQuery = z.string().optional().describe('Up to four tags as a JSON object, such as `{"actor":"ada"}`.')
 const tagsIn = (text: string | undefined) =>
@@ -57,14 +57,20 @@ const append = route({
   method: 'POST',
   path: '/v1/logs/{namespace}',
   summary: 'Append a record',
-  query: z.strictObject({ partition, tags: tagsQuery, subject, ...writeQuery }),
+  query: z.strictObject({
+    ...scope,
+    tags: tagsQuery,
+    subject,
+    withoutSubject: replacing.withoutSubject,
+    ...writeQuery,
+  }),
   headers: ['idempotency-key'],
   body: anyValue,
   answer: written,
   handle({ log, namespace, query, headers, body }) {
-    const { partition, subject, timeoutMs } = query
+    const [{ subject }, { timeoutMs }] = [subjectAndExpiryOf(query), query]
     const options = { tags: tagsIn(query.tags), subject, timeoutMs, idempotencyKey: headers['idempotency-key'] }
-    return answerTo(log.log(namespace, { partition }).append(body, options), query)
+    return answerTo(log.log(namespace, scopeOf(query)).append(body, options), query)
   },
 })
 

@@ -1,5 +1,5 @@
 /** The agent's calls on `kv` namespaces. */
-import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
+import type { Cipherlog, KvOptions, Listed, LookupValue, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { parseLookupValue, type LookupType } from '@cipherlog/common/lookup-values'
 import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
@@ -24,6 +24,12 @@ import {
 } from './route.ts'
 
 export const partition = z.string().optional().describe('The partition, such as a tenant.')
+/** The partition of a write. */
+export const scope = {
+  partition,
+  withoutPartition: flag.describe('With `true`, the write has no partition, although the schema declares partitions.'),
+}
+export const scopeOf = ({ partition, withoutPartition }: KvOptions): KvOptions => ({ partition, withoutPartition })
 export const tags = z.record(z.string(), z.string()).optional().describe('Up to four tags of an appended record.')
 export const confirmed = flag.describe('With `true`, a quorum of replicas must sign the answer.')
 const early = z
@@ -37,11 +43,15 @@ export const subject = z.string().optional().describe('The person or thing that 
 export const replacing = {
   subject,
   expiresIn,
-  withoutSubject: flag.describe('With `true`, the write has no subject, although the present value has one.'),
-  withoutExpiry: flag.describe('With `true`, the write has no expiry, although the present value has one.'),
+  withoutSubject: flag.describe(
+    'With `true`, the write has no subject, although the present value or the schema has one.',
+  ),
+  withoutExpiry: flag.describe(
+    'With `true`, the write has no expiry, although the present value or the schema has one.',
+  ),
 }
 
-export function subjectAndExpiryOf(query: z.infer<z.ZodObject<typeof replacing>>) {
+export function subjectAndExpiryOf(query: Partial<z.infer<z.ZodObject<typeof replacing>>>) {
   const { subject, expiresIn, withoutSubject = false, withoutExpiry = false } = query
   if ((withoutSubject && subject !== undefined) || (withoutExpiry && expiresIn !== undefined))
     throw new RequestError(400, 'withoutSubject excludes subject, and withoutExpiry excludes expiresIn.')
@@ -122,15 +132,14 @@ const put = route({
   method: 'PUT',
   path: get.path,
   summary: 'Store a value under a name',
-  query: z.strictObject({ partition, ...replacing, ...writeQuery }),
+  query: z.strictObject({ ...scope, ...replacing, ...writeQuery }),
   headers: ['if-match', 'if-none-match', 'idempotency-key'],
   body: anyValue,
   answer: written,
   handle(call) {
     const { log, namespace, name, query, body } = call
-    const { partition, timeoutMs } = query
-    const options = { ...subjectAndExpiryOf(query), timeoutMs, ...conditionOf(call) }
-    return answerTo(log.kv(namespace, { partition }).put(name, body, options), query)
+    const options = { ...subjectAndExpiryOf(query), timeoutMs: query.timeoutMs, ...conditionOf(call) }
+    return answerTo(log.kv(namespace, scopeOf(query)).put(name, body, options), query)
   },
 })
 
@@ -139,14 +148,14 @@ const remove = route({
   method: 'DELETE',
   path: get.path,
   summary: 'Delete a name, and keep its history',
-  query: z.strictObject({ partition, subject, ...writeQuery }),
+  query: z.strictObject({ ...scope, subject, ...writeQuery }),
   headers: ['if-match', 'idempotency-key'],
   answer: written,
   handle(call) {
     const { log, namespace, name, query } = call
-    const { partition, subject, timeoutMs } = query
+    const { subject, timeoutMs } = query
     const options = { subject, timeoutMs, ...conditionOf(call) }
-    return answerTo(log.kv(namespace, { partition }).delete(name, options), query)
+    return answerTo(log.kv(namespace, scopeOf(query)).delete(name, options), query)
   },
 })
 
@@ -228,6 +237,9 @@ function withTypes(values: readonly unknown[], types: readonly LookupType[]): un
 }
 
 const named = { namespace: z.string(), partition, name: z.string() }
+const without = (what: string) => z.boolean().optional().describe(`With \`true\`, the write has no ${what}.`)
+const target = { namespace: z.string(), partition, withoutPartition: without('partition') }
+const about = { subject, withoutSubject: without('subject') }
 const hasOneValue = [
   (write: object) => 'value' in write !== 'bytes' in write,
   'expected either value or bytes',
@@ -245,18 +257,26 @@ const transactionBody = z.strictObject({
   writes: z
     .array(
       z.discriminatedUnion('op', [
-        z.strictObject({ op: z.literal('put'), ...named, ...valueFields, subject, expiresIn }).refine(...hasOneValue),
-        z.strictObject({ op: z.literal('delete'), ...named, subject }),
         z
-          .strictObject({ op: z.literal('append'), namespace: z.string(), partition, tags, ...valueFields, subject })
+          .strictObject({
+            op: z.literal('put'),
+            ...target,
+            ...named,
+            ...valueFields,
+            ...about,
+            expiresIn,
+            withoutExpiry: without('expiry'),
+          })
           .refine(...hasOneValue),
+        z.strictObject({ op: z.literal('delete'), ...target, ...named, subject }),
+        z.strictObject({ op: z.literal('append'), ...target, tags, ...valueFields, ...about }).refine(...hasOneValue),
       ]),
     )
     .max(256),
 })
 
 async function run(tx: Transaction, log: Cipherlog, { conditions, writes }: z.infer<typeof transactionBody>) {
-  const kvOf = ({ namespace, partition }: z.infer<z.ZodObject<typeof named>>) => log.kv(namespace, { partition })
+  const kvOf = (each: z.infer<z.ZodObject<typeof target>>) => log.kv(each.namespace, scopeOf(each))
   const expected = conditions.map(({ position }) => (position === null ? undefined : positionIn(position)))
   const reads = await Promise.all(conditions.map((condition) => tx.get(kvOf(condition), condition.name)))
   const failed = expected.findIndex((position, i) => position !== reads[i]?.position)
@@ -268,12 +288,12 @@ async function run(tx: Transaction, log: Cipherlog, { conditions, writes }: z.in
     )
   }
   for (const write of writes) {
-    const { namespace, partition, subject } = write
-    if (write.op === 'delete') tx.delete(kvOf(write), write.name, { subject })
+    if (write.op === 'delete') tx.delete(kvOf(write), write.name, { subject: write.subject })
     else {
       const value = write.bytes === undefined ? write.value! : fromBase64(write.bytes)
-      if (write.op === 'append') tx.append(log.log(namespace, { partition }), value, { subject, tags: write.tags })
-      else tx.put(kvOf(write), write.name, value, { subject, expiresIn: write.expiresIn })
+      const options = subjectAndExpiryOf(write)
+      if (write.op === 'put') tx.put(kvOf(write), write.name, value, options)
+      else tx.append(log.log(write.namespace, scopeOf(write)), value, { subject: options.subject, tags: write.tags })
     }
   }
 }

@@ -16,7 +16,7 @@ import { lacksHistory } from '../../session/lookups.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog, withReadOnlyLog } from '../../session/session.ts'
 import { table } from '../../terminal/table.ts'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withoutPartition, withPartition, type PartitionOptions } from './partition.ts'
 
 export interface ErasureOptions extends PartitionOptions {
   readonly timeout: number
@@ -43,7 +43,7 @@ const outOfReach =
 const namespacesShownMax = 20
 
 export function addErase(program: CliCommand): void {
-  const erase = withPartition(program.command('erase'))
+  const erase = withoutPartition(withPartition(program.command('erase')))
     .summary('permanently erase a name, a subject or a partition')
     .description(
       'erase all values that a name ever had (kv), or all data of a subject or a partition, from every replica',

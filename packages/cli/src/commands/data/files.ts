@@ -23,7 +23,7 @@ import {
   withErasureOptions,
   type ErasureOptions,
 } from './erase.ts'
-import { withPartition, type PartitionOptions } from './partition.ts'
+import { scopeOf, withoutPartition, withPartition, type PartitionOptions } from './partition.ts'
 import { subjectAndExpiryOf, withRemovals, type ReplacingOptions } from './replacing.ts'
 
 interface PutOptions extends PartitionOptions, ReplacingOptions {
@@ -76,14 +76,14 @@ export function addFiles(program: CliCommand): void {
       }),
     )
 
-  ofName('delete')
+  withoutPartition(ofName('delete'))
     .description('delete a file; retention then frees its space')
     .handle(async (context, namespace: string, name: string, options: PartitionOptions) => {
       const wasStored = await withLog(context, (log) => filesOf(log, namespace, options).delete(name))
       context.output.result({ wasStored }, wasStored ? 'deleted' : noFile(namespace, name))
     })
 
-  withErasureOptions(ofName('erase'))
+  withErasureOptions(withoutPartition(ofName('erase')))
     .description('permanently erase every file that a name ever had')
     .handle(async (context, namespace: string, name: string, options: ErasureOptions) => {
       await confirmErasure(context, `the file ${name} in ${namespace}`, options.yes)
@@ -126,11 +126,10 @@ async function put(
     const files = filesOf(log, namespace, options)
     // To the SDK, `ifPosition: undefined` is a condition too.
     const condition = ifPosition === undefined ? { ifAbsent } : { ifPosition: await longPosition(log, ifPosition) }
-    const attributes = await subjectAndExpiryOf(files, name, options)
     const source = path === '-' ? (context.stdin as Readable) : await openStream(path)
     const onProgress = showBytes(context.output, stats?.isFile() === true ? stats.size : undefined)
     const { position, size, sha256 } = await files
-      .put(name, source, { ...attributes, ...condition, onProgress, signal: context.stopSignal() })
+      .put(name, source, { ...subjectAndExpiryOf(options), ...condition, onProgress, signal: context.stopSignal() })
       // After a failure, a pipe that stays silent would keep the process alive.
       .finally(() => source.destroy())
     context.output.result({ position, size, sha256 }, `${formatSize(size)} stored at ${shortPosition(position)}`)
@@ -170,8 +169,8 @@ function showBytes(output: Output, total: number | undefined): (bytes: number) =
   return (bytes) => show({ step: 'MB', done: Math.ceil(bytes / 1e6), total: Math.ceil(total / 1e6) })
 }
 
-function filesOf(log: Cipherlog, namespace: string, { partition }: PartitionOptions): Files {
-  return log.files(namespace, { partition })
+function filesOf(log: Cipherlog, namespace: string, options: PartitionOptions): Files {
+  return log.files(namespace, scopeOf(options))
 }
 
 function noFile(namespace: string, name: string): string {

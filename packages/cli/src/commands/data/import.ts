@@ -23,8 +23,11 @@ import { warnOnce, type Output } from '../../terminal/output.ts'
 import { declarationIn } from '../statistics/declared.ts'
 import { importRows, rowOptions } from '../statistics/import-rows.ts'
 import { withPartitionAndTags } from './partition.ts'
+import { withRemovals, type ReplacingOptions } from './replacing.ts'
 
-interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
+interface ImportOptions
+  extends Omit<ImportPlan, 'isSummed'>, Pick<ReplacingOptions, 'withoutSubject' | 'withoutExpiry'> {
+  readonly withoutPartition?: true
   readonly sumBy?: string
   readonly schema?: string
   readonly missingExpiry?: MissingExpiry
@@ -40,7 +43,7 @@ const fieldNames = (names: string, before: readonly string[] = []): string[] => 
 
 export function addImport(program: CliCommand): void {
   const command = program.command('import')
-  withPartitionAndTags(command, 'log: a tag of all records')
+  withRemovals(withPartitionAndTags(command, 'log: a tag of all records'))
     .summary('load records from CSV, JSON Lines or JSON')
     .description(
       'encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter, or add them to statistics',
@@ -160,9 +163,13 @@ export function addImport(program: CliCommand): void {
           if (machine === 'counter') return log.counter(namespace).add(amount, { ...keyed, cell })
           // Standard input is not read ahead.
           if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
-          if (machine === 'log') return log.log(namespace, { partition }).append(value, { ...keyed, ...about, tags })
-          const expiry = expiresAt ?? (isExported === true && options.missingExpiry === 'none' ? null : undefined)
-          return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt: expiry })
+          const scope = { partition, withoutPartition: partition === undefined && options.withoutPartition }
+          const subject = { subject: options.withoutSubject && null, ...about }
+          if (machine === 'log') return log.log(namespace, scope).append(value, { ...keyed, ...subject, tags })
+          const lasts = options.withoutExpiry ?? (isExported === true && options.missingExpiry === 'none')
+          return log
+            .kv(namespace, scope)
+            .put(name, value, { ...keyed, ...subject, expiresAt: expiresAt ?? (lasts ? null : undefined) })
         },
       })
       const what = plan.isSummed === true ? 'sum' : 'record'

@@ -1,16 +1,36 @@
 /** The options `--partition` and `--tag`, and the handles that they select. */
-import type { AppendLog, CaughtUp, Cipherlog, Kv, ReadOptions, WatchEntry, WatchOptions } from '@cipherlog/client'
+import type {
+  AppendLog,
+  CaughtUp,
+  Cipherlog,
+  Kv,
+  KvOptions,
+  ReadOptions,
+  WatchEntry,
+  WatchOptions,
+} from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireMachine } from '../../session/lookups.ts'
 import type { CliCommand } from '../../session/context.ts'
 
 export interface PartitionOptions {
   readonly partition?: string
+  readonly withoutPartition?: true
 }
 
 export function withPartition(command: CliCommand): CliCommand {
   return command.option('--partition <name>', 'the partition, such as a tenant')
 }
+
+/** For a command that changes records. */
+export function withoutPartition(command: CliCommand): CliCommand {
+  return command.option('--without-partition', 'use no partition, although the schema declares partitions')
+}
+
+export const scopeOf = ({ partition, withoutPartition }: PartitionOptions): KvOptions => ({
+  partition,
+  withoutPartition,
+})
 
 export interface TagOptions extends PartitionOptions {
   readonly tag?: Readonly<Record<string, string>>
@@ -31,9 +51,9 @@ function addTag(text: string, tags: TagOptions['tag'] = {}): TagOptions['tag'] {
 }
 
 /** @throws PolicyError `ERR_POLICY_NAMESPACE` if the namespace is not a log. */
-export function appendLogOf(log: Cipherlog, namespace: string, { partition }: PartitionOptions): AppendLog {
+export function appendLogOf(log: Cipherlog, namespace: string, options: PartitionOptions): AppendLog {
   requireMachine(log, namespace, 'log')
-  return log.log(namespace, { partition })
+  return log.log(namespace, scopeOf(options))
 }
 
 type Following = WatchOptions & { readonly caughtUp?: true }
@@ -57,7 +77,7 @@ export function readerOf(log: Cipherlog, namespace: string | undefined, options:
 }
 
 /** @throws PolicyError `ERR_POLICY_NAMESPACE` if the namespace is not a kv. */
-export function kvOf(log: Cipherlog, namespace: string, { partition }: PartitionOptions): Kv {
+export function kvOf(log: Cipherlog, namespace: string, options: PartitionOptions): Kv {
   requireMachine(log, namespace, 'kv')
-  return log.kv(namespace, partition === undefined ? {} : { partition })
+  return log.kv(namespace, scopeOf(options))
 }

@@ -37,6 +37,7 @@ interface SqlFlags {
   readonly keepMisfits?: true
   readonly acceptLoss?: readonly string[]
   readonly partition?: string
+  readonly allPartitions?: true
   readonly shared?: readonly string[]
 }
 
@@ -60,7 +61,8 @@ export function addSql(program: CliCommand): void {
     .option('--column <column>', columnHelp, collect)
     .option('--search <column>', searchHelp, collect)
     .option('--words <words>', 'instead of a query: print the rows that have all these words, the best match first')
-    .option('--partition <name>', 'see only the rows of this partition, in every table; default: all')
+    .option('--partition <name>', 'see only the rows of this partition, in every table')
+    .option('--all-partitions', 'see the rows of all tenants, also in tables that the schema declares as partitioned')
     .option(
       '--shared <namespace>',
       'with --partition: a table that is seen whole, such as a price list; repeatable',
@@ -91,10 +93,7 @@ async function runSql(context: Context, query: string | undefined, texts: string
   const namespaces = flags.namespace ?? (await (await import('./sql-tables.ts')).findTables(context))
   const given = columnOptionsOf(namespaces, flags.column, flags.search)
   const { columns, search = {} } = module === undefined ? given : await withSchema(module, namespaces, given)
-  const { partition, shared, words, skipUnreadable, keepMisfits } = flags
-  const partitioned = namespaces.filter((name) => module?.namespaces[name]?.partitioned === true)
-  if (partitioned.length > 0 && partition === undefined)
-    output.note(`Without --partition, queries see all tenants of ${partitioned.join(', ')}.`)
+  const { partition, allPartitions, shared, words, skipUnreadable, keepMisfits } = flags
   const parameters = texts.map((text) => parameterOf(text, realParameter))
   const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
   if (words !== undefined && (query !== undefined || searched.length !== 1))
@@ -116,7 +115,12 @@ async function runSql(context: Context, query: string | undefined, texts: string
     output.progress(undefined)
     // Excel takes CSV without a byte order mark for Windows-1252. Programs that read `csv` expect none.
     if (flags.format === 'excel') context.stdout.write('\ufeff')
-    const options = { partition, shared, allPartitions: partition === undefined, onWarning: callbacks.onWarning }
+    const options = {
+      ...(partition !== undefined && { partition }),
+      shared,
+      allPartitions,
+      onWarning: callbacks.onWarning,
+    }
     const show = (rows: Rows) =>
       print(context, (visit) => rows(visit).catch(blameParameters), flags).finally(() => output.flush())
     const run = (text: string) => show((visit) => view.each(text, parameters, visit, options))

@@ -20,12 +20,14 @@ import { addLists } from './list.ts'
 import {
   appendLogOf,
   kvOf,
+  scopeOf,
+  withoutPartition,
   withPartition,
   withPartitionAndTags,
   type PartitionOptions,
   type TagOptions,
 } from './partition.ts'
-import { subjectAndExpiryOf, withRemovals, type ReplacingOptions } from './replacing.ts'
+import { readReplaced, subjectAndExpiryOf, withoutSubject, withRemovals, type ReplacingOptions } from './replacing.ts'
 import {
   howToVerify,
   keyOf,
@@ -45,7 +47,7 @@ interface ConditionOptions extends PartitionOptions {
   readonly ifAbsent?: boolean
 }
 
-interface AppendOptions extends ValueOptions, TagOptions {
+interface AppendOptions extends ValueOptions, TagOptions, Pick<ReplacingOptions, 'withoutSubject'> {
   readonly lines?: string
   readonly fromLine?: number
   readonly keyField?: readonly string[]
@@ -79,14 +81,17 @@ export function addValues(program: CliCommand): void {
       await write(context, options, async (log) => {
         const kv = kvOf(log, namespace, options)
         const condition = await withLongPosition(log, optionsOfName(options))
-        return kv.put(name, given.value, { ...condition, ...(await subjectAndExpiryOf(kv, name, options)) })
+        await readReplaced(log, kv, name, options)
+        return kv.put(name, given.value, { ...condition, ...subjectAndExpiryOf(options) })
       }).catch((error: unknown) => {
         throw options.ifAbsent === true ? asAlreadyExists(error, name, namespace) : error
       })
       context.output.note(given.taken)
     })
 
-  withPartitionAndTags(withWriteOptions(program.command('append')), 'a tag by which readers find the record')
+  withoutSubject(
+    withPartitionAndTags(withWriteOptions(program.command('append')), 'a tag by which readers find the record'),
+  )
     .description('encrypt and append a record (log)')
     .argument('<namespace>', 'the namespace')
     .argument('[value]', valueHelp)
@@ -119,7 +124,7 @@ export function addValues(program: CliCommand): void {
       await write(context, options, (log) =>
         appendLogOf(log, namespace, options).append(given.value, {
           ...keyOf(options),
-          ...subjectOf(options),
+          subject: subjectAndExpiryOf(options).subject,
           tags: options.tag,
         }),
       )
@@ -127,7 +132,7 @@ export function addValues(program: CliCommand): void {
     })
 
   interface DeleteOptions extends WriteOptions, ConditionOptions, Pick<ValueOptions, 'subject'> {}
-  withIfPosition(withIdempotencyKey(program.command('delete')))
+  withoutPartition(withIfPosition(withIdempotencyKey(program.command('delete'))))
     .description('delete a name, but keep its history (kv)')
     .argument('<namespace>', 'the namespace')
     .argument('<name>', 'the name of the value')
@@ -264,8 +269,8 @@ async function appendLines(context: Context, namespace: string, source: string, 
     write: (log, record, keyed) => {
       isJson = record.isJson
       return log
-        .log(namespace, { partition: options.partition })
-        .append(record.value, { ...keyed, ...record.about, tags: options.tag })
+        .log(namespace, scopeOf(options))
+        .append(record.value, { ...keyed, subject: options.withoutSubject && null, ...record.about, tags: options.tag })
     },
   })
   output.result(

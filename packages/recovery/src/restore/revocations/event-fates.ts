@@ -20,6 +20,7 @@ export const eventFates: Readonly<Record<KeyOperation['type'], Fate>> = {
   setOperators: 'repeated',
   refuseOperators: 'repeated',
   setRetention: 'repeated',
+  declare: 'repeated',
   extendPermanence: 'repeated',
   setKeyRules: 'repeated',
   nodes: 'repeated',

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatDuration } from '@cipherlog/common/units'
 import { toHex } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
-import type { Registry } from '@cipherlog/registry'
+import { declarationsSince, type Registry } from '@cipherlog/registry'
 import type { LostEvent } from './lost-events.ts'
 import { Draft, keysetName, type RevocationPlan } from './plan.ts'
 
@@ -22,6 +22,7 @@ export function planSettings(backup: Registry, lost: readonly LostEvent[], rules
   const all = <T extends KeyOperation['type']>(...types: T[]) =>
     operations.filter((each): each is Operation<T> => types.includes(each.type as T))
   for (const each of lastBy(all('setRetention'), ({ namespace }) => namespace)) repeatRetention(draft, each)
+  for (const each of lastBy(all('declare'), ({ namespace }) => namespace)) repeatDeclaration(draft, each)
   for (const each of lastBy(all('setKeyRules'), ({ keyset }) => toHex(keyset))) repeatKeyRules(draft, each)
   for (const each of lastBy(all('setIndexes'), ({ namespace }) => namespace)) nameIndexes(draft, each)
   nameRules(draft, all('setRules'), rules)
@@ -60,6 +61,15 @@ function repeatRetention(draft: Draft, operation: Operation<'setRetention'>): vo
     `The retention of ${namespace} was shortened to ${after === 0 ? 'the newest values' : formatDuration(after)}`,
     `That would drop data of the backup. If you want that, repeat it with \`cipherlog namespaces keep\`.`,
   )
+}
+
+function repeatDeclaration(draft: Draft, operation: Operation<'declare'>): void {
+  const { type: _type, namespace, ...flags } = operation
+  const { registry } = draft
+  if (registry.namespace(namespace) === undefined || isDeepStrictEqual(flags, registry.declarationOf(namespace))) return
+  const change = `The subjects, partitions or expiry of ${namespace} were declared`
+  if (registry.rulesVersion >= declarationsSince) draft.repeat(operation, change)
+  else draft.giveUp(operation, change, 'Raise the rules again, and then run `cipherlog apply`.')
 }
 
 function repeatKeyRules(draft: Draft, operation: Operation<'setKeyRules'>): void {

@@ -12,7 +12,7 @@ export interface ViewSettings {
 }
 
 export interface ViewQuery {
-  readonly statement: Pick<QueryOptions, 'partition' | 'shared'> &
+  readonly statement: Pick<QueryOptions, 'partition' | 'allPartitions' | 'shared'> &
     (
       | { readonly text: string; readonly parameters: readonly SqlParameter[] }
       | { readonly table: string; readonly words: string; readonly limit: number }

@@ -10,6 +10,10 @@ const query = z.strictObject({
   ...callQuery,
   linearizable: flag.describe('With `false`, the query does not wait for the newest writes.'),
 })
+const allPartitions = z
+  .boolean()
+  .optional()
+  .describe('With `true`, tables that the schema declares as partitioned show the rows of all tenants.')
 const shared = z
   .array(z.string())
   .optional()
@@ -31,10 +35,8 @@ export const sqlRoutes = [
     body: z.strictObject({
       query: z.string().describe('One `select` of SQLite.'),
       parameters: z.array(anyValue).default([]).describe('A text, a number, a boolean or null for each `?`.'),
-      partition: z
-        .string()
-        .optional()
-        .describe('The query sees only the rows of this partition, in every table. Default: those of all partitions.'),
+      partition: z.string().optional().describe('The query sees only the rows of this partition, in every table.'),
+      allPartitions,
       shared,
     }),
     answer: answer.extend({
@@ -45,8 +47,8 @@ export const sqlRoutes = [
           'Why the rows may be wrong: `time-without-zone`, `time-not-compared` or `time-not-read`. Absent if there is no warning.',
         ),
     }),
-    handle({ sql, query: { timeoutMs, linearizable }, body: { query: text, parameters, partition, shared } }) {
-      const statement = { text, parameters: parameters as SqlParameter[], partition, shared }
+    handle({ sql, query: { timeoutMs, linearizable }, body: { query: text, parameters, ...scope } }) {
+      const statement = { text, parameters: parameters as SqlParameter[], ...scope }
       return ask(sql, { statement, timeoutMs, linearizable })
     },
   }),
@@ -63,10 +65,8 @@ export const sqlRoutes = [
         .describe(
           'Text as a user has typed it, of at most 1,024 characters and 64 words. No character is an operator.',
         ),
-      partition: z
-        .string()
-        .optional()
-        .describe('Finds only the rows of this partition. Default: those of all partitions.'),
+      partition: z.string().optional().describe('Finds only the rows of this partition.'),
+      allPartitions,
       shared,
       limit: z.int().min(1).default(100).describe('The maximum number of rows. The best match comes first.'),
     }),

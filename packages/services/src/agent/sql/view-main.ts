@@ -50,8 +50,8 @@ async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise
     if (!printed.has(code)) warn(message)
     printed.add(code)
   }
-  const { partition, shared } = statement
-  const scope = { partition, shared, allPartitions: partition === undefined, linearizable: false }
+  const { partition, allPartitions, shared } = statement
+  const scope = { ...(partition !== undefined && { partition }), shared, allPartitions, linearizable: false }
   try {
     const rows = await ('text' in statement
       ? view.query(statement.text, statement.parameters, { ...scope, onWarning })

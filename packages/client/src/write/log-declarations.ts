@@ -1,0 +1,29 @@
+/**
+ * Holds a connection without a schema to what the log says of a namespace (docs/reference/schema.md "Without the schema").
+ * Replicas do not enforce this, because they would stop the older release of an application during a deployment.
+ */
+import { PolicyError } from '@cipherlog/core'
+import type { DeclaredFlags } from '@cipherlog/registry'
+
+const remedies = {
+  partitions: 'Name the partition, or pass withoutPartition (--without-partition).',
+  subjects: 'Pass the subject, or subject: null (--without-subject, withoutSubject).',
+  expiry: 'Pass an expiry, or expiresAt: null (--without-expiry, withoutExpiry).',
+} as const
+
+/**
+ * @param unstated - true for each option that a write lacks.
+ * @throws PolicyError `ERR_POLICY_DECLARED` if the log declares one of those for the namespace.
+ */
+export function requireStated(
+  namespace: string,
+  declared: DeclaredFlags | undefined,
+  unstated: DeclaredFlags | undefined,
+): void {
+  if (declared === undefined || unstated === undefined) return
+  const missing = (['partitions', 'subjects', 'expiry'] as const).filter((each) => declared[each] && unstated[each])
+  if (missing.length === 0) return
+  const cause = `Nothing was sent, because the schema of ${namespace} declares ${new Intl.ListFormat('en-GB').format(missing)}, and this connection does not know that schema.`
+  const message = [cause, ...missing.map((each) => remedies[each]), 'Or use the schema, with open() or --schema.']
+  throw new PolicyError('ERR_POLICY_DECLARED', message.join(' '), { details: { namespace, missing } })
+}
