@@ -182,7 +182,7 @@ const rescuedLog = map({
   checkpoints: [5, list(0, 8, seen)],
   partsFrom: [6, uint()],
 })
-const rescue = map({ rules: [1, uint(6, 7)], logs: [2, list(1, 2048, rescuedLog)] }, { hasGaps: [3, uint(1, 1)] })
+const rescue = map({ rules: [1, uint(6, 8)], logs: [2, list(1, 2048, rescuedLog)] }, { hasGaps: [3, uint(1, 1)] })
 export const groupStart = map(
   {
     version: [0, uint(1, 1)],

@@ -30,7 +30,7 @@ export const rescue = record(
   'rescue',
   {
     /** The new generation has at least these rules: 7 if the rescue erases a partition. Rules never go back. */
-    rules: [1, uint(7, 6)],
+    rules: [1, uint(8, 6)],
     /** The root log, and each other log that does not end at a cosigned checkpoint. */
     logs: [2, array(rescuedLog, 2048, 1)],
   },
