@@ -43,7 +43,7 @@ export async function openLocally(opening: Opening): Promise<{ log: Cipherlog; r
 /** @returns the secret of the client `as`. */
 async function setUp(
   { owner, directory }: LocalCluster,
-  { schema, checked, as, ofOwner: { signal }, warn }: Opening,
+  { schema, checked, folder, as, ofOwner: { signal }, warn }: Opening,
 ): Promise<string | undefined> {
   const { ClientKeyrings } = await import('@cipherlog/cluster/client-keyrings')
   const stored = new ClientKeyrings(directory, owner)
@@ -62,10 +62,14 @@ async function setUp(
           message: `The schema gives ${target} rights that it lacks. ${message}`,
         })
     }
+    // A temporary cluster is deleted at its close, so a wrong term does no harm there.
+    const permanent = [...checked.namespaces].flatMap(([name, each]) =>
+      folder === undefined && each.permanent ? name : [],
+    )
     await withSetupLock(directory, async () => {
       await owner.keyring.reload()
       if (as !== undefined) keyring = await stored.findOrCreate(as)
-      await applySchema(owner, schema, { keyrings: keyrings(), onWarning: warn, onStep, signal })
+      await applySchema(owner, schema, { keyrings: keyrings(), permanent, onWarning: warn, onStep, signal })
     })
   }
   return keyring && stored.secretOf(keyring)

@@ -18,6 +18,8 @@ import { listOf, rewritesRecords, stepOf, type Plan, type Step, type Task } from
 export interface ApplyOptions extends PlanOptions, OperatorOptions {
   /** Consents to all destructive steps, or only to those of a plan that somebody has reviewed. */
   readonly allowDestructive?: boolean | readonly Step[] | undefined
+  /** The logs whose term may be set or extended. That cannot be undone, so `allowDestructive` does not imply it. */
+  readonly permanent?: readonly string[] | undefined
   /** Returns a signing request instead of sending key events. Once it is submitted, repeat the call until it returns none. */
   readonly draft?: boolean | undefined
   /** Called before each step. */
@@ -38,6 +40,7 @@ const applyOptionKinds: OptionKinds<ApplyOptions> = {
   signers: ['Array'],
   onWarning: ['function'],
   allowDestructive: ['boolean', 'Array'],
+  permanent: ['Array'],
   draft: ['boolean'],
   onStep: ['function'],
 }
@@ -56,16 +59,16 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
   if (phase === 'before' && allowDestructive !== false)
     throw new TypeError('the phase before takes no destructive step; leave out allowDestructive')
   const checked = checkSchema(schema)
+  const { permanent = [] } = options
+  const stray = permanent.findIndex((name) => checked.namespaces.get(name)?.permanent === undefined)
+  if (stray !== -1) throw new RangeError(`the schema has no permanent log ${permanent[stray]}; check the name`)
   const { steps, undeclared, ofPhase } = await planPhase(log, checked, options)
   if (steps.length > 0) await requireRulesForWrites(log.view, 'changes of a schema')
   const obstacles = obstaclesOf(phase, ofPhase.data)
   if (obstacles.length > 0)
     throw dataError('The stored data does not fit the schema, so nothing was changed', obstacles)
-  requireApplicable(
-    steps,
-    allowDestructive,
-    phase === 'after' ? ` --after${options.expireExisting === true ? ' --expire-existing' : ''}` : '',
-  )
+  const expiring = options.expireExisting === true ? ' --expire-existing' : ''
+  requireApplicable(steps, { destructive: allowDestructive, permanent }, phase ? ` --${phase}${expiring}` : '')
 
   const warnings: Warning[] = []
   const warn = (warning: Warning): void => {
@@ -140,7 +143,12 @@ function draftable(due: readonly Task[]): Task[] {
   return ready.filter(({ eventsMax = 1 }, i) => (events += eventsMax) <= requestedEventsMax || i === 0)
 }
 
-function requireApplicable(steps: readonly Task[], consent: boolean | readonly Step[], flag: string): void {
+interface Consent {
+  readonly destructive: boolean | readonly Step[]
+  readonly permanent: readonly string[]
+}
+
+function requireApplicable(steps: readonly Task[], { destructive: consent, permanent }: Consent, flag: string): void {
   const impossible = steps.filter(({ risk }) => risk === 'impossible')
   if (impossible.length > 0) {
     const message = `The cluster cannot have this schema, so nothing was changed:${listOf(impossible)}\nResolve that, or change the schema.`
@@ -150,8 +158,13 @@ function requireApplicable(steps: readonly Task[], consent: boolean | readonly S
   const nameOf = (step: Step) => (rewritesRecords(step) ? `${step.action} ${step.target}` : step.message)
   const isAllowed = (step: Step) =>
     typeof consent === 'boolean' ? consent : consent.some((each) => nameOf(each) === nameOf(step))
-  const refused = steps.filter((step) => step.risk === 'destructive' && !isAllowed(step))
+  const refused = steps.filter((step) =>
+    step.risk === 'permanent' ? !permanent.includes(step.target) : step.risk === 'destructive' && !isAllowed(step),
+  )
   if (refused.length === 0) return
-  const message = `The schema has steps that need consent, so nothing was changed:${listOf(refused)}\nTo take them, run \`cipherlog apply FILE${flag} --yes\` with a file that exports the schema (\`allowDestructive\` of \`applySchema\`).`
+  const terms = steps.flatMap(({ risk, target }) => (risk === 'permanent' ? ` --permanent ${target}` : []))
+  const isDestructive = steps.some(({ risk }) => risk === 'destructive')
+  const names = [...(isDestructive ? ['`allowDestructive`'] : []), ...(terms.length > 0 ? ['`permanent`'] : [])]
+  const message = `The schema has steps that need consent, so nothing was changed:${listOf(refused)}\nTo take them, run \`cipherlog apply FILE${flag}${isDestructive ? ' --yes' : ''}${terms.join('')}\` with a file that exports the schema (${names.join(' and ')} of \`applySchema\`).`
   throw new CipherlogError('ERR_SCHEMA_CONSENT', message, { details: { steps: refused.map(stepOf) } })
 }

@@ -1,10 +1,10 @@
-/** Plans namespaces, their retention and their indexes. A cluster that has them all loads no code of the operator. */
+/** Plans namespaces, their retention, their term and their indexes. A cluster that has them all loads no code of the operator. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
 import { minutesOrMonths } from '@cipherlog/common/units'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
-import { shownName } from '@cipherlog/registry'
+import { describeTerm, shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { allows } from '../schema/rights.ts'
 import { planDeclaration } from './declarations.ts'
@@ -18,23 +18,49 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
   const existing = log.view.current.registry.namespace(target)
   try {
     if (existing === undefined) return void plan.steps.push(await planCreation(log, declared, plan))
-    requireSame(existing, { ...wanted, retention: existing.retention })
+    const [term, wantedTerm] = [existing.permanentMs, wanted.permanentMs]
+    requireSame(existing, { ...wanted, retention: existing.retention, permanentMs: wantedTerm && (term ?? wantedTerm) })
     const [before, after] = [existing.retention?.keepMs, wanted.retention?.keepMs]
-    if (before === after) return
-    if (keep === undefined) return void plan.undeclared.push({ kind: 'retention', target })
-    refuseMinutes(keep)
-    await (await importAccess()).checkNewNamespace(log, wanted)
-    const isShorter = (after ?? Infinity) < (before ?? Infinity)
-    plan.steps.push({
-      action: 'set-retention',
-      target,
-      risk: isShorter ? 'destructive' : 'safe',
-      message: `Change the retention of ${target} from ${retentionText(before)} to ${retentionText(after)}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
-      run: (operator, options) => operator.setRetention(target, after, options),
-      ...(isShorter && { removal: {} }),
-    })
+    const changesRetention = before !== after && keep !== undefined
+    if (before !== after && keep === undefined) plan.undeclared.push({ kind: 'retention', target })
+    if (changesRetention) refuseMinutes(keep)
+    if (changesRetention || term !== wantedTerm) {
+      const { retention } = changesRetention ? wanted : existing
+      const permanentMs = term && Math.max(term, wantedTerm!)
+      await (await importAccess()).checkNewNamespace(log, { ...wanted, retention, permanentMs })
+    }
+    // A longer term may need the longer retention.
+    if (changesRetention) plan.steps.push(planRetention(target, before, after))
+    if (term !== wantedTerm) plan.steps.push(planTerm(log, target, term!, wantedTerm!))
   } catch (error) {
     plan.steps.push(impossible(existing ? 'change-namespace' : 'create-namespace', target, error))
+  }
+}
+
+function planRetention(target: string, before: number | undefined, after: number | undefined): Task {
+  const isShorter = (after ?? Infinity) < (before ?? Infinity)
+  return {
+    action: 'set-retention',
+    target,
+    risk: isShorter ? 'destructive' : 'safe',
+    message: `Change the retention of ${target} from ${retentionText(before)} to ${retentionText(after)}.${isShorter ? ' Older content is dropped permanently.' : ''}`,
+    run: (operator, options) => operator.setRetention(target, after, options),
+    ...(isShorter && { removal: {} }),
+  }
+}
+
+/** The schema of the previous version has the shorter term, and must still apply after an extension. */
+function planTerm({ clock }: Cipherlog, target: string, before: number, after: number): Task {
+  const step = { action: 'extend-permanence', target } as const
+  if (after < before) {
+    const message = `The term of ${target} is ${spellDuration(before)}, and nobody can shorten it to ${spellDuration(after)}. Declare the present term.`
+    return { ...step, risk: 'manual', message }
+  }
+  return {
+    ...step,
+    risk: 'permanent',
+    message: `Extend the term of ${target} from ${spellDuration(before)}. ${describeTerm(target, after, clock.now())}`,
+    run: (operator, options) => operator.extendPermanence(target, after, options),
   }
 }
 
@@ -61,10 +87,11 @@ async function planCreation(log: Cipherlog, declared: CheckedNamespace, { steps 
   const planned = steps.flatMap(({ circuit }) => circuit ?? [])
   await (await importAccess()).checkNewNamespace(log, wanted, log.view.current.registry, planned)
   const declaration = planDeclaration(log, declared)
+  const term = wanted.permanentMs && describeTerm(wanted.name, wanted.permanentMs, log.clock.now())
   return {
     ...step,
-    risk: 'safe',
-    message: `Create the ${machine === 'statistics' ? machine : `${machine} namespace`} ${shownName(wanted.name)}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}`,
+    risk: term ? 'permanent' : 'safe',
+    message: `Create the ${machine === 'statistics' ? machine : `${machine} namespace`} ${shownName(wanted.name)}${keep === 'all' ? '' : `, with the retention ${retentionText(wanted.retention?.keepMs)}`}.${ordered ? ' Servers see its names.' : ''}${term ? ` ${term}` : ''}`,
     eventsMax: declaration === undefined ? 3 : 4,
     async run(operator, options, warn) {
       const created = await operator.ensureNamespace(wanted, options)

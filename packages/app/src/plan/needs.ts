@@ -19,7 +19,9 @@ const sampleMsMax = 3_000
 export async function requireNeeds(log: Cipherlog, { schema, grants, warn }: Binding): Promise<void> {
   let all = await findNeeds(log, schema, grants)
   if (all.length > 0 && (await findNewerRegistry(log))) all = await findNeeds(log, schema, grants)
-  const steps = all.filter(({ action }) => action !== 'set-retention')
+  const steps = all.filter(
+    ({ action, risk }) => action !== 'set-retention' && !(action === 'extend-permanence' && risk === 'manual'),
+  )
   if (steps.length > 0) {
     const { label = '' } = log.view.current.registry.client(log.identity!.client)!
     const undeclared = schema.clients.has(label)
@@ -28,7 +30,7 @@ export async function requireNeeds(log: Cipherlog, { schema, grants, warn }: Bin
     const message = `The cluster or this client lacks what the schema needs:${listOf(all)}\nHave an operator run \`cipherlog apply FILE\` with a file that exports the schema.${cautionFor(all)} The secret belongs to the client ${JSON.stringify(label)}.${undeclared}`
     throw new CipherlogError('ERR_SCHEMA_MISSING', message, { details: { steps: all } })
   }
-  // The instances of the previous deployment must still start after the retention has changed.
+  // The instances of the previous deployment must still start after the retention or the term has changed.
   for (const step of all)
     warn({
       code: 'schema-step-left',

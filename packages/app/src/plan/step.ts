@@ -12,6 +12,7 @@ export interface Step {
     | 'create-namespace'
     | 'change-namespace'
     | 'set-retention'
+    | 'extend-permanence'
     | 'declare'
     | 'create-index'
     | 'drop-index'
@@ -25,9 +26,9 @@ export interface Step {
   readonly target: string
   /**
    * A `destructive` step can lose data or access, or opens more than the schema says, and needs consent. An `impossible` one stops
-   * the whole plan. A `manual` one is left to a person.
+   * the whole plan. A `manual` one is left to a person. A `permanent` one sets the term of a log, and needs consent by name.
    */
-  readonly risk: 'safe' | 'destructive' | 'impossible' | 'manual'
+  readonly risk: 'safe' | 'destructive' | 'permanent' | 'impossible' | 'manual'
   readonly message: string
 }
 

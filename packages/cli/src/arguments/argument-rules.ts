@@ -77,6 +77,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { refuse: ['--expire-existing'], with: ['--no-data'], advice: 'It must read and write the records.' },
     { refuse: ['--no-data'], without: ['--before', '--after'] },
     { warn: ['--yes'], with: ['--plan', '--check', '--before'] },
+    { warn: ['--permanent'], with: ['--plan', '--check'] },
     { refuse: ['--out'], without: ['--secret'] },
   ],
   'keys rotate': [{ refuse: ['--recoverable'], with: ['--destroyable'], advice: 'Give one of the two.' }],

@@ -19,6 +19,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
       'history',
       'delete',
       'append',
+      'count',
       'add',
       'read',
       'log',

@@ -6,6 +6,7 @@ import { exitCodes } from '@cipherlog/common/exit-codes'
 import { requireAbsent, writeNew } from '@cipherlog/common/files'
 import { counted } from '@cipherlog/core'
 import { shownName } from '@cipherlog/registry/statistics-names'
+import { collect } from '../../arguments/arguments.ts'
 import { noteCluster } from '../../session/chosen-cluster.ts'
 import { warnOfLongSecret } from '../../terminal/long-secret.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
@@ -25,6 +26,7 @@ interface ApplyFlags {
   readonly data: boolean
   readonly expireExisting?: true
   readonly yes?: true
+  readonly permanent?: readonly string[]
   readonly secret?: string
   readonly out?: string
 }
@@ -62,6 +64,11 @@ export function addApply(program: CliCommand): void {
     )
     .option('--expire-existing', 'with --after: give the declared expiry to each value that has none, even on purpose')
     .option('--yes', 'do not ask before steps that can lose data or access')
+    .option(
+      '--permanent <name>',
+      'set or extend the term of this log, which cannot be undone; may be repeated',
+      collect,
+    )
     .option('--secret <client>', 'add this declared client, and print its keys as one line, for CIPHERLOG_SECRET')
     .option('--out <file>', 'with --secret: write the line to this new file; a repeated command keeps the file')
     .addHelpText('after', aboutApplying)
@@ -126,6 +133,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
       data: skipped ?? plan.data,
       expireExisting: flags.expireExisting,
       allowDestructive: agrees && plan.steps,
+      permanent: flags.permanent,
       draft: requestFile !== undefined,
       onStep: (step) => {
         begun.push(step)

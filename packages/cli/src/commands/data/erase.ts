@@ -163,7 +163,8 @@ async function erasePartition(context: Context, partition: string, options: Eras
     if (dryRun) return output.note('Nothing was erased.')
     await confirmErasure(context, `the whole partition ${partition} in ${namespaces.join(', ')}`, yes)
     const done = await log.erasePartition(partition, { namespaces }).catch((error: unknown) => {
-      output.note('The partition may be partly erased. Run the same command again to finish it.')
+      if (errorCode(error) !== 'ERR_REJECTED_PERMANENT')
+        output.note('The partition may be partly erased. Run the same command again to finish it.')
       throw error
     })
     const where = namespaces.join(', ')

@@ -1,9 +1,9 @@
-/** `cipherlog namespaces`: creates and lists namespaces, and sets their retention. */
+/** `cipherlog namespaces`: creates and lists namespaces, and sets their retention and their term. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator, WantedNamespace } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { formatDuration, parseLongDuration } from '@cipherlog/common/units'
-import { CipherlogError, encode, errorCode, spellDuration, toHex } from '@cipherlog/core'
+import { formatDuration, parseYears } from '@cipherlog/common/units'
+import { CipherlogError, encode, errorCode, spellDuration, toHex, unitMs } from '@cipherlog/core'
 import {
   namespaceName,
   readPolicies,
@@ -30,7 +30,8 @@ interface CreateOptions {
   readonly length?: number
   readonly maxAbs?: number
   readonly maxCount?: number
-  readonly read: string
+  readonly read?: string
+  readonly permanent?: string
   readonly ordered?: true
   readonly delete?: boolean
   readonly parameter?: number
@@ -41,6 +42,7 @@ interface CreateOptions {
 }
 
 const grantOperationsMax = 16
+const [keepMsMax, permanentMsMax] = [36_500 * unitMs['d']!, 100 * unitMs['y']!]
 const machines = ['kv', 'log', 'counter', 'vector'] as const
 type Machine = (typeof machines)[number] | 'application'
 
@@ -98,7 +100,7 @@ for a replicated machine, run an instance that has the option snapshots.
 /** Parses a retention: a duration, `newest` or `all`. Returns undefined for `all`. */
 function keepMsOf(text: string): number | undefined {
   if (text === 'all') return undefined
-  return text === 'newest' ? 0 : parseLongDuration(text)
+  return text === 'newest' ? 0 : parseYears(text, keepMsMax)
 }
 
 export function addNamespaces(program: CliCommand): void {
@@ -113,7 +115,7 @@ export function addNamespaces(program: CliCommand): void {
     )
     .option('--if-not-exists', 'also succeed if the namespace exists with the same definition')
     .option('--keyset <id>', 'the keyset that encrypts it, or `new` to create one', 'new')
-    .option('--yes', opensMoreHelp)
+    .option('--yes', `${opensMoreHelp}, and do not ask about --permanent`)
     .option(
       '--circuit <id>',
       'counter: range-32 (default), range-16, or for Groth16 sealed-amount-32, sealed-amount-16; kv: a rule from `cipherlog circuits`',
@@ -123,8 +125,7 @@ export function addNamespaces(program: CliCommand): void {
     .option('--max-count <n>', 'vector: the number of additions after which the key must be rotated', bound)
     .option(
       '--read <who>',
-      'who may fetch the ciphertext: public, or granted (you, and clients with a `read` grant)',
-      'public',
+      'who may fetch the ciphertext: public, or granted (you, and clients with a `read` grant); default: public, unless --permanent',
     )
     .option(
       '--parameter <n>',
@@ -135,6 +136,7 @@ export function addNamespaces(program: CliCommand): void {
     .option('--no-isolation', 'run your own machine with all rights of the nodes, and without a budget')
     .option('--no-delete', 'kv: values cannot be deleted or expire, so a name never begins anew under its rule')
     .option('--keep <time>', 'kv, log: how long old content is kept: a duration such as 30d, newest, or all', 'all')
+    .option('--permanent <time>', 'log: the term, such as 25y, in which the replicas refuse to erase or drop an event')
     .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep + aboutOwnMachine)
     .handle(create)
 
@@ -157,19 +159,33 @@ export function addNamespaces(program: CliCommand): void {
     })
 
   namespaces
+    .command('extend')
+    .description('lengthen the term of a permanent log, for all of its events')
+    .argument('<name>', 'the permanent log')
+    .argument('<time>', 'the new term, such as 30y, which can never be shortened')
+    .option('--yes', 'do not ask for confirmation')
+    .handle(async (context, name: string, time: string, { yes }: { readonly yes?: true }) => {
+      const permanentMs = parseYears(time, permanentMsMax)
+      if (yes !== true) await confirmTerm(context, name, permanentMs)
+      const { number, leaf } = await withOperator(context, (operator) => operator.extendPermanence(name, permanentMs))
+      const text = `Each event of ${name} is now permanent for ${spellDuration(permanentMs)}.`
+      context.output.result({ name, permanentMs, number, leaf }, text)
+    })
+
+  namespaces
     .command('list')
     .description('list all namespaces')
     .onClosedPipe('stop')
     .handle(async (context) => {
       const registry = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry))
       const list = registry.namespaces()
-      const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention }) => [
+      const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention, permanentMs }) => [
         shownName(name, registry),
         shownMachine({ name, machine }),
         suiteNames[suite as Suite],
         toHex(keyset),
         readPolicy === readPolicies.public ? 'public' : 'granted',
-        keptText(machine, retention),
+        keptText(machine, retention) + (permanentMs ? `, permanent for ${formatDuration(permanentMs)}` : ''),
       ])
       context.output.result(
         {
@@ -199,17 +215,27 @@ async function confirmShorter(
   throw new UsageError(`${loss} Nothing was changed. To shorten the retention without a question, add --yes.`)
 }
 
+/** @throws UsageError unless the user agrees. */
+async function confirmTerm(context: Context, name: string, permanentMs: number): Promise<void> {
+  const term = (await import('@cipherlog/registry')).describeTerm(name, permanentMs, Date.now())
+  if (!(await confirm(context, `${term} Continue?`)))
+    throw new UsageError(`${term} Nothing was changed. To set the term without a question, add --yes.`)
+}
+
 async function create(context: Context, name: string, options: CreateOptions): Promise<void> {
   requireName(name)
   const { machine, own } = await machineOf(options.machine)
   const keepMs = keepMsOf(options.keep ?? 'all')
+  const permanentMs = options.permanent === undefined ? undefined : parseYears(options.permanent, permanentMsMax)
+  const { read = permanentMs === undefined ? 'public' : 'granted' } = options
   const parts = {
     ...partsFor(machine, options),
-    readPolicy: readPolicies[oneOf(options.read, ['public', 'granted'], 'read policy')],
+    readPolicy: readPolicies[oneOf(read, ['public', 'granted'], 'read policy')],
     ...ruleOf(machine, options),
     ...(options.ordered === undefined ? {} : { ordered: true }),
     ...(options.delete === false ? { noDelete: true } : {}),
     ...(keepMs === undefined ? {} : { retention: { keepMs } }),
+    ...(permanentMs === undefined ? {} : { permanentMs }),
   }
   if (options.ordered === true && machine !== 'kv') throw new UsageError('--ordered is for --machine kv.')
   if (options.delete === false && machine !== 'kv') throw new UsageError('--no-delete is for --machine kv.')
@@ -232,11 +258,15 @@ async function create(context: Context, name: string, options: CreateOptions): P
     ...parts,
   }
   const created = await changeAccess(context, async (operator, log) => {
-    const { requireFreeName, requireRulesForWrites, takeBackKey } = await import('@cipherlog/client/access')
+    const access = await import('@cipherlog/client/access')
+    const { checkNewNamespace, requireFreeName, requireRulesForNamespace, takeBackKey } = access
     requireFreeName(log.view.current.registry, wanted)
     if (options.ifNotExists) await endIfExists(context, log, operator, wanted)
     else requireCreatable(log, name)
-    await requireRulesForWrites(log.view, 'new namespaces')
+    await requireRulesForNamespace(log.view, wanted)
+    // The log would refuse a wrong term too, but keep the new keyset.
+    if (permanentMs !== undefined) await checkNewNamespace(log, wanted)
+    if (permanentMs !== undefined && options.yes !== true) await confirmTerm(context, name, permanentMs)
     const circuit = machine === 'counter' ? await circuitOfCounter(log, options.circuit) : undefined
     if (machine === 'kv') await requireRule(log, parts)
     const isolated = own && isolationOf(own, options.isolation !== false)

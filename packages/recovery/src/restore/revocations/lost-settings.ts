@@ -23,6 +23,8 @@ export function planSettings(backup: Registry, lost: readonly LostEvent[], rules
     operations.filter((each): each is Operation<T> => types.includes(each.type as T))
   for (const each of lastBy(all('setRetention'), ({ namespace }) => namespace)) repeatRetention(draft, each)
   for (const each of lastBy(all('declare'), ({ namespace }) => namespace)) repeatDeclaration(draft, each)
+  // After the retentions, because a term cannot exceed one.
+  for (const each of lastBy(all('extendPermanence'), ({ namespace }) => namespace)) repeatTerm(draft, each)
   for (const each of lastBy(all('setKeyRules'), ({ keyset }) => toHex(keyset))) repeatKeyRules(draft, each)
   for (const each of lastBy(all('setIndexes'), ({ namespace }) => namespace)) nameIndexes(draft, each)
   nameRules(draft, all('setRules'), rules)
@@ -70,6 +72,12 @@ function repeatDeclaration(draft: Draft, operation: Operation<'declare'>): void 
   const change = `The subjects, partitions or expiry of ${namespace} were declared`
   if (registry.rulesVersion >= declarationsSince) draft.repeat(operation, change)
   else draft.giveUp(operation, change, 'Raise the rules again, and then run `cipherlog apply`.')
+}
+
+function repeatTerm(draft: Draft, operation: Operation<'extendPermanence'>): void {
+  const { namespace, permanentMs } = operation
+  if ((draft.registry.namespace(namespace)?.permanentMs ?? Infinity) < permanentMs)
+    draft.repeat(operation, `The term of the permanent log ${namespace} was extended`)
 }
 
 function repeatKeyRules(draft: Draft, operation: Operation<'setKeyRules'>): void {

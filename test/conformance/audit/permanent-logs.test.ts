@@ -1,0 +1,128 @@
+/** Restores of a cluster with a permanent log: listed erasures within the term, and lost extensions. */
+import { auditTrail, rebuildState, trailFiles } from '@cipherlog/audit'
+import { encode } from '@cipherlog/core'
+import { leafKinds, unsignedLeaf, type KeyOperation } from '@cipherlog/format'
+import { settleLeaf } from '@cipherlog/format/rescue'
+import { FixtureCluster, keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
+import { idOf } from '@cipherlog/testkit/paper-keys'
+import { expect, test } from 'vitest'
+import { memoryTables } from '../../../packages/audit/src/store/tables.ts'
+import { ReplayStore } from '../../../packages/audit/src/store/replay-store.ts'
+import { Replay } from '../../../packages/audit/src/replay-leaf.ts'
+import { groups, wordOf } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import {
+  auditKeyset,
+  commandsIn,
+  permanentLog,
+  termMs,
+} from '../../../packages/machine/src/fixtures/permanent-logs.fixture.ts'
+import { endOf, endsOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
+import { registryProposal } from '../../../packages/machine/src/plan/root-sync.ts'
+import { policyOf } from '../../../packages/recovery/src/backup/rebuild-backup.ts'
+import { planSettings } from '../../../packages/recovery/src/restore/revocations/lost-settings.ts'
+import { published } from './rich-trail.ts'
+
+const partitions: [string, Uint8Array][] = [
+  ['audit', idOf('acme')],
+  ['audit', idOf('empty')],
+]
+const verifier = { verify: () => Promise.resolve([]), close: () => Promise.resolve() }
+
+async function withEvent() {
+  const cluster = await FixtureCluster.build({ rulesVersion: 8 })
+  const root = await LedgerDriver.start(cluster)
+  const definition = { ...permanentLog, retention: { keepMs: termMs } }
+  for (const operation of [...auditKeyset(cluster), definition]) await root.apply(keyEvent(cluster.event(operation)))
+  const writer = new Writer(cluster)
+  const { envelope, append } = commandsIn(writer, 'audit')
+  await root.apply(writer.open())
+  await root.apply(writer.bundle([envelope, append('acme')]))
+  await root.mark()
+  return { cluster, root, wrapsOf: () => Promise.resolve(envelope.bodies.wraps) }
+}
+
+async function restoredAfter(ageMs: number, hasGroups: boolean) {
+  const { cluster, root, wrapsOf } = await withEvent()
+  const older: LedgerDriver[] = []
+  if (hasGroups) {
+    await root.apply(keyEvent(cluster.event(groups)))
+    await root.mark()
+    older.push(await root.successor())
+    const event = cluster.event({ type: 'backup' })
+    await root.apply(keyEvent(event))
+    await older[0]!.apply(registryProposal(wordOf(root), [event]))
+  }
+  const start = cluster.groupStart(root.ledger, endOf(root), newReplicas, {
+    startedAt: root.now + ageMs,
+    erasures: { names: [], subjects: [], partitions },
+    ...(hasGroups && { groups: endsOf(older) }),
+  })
+  const next = await root.restored(start)
+  const newer = await Promise.all(older.map((group) => group.restoredGroup(next, next.ledger.successors[0]!)))
+  const trails = await Promise.all([
+    ...older.map((log) => published(log)),
+    ...newer.map((log) => published(log, newReplicas)),
+  ])
+  const options = {
+    trustPolicy: policyOf(cluster.id),
+    verifier,
+    olderGenerations: [trailFiles(await published(root))],
+    groups: trails.map(trailFiles),
+  }
+  const position = `${(newer[0] ?? next).ledger.origin}#0.0`
+  return { trail: trailFiles(await published(next, newReplicas)), options, wrapsOf, position }
+}
+
+test.each([false, true])('an audit fails if a restore has erased within the term (groups: %s)', async (hasGroups) => {
+  const atBound = await restoredAfter(termMs, hasGroups)
+  expect(await auditTrail(atBound.trail, atBound.options)).toMatchObject({ valid: true, complete: true })
+
+  const { trail, options, wrapsOf, position } = await restoredAfter(termMs - 1, hasGroups)
+  const { valid, problems } = await auditTrail(trail, options)
+  expect([valid, problems.map(({ code }) => code)]).toEqual([false, ['ERR_AUDIT_PERMANENT']])
+  expect(problems[0]!.message).toContain('1 partition of the permanent log audit')
+  expect(problems[0]!.message).toContain(`--accept-loss ${position}`)
+
+  const accepted = await auditTrail(trail, { ...options, acceptedLosses: [position] })
+  expect([accepted.valid, accepted.findings.map(({ code }) => code)]).toEqual([
+    true,
+    expect.arrayContaining(['erased early']),
+  ])
+  expect(accepted.findings.map(({ code }) => code)).not.toContain('no such loss')
+  const { state, report } = await rebuildState(trail, { ...options, wrapsOf })
+  expect(state, 'a later backup can be restored').toBeDefined()
+  expect(report.findings.map(({ code }) => code)).toContain('erased early')
+})
+
+test('a replay notes the leaf of a rescue that erases within the term', async () => {
+  const { cluster, root } = await withEvent()
+  const signed = encode(unsignedLeaf, [encode(settleLeaf, { generation: 0, partitions })])
+  await root.apply({ kind: leafKinds.settle, signed, body: new Uint8Array(0), isOfRescue: true })
+  const leaf = root.leaves.length - 1
+  const tables = new ReplayStore(memoryTables).begin('root')
+  const replay = new Replay({ cluster: cluster.id, quarantines: [], held: leaf }, { machines: [], verifier }, tables)
+  for (const [index, { record, signed, trailBody: body }] of root.leaves.entries())
+    await replay.step({ index, record, signed, body })
+  expect(replay.earlyErasures).toEqual([{ leaf, namespace: 'audit', partitions: 1 }])
+})
+
+test('a restore repeats the last lost extension, after the retention that it needs', async () => {
+  const { registry } = (await withEvent()).root.ledger
+  const extension = (permanentMs: number, namespace = 'audit') =>
+    ({ type: 'extendPermanence', namespace, permanentMs }) as const
+  const keep = (keepMs: number) => ({ type: 'setRetention', namespace: 'audit', retention: { keepMs } }) as const
+  const later: KeyOperation[] = [
+    keep(9 * termMs),
+    extension(2 * termMs),
+    extension(3 * termMs),
+    keep(4 * termMs),
+    extension(termMs, 'newer'),
+  ]
+  const lost = later.map((operation) => ({ operation, generation: 0, signedBy: registry.operatorSet }))
+  const { steps, notRepeated } = planSettings(registry, lost)
+  expect([steps.map(({ operation }) => operation), notRepeated]).toEqual([
+    [keep(4 * termMs), extension(3 * termMs)],
+    [],
+  ])
+})
