@@ -21,7 +21,11 @@ const ofNewReplica: readonly ArgumentRule[] = [
   noBackup,
 ]
 
+const ofScope: readonly ArgumentRule[] = [
+  { refuse: ['--without-partition'], with: ['--partition'], advice: 'Give one of the two.' },
+]
 const ofPut: readonly ArgumentRule[] = [
+  ...ofScope,
   { refuse: ['--without-subject'], with: ['--subject'], advice: 'Give one of the two.' },
   { refuse: ['--without-expiry'], with: ['--expires-in'], advice: 'Give one of the two.' },
 ]
@@ -63,7 +67,10 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
     { refuse: ['--sql-expiry-rewrite'], without: ['--sql-file'] },
   ],
-  sql: [{ refuse: ['--shared'], without: ['--partition'] }],
+  sql: [
+    { refuse: ['--shared'], without: ['--partition'] },
+    { refuse: ['--all-partitions'], with: ['--partition'], advice: 'Give one of the two.' },
+  ],
   apply: [
     { refuse: ['--secret', '--request'], with: ['--plan'], advice: 'Give one of the two.' },
     {
@@ -83,6 +90,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   'keys rotate': [{ refuse: ['--recoverable'], with: ['--destroyable'], advice: 'Give one of the two.' }],
   'keys rekey': [{ refuse: ['--keep-room'], without: ['--with'] }],
   erase: [
+    ...ofScope,
+    { refuse: ['--without-partition'], without: ['NAMESPACE'] },
     {
       refuse: ['NAMESPACE', '--partition'],
       with: ['--subject'],
@@ -110,10 +119,25 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
   put: ofPut,
   'files put': ofPut,
+  append: [
+    ...ofScope,
+    { refuse: ['--without-subject'], with: ['--subject', '--subject-field'], advice: 'Give one of the two.' },
+  ],
+  delete: ofScope,
+  'files delete': ofScope,
+  'files erase': ofScope,
   undo: [{ warn: ['--yes'], with: ['--dry-run'] }],
   watch: [{ refuse: ['--accept-loss'], with: ['--no-proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
+    ...ofScope,
+    { refuse: ['--without-subject'], with: ['--subject', '--subject-field'], advice: 'Give one of the two.' },
+    {
+      refuse: ['--without-partition', '--without-subject', '--without-expiry'],
+      with: ['--schema', '--amount-field'],
+      advice: 'They are for a log or a kv, without a schema.',
+    },
+    { refuse: ['--without-expiry'], without: ['--name-field'] },
     {
       refuse: ['--number-field', '--date-field', '--null', '--schema'],
       with: ['--amount-field'],

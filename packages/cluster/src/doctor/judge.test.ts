@@ -27,8 +27,8 @@ function answer(
     leaderId: all[0]!,
     membership: 'voter',
     version: '0.1.0',
-    rulesVersion: 7,
-    rulesVersionMax: 7,
+    rulesVersion: 8,
+    rulesVersionMax: 8,
   })
   Object.assign(status, changes)
   return { api: apiOf(peerId), status, findings: [], clockOffsetMs: 20 }
@@ -99,10 +99,12 @@ test('a wrong clock on this machine is detected locally', () => {
 })
 
 test('differing versions and unusual cluster layouts are reported', () => {
-  const [a, b, c] = [answer('a'), answer('b', undefined, { version: '0.2.0', rulesVersionMax: 8 }), answer('c')]
+  const [a, b, c] = [answer('a'), answer('b', undefined, { version: '0.2.0', rulesVersionMax: 9 }), answer('c')]
   expect(codes([a, b, c])).toEqual(['info versions-differ: cluster'])
   const under = (rulesVersion: number) => ['a', 'b', 'c'].map((id) => answer(id, undefined, { rulesVersion }))
-  expect(codes(under(5))).toEqual(['info rules-old: cluster'])
+  for (const rules of [5, 6, 7]) expect(codes(under(rules))).toEqual(['warning rules-old: cluster'])
+  const older = answer('a', undefined, { rulesVersion: 7, rulesVersionMax: 7 })
+  expect(codes(under(7).with(0, older))).toEqual(['info rules-old: cluster'])
   expect(codes(under(4))).toEqual(['warning rules-old: cluster'])
   expect(codes([answer('a', ['a'])])).toEqual(['info one-replica: cluster'])
   expect(codes([answer('a', ['a', 'b']), answer('b', ['a', 'b'])])).toEqual(['info replicas-even: cluster'])

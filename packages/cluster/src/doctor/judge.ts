@@ -1,5 +1,5 @@
 /** Derives findings about a cluster from the combined answers of its replicas. */
-import { writesSince } from '@cipherlog/registry'
+import { omissionsSince, writesSince } from '@cipherlog/registry'
 import { parseAddress } from '@cipherlog/server'
 import { merged, type Finding } from './finding.ts'
 import type { Probe } from './probe.ts'
@@ -109,6 +109,13 @@ function unreachable({ probes, closedPorts }: Observation, answering: readonly A
   return findings
 }
 
+const faultsBeforeRules8 = [
+  'a put can drop a subject or an expiry unnoticed',
+  'a rejected write stays readable after the erasure of its name',
+  'commands and plain connections ignore the schema',
+  'a replaced secret forgets its idempotency keys',
+]
+
 function versions(answering: readonly Answering[]): Finding[] {
   const all = [...new Set(answering.map(({ status }) => status.version))].toSorted()
   const rules = Math.min(...answering.map(({ status }) => status.rulesVersionMax))
@@ -123,10 +130,12 @@ function versions(answering: readonly Answering[]): Finding[] {
     const says = `the log follows rules ${activeRules}, under which this release reads but does not write`
     const action = `raise them: cipherlog cluster rules ${writesSince}`
     findings.push({ ...info('rules-old', says, action), severity: 'warning' })
-  } else if (answering.length > 0 && rules > activeRules) {
-    const says = `the log follows rules ${activeRules}, and all replicas know rules ${rules}`
-    const action = `raise them when all clients have the new software: cipherlog cluster rules ${rules}`
-    findings.push(info('rules-old', says, action))
+  } else if (activeRules > 0 && activeRules < omissionsSince) {
+    const says = `the log follows rules ${activeRules}, under which ${faultsBeforeRules8.join('; ')}`
+    const first = rules < omissionsSince ? 'nodes, clients' : 'clients'
+    const action = `upgrade all ${first}, auditors and continuous backups, and then: cipherlog cluster rules ${omissionsSince}`
+    // It becomes a warning once the nodes allow the remedy, so that it does not hold up their upgrade.
+    findings.push({ ...info('rules-old', says, action), ...(rules >= omissionsSince && { severity: 'warning' }) })
   }
   return findings
 }

@@ -49,6 +49,11 @@ export function addClusterRules(cluster: CliCommand): void {
           ? `The log follows rules ${version} or newer already.`
           : `The log follows rules ${version} from leaf ${raised.leaf} on.`,
       )
+      const { declarationsSince } = await import('@cipherlog/registry')
+      if (raised !== undefined && version >= declarationsSince)
+        context.output.note(
+          'Now run `cipherlog apply` for each schema, so that the log knows its subjects, partitions and expiry.',
+        )
     })
 }
 
@@ -72,7 +77,7 @@ async function confirmRaise(context: Context, log: Cipherlog, rulesVersion: numb
   const { replicas } = await withAdmin(context, log, readStatus)
   requireKnown(replicas, rulesVersion)
   context.output.note(
-    `Every node knows rules ${rulesVersion}. Clients and auditors that do not know them stop (ERR_KEY_UNPROVEN) until they are updated. This cannot be undone.`,
+    `Every node knows rules ${rulesVersion}. First upgrade every client, agent, continuous backup and auditor, and whoever verifies your receipts or exports, because older ones then stop. This cannot be undone.`,
   )
   if (!yes && !(await confirm(context, `Raise the rules to ${rulesVersion}?`))) {
     throw new UsageError('The rules stay as they are. To raise them without a question, add --yes.')
