@@ -32,6 +32,7 @@ import { history } from './history/history.ts'
 import { load } from './load.ts'
 import { proposals } from './local/proposals.ts'
 import { queries } from './local/queries.ts'
+import { rules } from './local/rules.ts'
 import { views } from './local/views.ts'
 import { watchDelay } from './local/watch-delay.ts'
 import { describeMachine } from './machine.ts'
@@ -94,6 +95,7 @@ const benches: readonly Bench[] = [
   selfContainedExports,
   newValues,
   watchDelay,
+  rules,
   steady,
   light,
   transactions,

@@ -95,6 +95,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['proposals', 1],
     ['year', 1],
     ['new-values', 1],
+    ['rules', 1, '--release', newestRelease.name],
     ['watch-delay', 1, '--release', newestRelease.name],
     ['indexes', 4, '--release', newestRelease.name],
     ['deployments', 2],
