@@ -120,6 +120,8 @@ interface Stored {
   indexes: { readonly namespace: string; readonly name: IndexName }[]
   /** Hours for which a namespace keeps old content. */
   readonly retention: Map<string, number>
+  /** Whether the log declares an expiry for `events`. */
+  isDeclared: boolean
   /** Positions that each consumer is done with. */
   readonly consumed: Map<string, Set<string>>
   /** All uploads, the oldest first, once the namespace of files exists. */
@@ -188,6 +190,7 @@ export class Model {
       idempotencyKeys: new Map(),
       indexes: [],
       retention: new Map(Object.entries(retention)),
+      isDeclared: false,
       consumed: new Map(),
       sharedSet: undefined,
       guest: undefined,

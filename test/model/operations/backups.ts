@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
+import { declarationsSince } from '@cipherlog/registry'
 import { filesNamespace } from '../model.ts'
 import type { KeptBackup, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
@@ -118,6 +119,7 @@ export async function restore(
   const lengthened = [...model.stored.retention].filter(
     ([namespace, hours]) => isKnown && hours > (backup.model.stored.retention.get(namespace) ?? Infinity),
   )
+  const { isDeclared } = model.stored
   model.restore(backup.model)
   // The next generation may use the positions of a generation that was given up.
   if (backup.history.restores < history.restores) kept.readers.clear()
@@ -130,6 +132,8 @@ export async function restore(
     assert.ok(keepMs >= hours * 3_600_000, 'a restore undoes a longer retention')
     model.setRetention(namespace, hours)
   }
+  if (isKnown && registry.rulesVersion >= declarationsSince) model.stored.isDeclared = isDeclared
+  assert.equal(registry.declarationOf('events')?.expiry ?? false, model.stored.isDeclared, 'the restored declaration')
   if (survives === 'nothing') await repeatAnnounced(scene, kept.backups.at(-1)!, text)
   await checkRights(scene)
   // A backup from before the kit does not know it, so the manual says to make the kit again.

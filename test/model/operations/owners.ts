@@ -1,16 +1,17 @@
 /** Under a schema, each record has the subject of its owner and keeps its lifetime, also during copies and erasures. */
 import assert from 'node:assert/strict'
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
-import { partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'
+import { Operator } from '@cipherlog/client/operator'
+import { declarationsSince, omissionsSince, partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'
 import { bindSchema } from '../../../packages/app/src/handle.ts'
 import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'
 import { targetOf, type Target, type Write } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { rulesOf } from './cluster.ts'
 import { erased } from './erasing.ts'
-import { by, codeOf, kvNamespaces, kvOf, oneOf, operation, pick, picked, skipped, target } from './operation.ts'
+import { by, codeOf, kvNamespaces, kvOf, oneOf, operation, pick, picked, skipped, stated, target } from './operation.ts'
 import { checkGet } from './reads.ts'
-import { send } from './writes.ts'
+import { putOf, send } from './writes.ts'
 
 const declaredHours = 72
 const ownerOf = (value: unknown) => (value as { readonly owner?: string }).owner!
@@ -44,6 +45,15 @@ async function putOwned(scene: Scene, app: Cipherlog, where: Target, subject: st
   ])
 }
 
+async function putWithoutSubject(scene: Scene, where: Target, isOnPurpose: boolean): Promise<void> {
+  const write = scene.model.updateOf(where, scene.value())
+  await send(scene, { by: 'fresh' }, [write], async (log) => {
+    const kv = kvOf(log, where)
+    const { expiresAt = null } = (await kv.get(where.name))!
+    return [await kv.put(where.name, write.value as Value, { subject: isOnPurpose ? null : undefined, expiresAt })]
+  })
+}
+
 function note(scene: Scene, write: Write, { position }: Done): void {
   scene.model.apply(write, position)
   scene.kept.concurrent.add(position)
@@ -58,7 +68,7 @@ export const owners = {
   changeOwner: operation(
     'write',
     8,
-    { value: pick, owner, call: oneOf('update', 'transaction') },
+    { value: pick, owner, call: oneOf('update', 'transaction'), hasNoneOnPurpose: oneOf(undefined, true) },
     async (scene, step) => {
       const found = picked(
         kvNamespaces.flatMap((namespace) => scene.model.values(namespace)),
@@ -66,9 +76,13 @@ export const owners = {
       )
       if (found === undefined) return skipped
       const value = { ...scene.value(), owner: step.owner }
+      const rewrite = rewriteOf(scene, found, value)
+      // The model does not record how each value came to have no subject, so this step decides that.
+      if (found.subject === undefined) await putWithoutSubject(scene, found, step.hasNoneOnPurpose === true)
+      const keepsNone = found.subject === undefined && step.hasNoneOnPurpose && (await rulesOf(scene)) >= omissionsSince
       await withSchema(scene, async (app) => {
         const kv = kvOf(app, found)
-        await send(scene, { by: 'fresh' }, [rewriteOf(scene, found, value)], async () =>
+        await send(scene, { by: 'fresh' }, [keepsNone ? { ...rewrite, subject: undefined } : rewrite], async () =>
           step.call === 'update'
             ? [(await kv.update(found.name, () => value))!]
             : (await app.transaction((tx) => tx.put(kv, found.name, value))).writes(),
@@ -149,6 +163,66 @@ export const owners = {
       })
     },
   ),
+
+  /** A program replaces a value that it has not read, and states its subject, its expiry, both or neither. */
+  putUnread: operation(
+    'write',
+    8,
+    {
+      value: pick,
+      subject: oneOf(undefined, null, 'bob'),
+      hours: oneOf(undefined, null, 72),
+      key: oneOf(undefined, 'job-3'),
+    },
+    async (scene, step) => {
+      const old = picked(
+        kvNamespaces.flatMap((namespace) => scene.model.values(namespace)),
+        step.value,
+      )
+      if (old === undefined || (await rulesOf(scene)) < omissionsSince) return skipped
+      const { subject, hours } = step
+      const expiresAt = hours ? scene.model.hour + hours : undefined
+      const write: Write = {
+        ...targetOf(old),
+        op: 'put',
+        value: scene.value(),
+        subject: subject ?? undefined,
+        expiresAt,
+      }
+      const options = { subject, ...(hours ? { expiresIn: `${hours}h` } : { expiresAt: hours }) }
+      const put = (log: Cipherlog, idempotencyKey?: string) =>
+        kvOf(log, old).put(old.name, write.value as Value, { ...options, idempotencyKey })
+      if (!(old.subject && subject === undefined) && !(old.expiresAt && hours === undefined))
+        return send(scene, { by: 'fresh' }, [write], async (log) => [await put(log)])
+      const log = await scene.handle('fresh')
+      assert.equal(
+        await put(log, step.key).then(() => 'applied', codeOf),
+        'ERR_REJECTED_OMITTED',
+        'a put that omits something',
+      )
+      await checkGet(scene, log, old)
+    },
+  ),
+
+  /** The declaration of `events` stays, so that restores meet it. An append never expires, so it disturbs no other step. */
+  declare: operation('alone', 2, { ...target, stays: oneOf(true, true, false) }, async (scene, step) => {
+    if ((await rulesOf(scene)) < declarationsSince) return skipped
+    const operator = new Operator(await scene.handle('admin'))
+    const declare = (namespace: string, subjects: boolean, expiry: boolean) =>
+      operator.submit({ type: 'declare', namespace, subjects, partitions: false, expiry })
+    await declare(step.namespace, true, true)
+    const log = await scene.cluster.open()
+    const kv = kvOf(log, step)
+    const refusal = { code: 'ERR_POLICY_DECLARED', details: { namespace: step.namespace, missing: ['expiry'] } }
+    await assert.rejects(kv.put(step.name, 1, { subject: 'ada' }), refusal)
+    const write = putOf(scene, { ...targetOf(step), subject: 'ada' })
+    await send(scene, { by: 'fresh' }, [write], async () => [
+      await kv.put(step.name, write.value as Value, stated({ subject: 'ada' })),
+    ]).finally(() => scene.cluster.close([log]))
+    await declare(step.namespace, false, false)
+    await declare('events', false, step.stays)
+    scene.model.stored.isDeclared = step.stays
+  }),
 
   /** A program reads a value, and replaces it without options. */
   putAfterRead: operation('write', 3, { by, ...target }, async (scene, step) => {
