@@ -1,6 +1,6 @@
 /**
  * A warning is no answer to a wrong result, a loss or a leak: a call does the right thing, or refuses. A warning may report a
- * choice of the caller, a harmless fact, or a fault that only new rules can end, and each is listed here with its reason.
+ * choice of the caller or a harmless fact, and each is listed here with its reason.
  * The findings of `doctor` describe a cluster's health, and are no warnings.
  */
 import { readFileSync } from 'node:fs'
@@ -31,18 +31,13 @@ const facts = {
     answers-may-change`,
   "The stored value is the caller's own, and has passed the validator.": 'value-not-parsed',
   'It reports a state that an option, an unfinished call or an earlier release has left.': `revoked-client-reads, reader-without-grant,
-    reader-in-grace, reader-without-client, keyset-shared, kit-of-former-operator`,
+    reader-in-grace, reader-without-client, keyset-shared, kit-of-former-operator, replacement-unfinished`,
   'It reports on stored data.': `misfit, misfit-until-backfill, partition-missing, duplicate, too-many-values, unreadable,
     backfill-fails, write-refused, subject-missing, subject-differs, subject-fails, expiry-missing, other-machine, not-checked,
     time-not-read`,
 }
 
-const untilRules8 = {
-  'The log keeps the body of a rejected write, and a second erasure would remove later writes too.':
-    'write-outlives-erasure, gone-during-rewrite',
-}
-
-const listed = [choices, facts, untilRules8].flatMap(Object.values).flatMap((list: string) => list.split(/,\s+/))
+const listed = [choices, facts].flatMap(Object.values).flatMap((list: string) => list.split(/,\s+/))
 
 /** The commands and services of applications also warn in sentences without a code. Each text is a part of one. */
 const sentences = {
@@ -113,7 +108,7 @@ test('each sentence with which a data command warns has a reason, and each liste
 test('the manual describes no other warning', () => {
   const rows = read('docs/reference/warnings.md').matchAll(/^\| (`.+?`) \| (?:warning|info|either) \|/gm)
   const described = [...rows].flatMap(([, codes]) => codes!.match(/[a-z-]+/g)!)
-  expect(described.length).toBeGreaterThanOrEqual(40)
-  expect(described).toEqual(expect.arrayContaining(['keys-unknown', 'write-outlives-erasure']))
+  expect(described.length).toBeGreaterThanOrEqual(39)
+  expect(described).toEqual(expect.arrayContaining(['keys-unknown', 'source-read']))
   expect(described.filter((code) => !listed.includes(code))).toEqual([])
 })

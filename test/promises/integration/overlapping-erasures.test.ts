@@ -1,13 +1,13 @@
 /** A conditional write overlaps an erasure on a real node. A new connection then tries to decrypt every body that is served. */
 import { Cipherlog, Keyring, type Kv } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
-import { CipherlogError, errorCode, fromHex } from '@cipherlog/core'
+import { errorCode, fromHex } from '@cipherlog/core'
 import { readPolicies, splitSentBodies } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
-import { routingKeyOf } from '@cipherlog/registry'
+import { rejectedBodiesSince, routingKeyOf } from '@cipherlog/registry'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { eventually } from '@cipherlog/testkit/eventually'
-import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { openBundle } from '../../../packages/client/src/verify/stored-command.ts'
 
 interface Card {
@@ -16,15 +16,16 @@ interface Card {
 }
 
 describe.each([
-  { cluster: 'one log', hasGroups: false },
-  { cluster: 'groups', hasGroups: true },
-])('with $cluster', ({ hasGroups }) => {
+  { cluster: 'one log', hasGroups: false, rulesVersion: 8 },
+  { cluster: 'groups', hasGroups: true, rulesVersion: 8 },
+  // These rules keep every body, so only the SDK protects an erased subject.
+  { cluster: 'groups under rules 7', hasGroups: true, rulesVersion: 7 },
+])('with $cluster', ({ hasGroups, rulesVersion }) => {
   const keyring = new Keyring()
   const opened: Cipherlog[] = []
   let cluster: TestCluster
   let eraser: Cipherlog
   let count = 0
-  let warnings: string[]
   /** By origin, where the leaves of the current test and of the next one begin. */
   let firstLeaves: Map<string, number>
   const nextLeaves = new Map<string, number>()
@@ -35,7 +36,7 @@ describe.each([
   }
 
   beforeAll(async () => {
-    cluster = await startTestCluster()
+    cluster = await startTestCluster({ rulesVersion })
     keyring.addNameKey(cluster.trustPolicy.cluster)
     const signers = [cluster.operator]
     const operations = ['envelope', 'put', 'delete', 'append', 'read', 'erase', 'transact']
@@ -66,12 +67,7 @@ describe.each([
   })
 
   beforeEach(() => {
-    warnings = []
     firstLeaves = new Map(nextLeaves)
-    const emit = vi.spyOn(process, 'emitWarning').mockImplementation((message, options) => {
-      if ((options as { code?: string }).code === 'write-outlives-erasure') warnings.push(String(message))
-    })
-    return () => emit.mockRestore()
   })
 
   /** The number of served commands of this test, applied or not, that decrypt to something with this text. */
@@ -150,6 +146,8 @@ describe.each([
       if (card !== undefined) tx.append(log.log('visits'), card.value.mail, { subjectId: card.subjectId })
     })
 
+  const copyInTransaction = { call: 'copy in a transaction', namespace: 'cards', write: copying }
+
   /** The name is the card's mail address, and its partition is its own. */
   async function person(namespace: string, hasSubject: boolean) {
     const [mail, partition, subject] = [`p${++count}@example.org`, `shop ${count}`, `person ${count}`]
@@ -164,19 +162,8 @@ describe.each([
     return () => (result ??= action())
   }
 
-  test('a rejected writer is warned if it cannot learn whether the value was erased', async () => {
-    const { mail, author, cardsOf } = await person('cards', false)
-    await put(author, cardsOf(author), mail, async () => {
-      await cardsOf(eraser).put(mail, { mail, visits: 2 })
-      vi.spyOn(Cipherlog.contextOf(author).reader, 'newest').mockRejectedValue(
-        new CipherlogError('ERR_UNAVAILABLE', 'Down.'),
-      )
-    })
-    expect(warnings).toEqual([expect.stringContaining('If the value was erased, a second erasure')])
-  })
-
   describe.each(['an erased envelope', 'no envelope', 'a later envelope'])('a writer with %s', (state) => {
-    test.each([...writes, { call: 'copy in a transaction', namespace: 'cards', write: copying }])(
+    test.each([...writes, copyInTransaction])(
       'leaves no copy of an erased subject by its $call',
       async ({ namespace, write }) => {
         const { mail, subject, author, cardsOf } = await person(namespace, true)
@@ -186,55 +173,56 @@ describe.each([
           if (state === 'a later envelope') await cardsOf(log).put('again', { mail: `new ${count}` }, { subject })
         })
         await write(log, cardsOf(log), mail, erase)
-        expect([await cardsOf(eraser).get(mail), await copiesOf(mail), warnings]).toEqual([undefined, 0, []])
+        expect([await cardsOf(eraser).get(mail), await copiesOf(mail)]).toEqual([undefined, 0])
       },
     )
   })
 
-  test.each(writes)(
-    'the $call that overlaps the erasure of its name warns of its copy',
-    async ({ namespace, write }) => {
-      const { mail, author, cardsOf } = await person(namespace, false)
-      const erase = () => cardsOf(eraser).erase(mail)
-      await write(author, cardsOf(author), mail, once(erase))
-      expect(warnings).toEqual([expect.stringMatching(`"${mail}".* second erasure .* later writes too`)])
-      expect(await copiesOf(mail)).toBe(1)
-      await erase()
-      expect(await copiesOf(mail)).toBe(0)
-    },
-  )
+  if (rulesVersion >= rejectedBodiesSince) {
+    test.each([...writes, copyInTransaction])(
+      'the $call that overlaps the erasure of its name leaves no copy',
+      async ({ namespace, write }) => {
+        const { mail, author, cardsOf } = await person(namespace, false)
+        await write(
+          author,
+          cardsOf(author),
+          mail,
+          once(() => cardsOf(eraser).erase(mail)),
+        )
+        // A prepare is served until its group has learned of the abort.
+        await expect.poll(() => copiesOf(mail)).toBe(0)
+      },
+    )
 
-  test('an update that overlaps the erasure of its partition warns of its copy, also under a subject', async () => {
-    const { mail, partition, author, cardsOf } = await person('cards', true)
-    const erase = () => eraser.erasePartition(partition, { namespaces: ['cards'] })
-    await update(author, cardsOf(author), mail, once(erase))
-    expect([warnings, await copiesOf(mail)]).toEqual([[expect.stringContaining(partition)], 1])
-    await erase()
-    expect(await copiesOf(mail)).toBe(0)
-  })
-
-  test('an update that drops the subject warns of the copy that the erasure cannot reach', async () => {
-    const { mail, subject, author, cardsOf } = await person('cards', true)
-    const erase = once(() => eraser.eraseSubject(subject))
-    await cardsOf(author).update(mail, async (card) => (await erase(), card), { subject: null })
-    expect([warnings.length, await copiesOf(mail)]).toEqual([1, 1])
-  })
-
-  test.each(['put', 'delete'] as const)(
-    'an update that loses against a %s is repeated without a warning',
-    async (op) => {
-      const { mail, subject, cardsOf } = await person('cards', true)
-      const theirs = cardsOf(eraser)
-      const other = once(() =>
-        op === 'put' ? theirs.put(mail, { mail, visits: 5 }, { subject }) : theirs.delete(mail),
-      )
-      await cardsOf(await connect()).update(
+    test('an update that overlaps the erasure of its partition leaves no copy, also under a subject', async () => {
+      const { mail, partition, author, cardsOf } = await person('cards', true)
+      await update(
+        author,
+        cardsOf(author),
         mail,
-        async (card) => (await other(), { mail, visits: (card?.visits ?? 0) + 1 }),
+        once(() => eraser.erasePartition(partition, { namespaces: ['cards'] })),
       )
-      expect([(await theirs.get(mail))?.value.visits, warnings]).toEqual([op === 'put' ? 6 : 1, []])
-    },
-  )
+      expect(await copiesOf(mail)).toBe(0)
+    })
+
+    test('an update that drops the subject during its erasure leaves no copy', async () => {
+      const { mail, subject, author, cardsOf } = await person('cards', true)
+      const erase = once(() => eraser.eraseSubject(subject))
+      await cardsOf(author).update(mail, async (card) => (await erase(), card), { subject: null })
+      expect(await copiesOf(mail)).toBe(0)
+    })
+  }
+
+  test.each(['put', 'delete'] as const)('an update that loses against a %s is repeated', async (op) => {
+    const { mail, subject, cardsOf } = await person('cards', true)
+    const theirs = cardsOf(eraser)
+    const other = once(() => (op === 'put' ? theirs.put(mail, { mail, visits: 5 }, { subject }) : theirs.delete(mail)))
+    await cardsOf(await connect()).update(
+      mail,
+      async (card) => (await other(), { mail, visits: (card?.visits ?? 0) + 1 }),
+    )
+    expect((await theirs.get(mail))?.value.visits).toBe(op === 'put' ? 6 : 1)
+  })
 
   test.each([
     ['subject', 'archive', 'works'],

@@ -69,7 +69,7 @@ interface Rewrite {
   /** @returns the new value of a listed record, or undefined if it needs no rewrite. @throws BackfillFault */
   readonly plan: (record: Listed) => Value | undefined
   /** @returns undefined if nothing was written. */
-  readonly run: (record: Place, findings: Findings) => Promise<unknown>
+  readonly run: (record: Place) => Promise<unknown>
 }
 
 export function rewriteAll(
@@ -83,14 +83,8 @@ export function rewriteAll(
   const declarations = declarationsOf(schema, () => undefined)
   return rewriteEach(log, namespace, options, {
     plan: ({ value }) => newFormOf(fill, value),
-    run(record, findings) {
-      let wasSent = false
-      const change = (value: Value | undefined): Value | undefined => {
-        if (value === undefined && wasSent) findings.note('gone-during-rewrite', '', record)
-        const next = value === undefined ? undefined : newFormOf(fill, value)
-        wasSent ||= next !== undefined
-        return next
-      }
+    run(record) {
+      const change = (value: Value | undefined) => (value === undefined ? undefined : newFormOf(fill, value))
       const kv = Kv.declare(plainKv(log, namespace, record.partition), declarations)
       return kv.update(record.name, change, { signal: options.signal })
     },
@@ -143,7 +137,7 @@ async function rewriteEach(
   }
   const rewrite = async (record: Place) => {
     try {
-      if ((await run(record, findings)) !== undefined) report.rewritten++
+      if ((await run(record)) !== undefined) report.rewritten++
     } catch (error) {
       noteRefusal(error, record)
     }

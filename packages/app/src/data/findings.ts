@@ -16,7 +16,6 @@ export interface DataFinding {
     | 'unreadable'
     | 'backfill-fails'
     | 'write-refused'
-    | 'gone-during-rewrite'
     | 'subject-missing'
     | 'subject-differs'
     | 'subject-fails'
@@ -69,8 +68,6 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
     `this client cannot open the value (${code}). Use a client that can, or leave the data to one with --no-data (data: false).`,
   'backfill-fails': (cause) => `the backfill ${cause}. Correct the function.`,
   'write-refused': (code) => `the result of the backfill was refused (${code}). Correct the records, and run it again.`,
-  'gone-during-rewrite': () =>
-    'the value vanished while it was rewritten. Repeat the erasures of names and partitions that were made during the backfill, because the rejected write stays on the log.',
   'subject-missing': (where) =>
     where === inLog
       ? 'the declared subject is missing, so eraseSubject() misses them. An appended record cannot be corrected, so only a retention or the erasure of its partition removes it.'
@@ -86,7 +83,6 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
 }
 
 const warningKinds: ReadonlySet<Kind> = new Set([
-  'gone-during-rewrite',
   'subject-missing',
   'subject-differs',
   'expiry-missing',
@@ -136,9 +132,8 @@ export class Findings {
     const all = Array.from(this.#all.values(), (found): DataFinding => {
       const { kind, about, count, positions } = found
       const records = count === 0 ? '' : `, ${counted(count, 'record')}`
-      // A later check cannot find a record that is gone.
-      const listing = kind === 'gone-during-rewrite' ? '' : ', or list the names with --check --names'
-      const where = positions.length === 0 ? '' : ` See ${positions.join(', ')}${listing}.`
+      const where =
+        positions.length === 0 ? '' : ` See ${positions.join(', ')}, or list the names with --check --names.`
       return { namespace, ...found, message: `${namespace}${records}: ${texts[kind](about)}${where}` }
     })
     const warns = ({ kind, about }: DataFinding) => warningKinds.has(kind) || (onlyWarns && !lacksAccess(about))

@@ -125,6 +125,6 @@ export class Committer {
         throw outcomeUnknown(error)
       })
     }
-    return conflictOf(this.#writer, part, outcomes, deadline)
+    return conflictOf(this.#writer, part, outcomes)
   }
 }

@@ -1,13 +1,12 @@
 /** The ends of an attempt to commit, in one log and across groups. */
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { verdictName, verdicts } from '@cipherlog/format'
-import type { CallOptions, Deadline } from '../model/deadline.ts'
+import type { CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
 import type { Done } from '../write/done.ts'
-import { warnOfCopies } from '../write/erasure-guard.ts'
 import type { SealedWrite } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 
@@ -60,9 +59,7 @@ export async function conflictOf(
   writer: Writer,
   { sealed, commands, indexes }: Part,
   outcomes: readonly CommandOutcome[],
-  deadline: Deadline | undefined,
 ): Promise<Conflict> {
-  await warnOfCopies(sealed, outcomes, deadline)
   let conflict: Conflict | undefined
   for (const [i, outcome] of outcomes.entries()) {
     const { log, verdict, leaf, command } = outcome

@@ -1,6 +1,7 @@
 /**
  * Keeps a conditional write from copying a value past the erasure of its subject (docs/reference/protocol.md "Erasures"). The body
- * of a rejected command stays on the log, and an erasure reaches it only through an envelope that came before the erasure.
+ * of a rejected command stays in the write-ahead log for a while, and under rules 7 in the trail. An erasure reaches it only through an
+ * envelope that came before the erasure.
  *
  * Invariant: a content is sealed under a subject's key only if the values that its call depends on were still there after the
  * envelope was applied. Otherwise the call gets a condition that never holds, and its contents a key that nobody keeps.
@@ -13,7 +14,7 @@ import { logEnded } from '../model/errors.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { CommandOutcome } from './bundler.ts'
-import type { ResolvedWrite, SealedWrite, Write } from './write.ts'
+import type { ResolvedWrite, Write } from './write.ts'
 
 /** The position of the genesis, which no value has. The log thus rejects the write, wherever its keys are by then. */
 export const neverHolds: Condition = { position: { generation: 0, leaf: 0, command: 0 } }
@@ -135,21 +136,6 @@ export class ErasureGuard {
     const { origin, leaf } = parsePosition(position)
     return held.has(position) || (origin === key.log!.view.trusted.origin && envelopeLeaf <= leaf)
   }
-}
-
-/** Warns of each content that a log has rejected after the erasure of the value which it was to replace. */
-export async function warnOfCopies(
-  sealed: readonly SealedWrite[],
-  outcomes: readonly CommandOutcome[],
-  deadline: Deadline | undefined,
-): Promise<void> {
-  await Promise.all(
-    sealed.map(async ({ write: { basis }, contentKey, isVoid }, i) => {
-      const { log, leaf, command } = outcomes[i]!
-      if (contentKey !== undefined && isVoid !== true)
-        await basis?.warnIfOutlivedBy(`${log.trusted.origin}#${leaf}.${command}`, deadline)
-    }),
-  )
 }
 
 function withoutChance(args: Uint8Array): Uint8Array {

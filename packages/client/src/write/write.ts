@@ -32,8 +32,6 @@ export interface Basis {
   readonly position: string
   /** Whether the name no longer has the value. It never returns then. */
   isGone(deadline: Deadline | undefined): Promise<boolean>
-  /** Warns if the value is erased, and the rejected command at this position is not. */
-  warnIfOutlivedBy(position: string, deadline: Deadline | undefined): Promise<void>
 }
 
 /** One command as its caller describes it. The released `AtomicWrite` is such a record, and gives the fields their names. */
