@@ -157,6 +157,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'erasePartition',
     'eraseTenant',
     'raceErasure',
+    'raceCopy',
     'untilErased',
     'splitTenants',
     'rotateNames',

@@ -80,6 +80,8 @@ export class Scene {
     /** Erasures that the present generation has acknowledged, and the pieces that must leave the disks. */
     erasures: [] as Done[],
     erasedBytes: new Map<string, Buffer>(),
+    /** Pieces of rejected and aborted ciphertexts, which only a node's write-ahead log, state and snapshots may have. */
+    discardedBytes: new Map<string, Buffer>(),
     /** Sends the last write with an idempotency key again. */
     repeat: undefined as (() => Promise<void>) | undefined,
     /** Readers of the log, by namespace. */

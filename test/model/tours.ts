@@ -169,6 +169,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },
   { op: 'timeOut', ...ada, late: 'answer', settles: 'lookUp' },
   { op: 'raceErasure', value: 0, erases: 'name' },
+  { op: 'raceCopy', value: 0 },
   { op: 'faultyStream', lie: 'calls a body erased' },
   { op: 'viewOfLiar', lie: 'omits a leaf' },
   { op: 'stopMachine' },

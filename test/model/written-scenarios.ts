@@ -160,3 +160,20 @@ export const changingOwners: Scenario = {
     { op: 'wait', hours: 216 },
   ],
 }
+
+/** Transactions copy records that are being erased: in one log, across groups, and after a merge. */
+export const lostCopies: Scenario = {
+  nodes: 1,
+  steps: [
+    ...['ada', 'ada/1', 'bob', 'søren'].map((name) => put('people', name)),
+    { op: 'raceErasure', value: 0, erases: 'name' },
+    { op: 'raceCopy', value: 0 },
+    { op: 'split', at: 'sorted' },
+    { op: 'followBackup' },
+    { op: 'raceCopy', value: 0 },
+    { op: 'backup' },
+    { op: 'mergeGroups', group: 0 },
+    { op: 'raceCopy', value: 0 },
+    { op: 'rescue', node: 0, survivors: 'most', at: 0 },
+  ],
+}

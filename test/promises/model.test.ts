@@ -10,6 +10,7 @@ import {
   erasureOnFollower,
   followedChanges,
   groupsOnThreeNodes,
+  lostCopies,
   stoppedConsumers,
   tenantsLeave,
 } from '../model/written-scenarios.ts'
@@ -120,6 +121,11 @@ describe('the model', () => {
     [
       'a poll keeps its ballots through a split and a merge, and has no second result after a restore',
       { nodes: 1, steps: pollSteps },
+    ],
+    [
+      'no backup has a copy that has lost against an erasure, through a split, a merge and a rescue',
+      lostCopies,
+      tookEachStep,
     ],
     ['a follower serves no value from before a split right after its erasure', erasureOnFollower, tookEachStep],
     [

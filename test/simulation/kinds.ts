@@ -101,6 +101,8 @@ export const manyLogsKinds: readonly string[] = [
   'rescue whole',
   'rescue named a gap',
   'rescue finished a transaction',
+  'body of a rejected command found gone',
+  'body of an aborted prepare found gone',
   'restored to a point in time',
   'group left',
   'command on a trail',

@@ -8,6 +8,7 @@
  * `CIPHERLOG_MUTANT=<name> node --import ./test/simulation/mutate.ts test/simulation/core.ts --until-failure`.
  * When code moves, move its mutant: a patch that does not fit exactly once fails.
  */
+import { discardedMutants } from './discarded-mutants.ts'
 import { groupsMutants } from './groups-mutants.ts'
 import { placementMutants } from './placement-mutants.ts'
 import { systemMutants } from './system-mutants.ts'
@@ -504,6 +505,7 @@ export const mutants: readonly Mutant[] = [
   ...systemMutants,
   ...groupsMutants,
   ...transactionMutants,
+  ...discardedMutants,
   ...wearMutants,
   ...zerosMutants,
   ...placementMutants,

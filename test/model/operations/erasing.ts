@@ -128,11 +128,13 @@ export async function checkErased(scene: Scene): Promise<void> {
     })
   })
   assert.ok((await log.erasureStatus(erasures)).isDone, 'the status of an erasure that has ended')
-  searchErased(scene, join(scene.cluster.directory, 'nodes'))
+  searchFiles(join(scene.cluster.directory, 'nodes'), scene.kept.erasedBytes, 'erased')
 }
 
+/** Searches a backup. */
 export function searchErased({ kept }: Scene, folder: string): void {
   searchFiles(folder, kept.erasedBytes, 'erased')
+  searchFiles(folder, kept.discardedBytes, 'discarded')
 }
 
 export function searchFiles(folder: string, pieces: Scene['kept']['erasedBytes'], kind: string): void {

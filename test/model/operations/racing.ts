@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { Cipherlog, CommandOutcomeUnknownError, type Done, type Value } from '@cipherlog/client'
-import { claimsSince, partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'
+import { claimsSince, partitionErasuresSince, rejectedBodiesSince, unerasedConditionsSince } from '@cipherlog/registry'
 import { noResult } from '../../../packages/client/src/model/errors.ts'
 import type { StoredEntry } from '../../../packages/client/src/watch/log-entry.ts'
 import { readLog } from '../../../packages/client/src/watch/read-log.ts'
@@ -77,11 +77,35 @@ export const racing = {
       const done = await kvOf(log, found).update(found.name, (value) => value && copy)
       assert.equal(done?.position, undefined, 'an update writes an erased record back')
       await checkGet(scene, admin, found)
-      if (subject === undefined) return
+      if (subject === undefined && (await rulesOf(scene)) < rejectedBodiesSince) return
       const opened = await rejectedValues(admin, found.namespace)
-      assert.ok(!opened.some((value) => isDeepStrictEqual(value, copy)), 'a rejected update outlives its subject')
+      assert.ok(!opened.some((value) => isDeepStrictEqual(value, copy)), 'a rejected update outlives an erasure')
     },
   ),
+
+  /** A transaction copies a record that is erased before its commit. With groups, the copy is prepared and then aborted. */
+  raceCopy: operation('alone', 5, { value: pick }, async (scene, step) => {
+    const found = picked(
+      ['people', 'sorted', 'prices'].flatMap((namespace) => scene.model.values(namespace)),
+      step.value,
+    )
+    if (found === undefined || (await rulesOf(scene)) < rejectedBodiesSince) return skipped
+    const [log, admin, { wire }] = [await scene.handle('veteran'), await scene.handle('admin'), scene.cluster]
+    const to = { namespace: found.namespace === 'people' ? 'sorted' : 'people', name: 'copy' }
+    let isErased = false
+    wire.take()
+    await log.transaction(async (tx) => {
+      if ((await tx.get(kvOf(log, found), found.name)) === undefined) return
+      assert.ok(!isErased, 'a transaction reads an erased record')
+      erased(scene, targetOf(found), [await kvOf(admin, found).erase(found.name)])
+      isErased = true
+      tx.put(kvOf(log, to), to.name, scene.value(), stated())
+    })
+    const { ciphertexts } = wire.take()
+    assert.ok(ciphertexts.length > 0, 'the copy was never sent')
+    for (const piece of ciphertexts) scene.kept.discardedBytes.set(`the copy of ${found.position}`, piece)
+    assert.equal(await kvOf(admin, to).get(to.name), undefined, 'the copy of an erased record')
+  }),
 
   /** Three callers in two programs update one name. Each must be given the value of the one before. */
   raceUpdates: operation('write', 4, target, async (scene, step) => {

@@ -19,6 +19,7 @@ import { simulatedDial } from './world/client-link.ts'
 import { Counts } from './world/counts.ts'
 import { Expectations, messageOf } from './checkers/expectations.ts'
 import { drawFaults, FaultInjector } from './actors/faults.ts'
+import { checkDiscardedOn, overwriteMs } from './checkers/discarded-check.ts'
 import { auditDisk, checkNothingWithdrawn, checkTrails, searchDisk, stateOf } from './checkers/final-checks.ts'
 import { Fleet } from './world/fleet.ts'
 import { FormerMember } from './actors/former-member.ts'
@@ -606,6 +607,11 @@ class SimulationWorld {
       'its checkpoint on every replica',
     )
     this.counts.add('leaves', this.#checkers.root.ledger.largest)
+    if (this.#workload.manyLogs) {
+      await this.#expectations.until(() => false, this.#scheduler.now + overwriteMs)
+      await this.#expectations.expect(() => this.#fleet.agrees && this.#fleet.isPublished, 'equal replicas')
+    }
+    await checkDiscardedOn(this.#fleet.living, this.counts)
     if (this.#tellers !== undefined) {
       const { history } = this.#tellers
       await this.#rescues.check(await checkTrails(this.#fleet.replicas, this.#checkers.logs, this.counts))

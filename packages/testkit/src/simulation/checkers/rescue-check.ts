@@ -36,6 +36,7 @@ import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { diskOf, restore } from './backup-check.ts'
 import { BaseCheck, checkEqualRescues } from './base-check.ts'
+import { checkDiscarded } from './discarded-check.ts'
 import { filesOf } from './final-checks.ts'
 import type { LogsChecker } from './logs-checker.ts'
 
@@ -145,6 +146,8 @@ export class RescueCheck {
       return void counts.add(`rescue refused (${errorCode(error)})`)
     }
     await checkLeaves(plan, disks, until === undefined ? sources : [], final)
+    for (const { origin, size } of plan.logs)
+      await checkDiscarded(await openMemoryTrail(size, disks.get(origin)), { rescued: origin }, counts)
     const [root, ...groups] = await Promise.all(
       plan.logs.map(async ({ origin }) => trailFiles(await filesOf(disks.get(origin)!))),
     )
