@@ -17,7 +17,14 @@ export type Value =
   | Date
   | Value[]
   | { [name: string]: Value | undefined }
-export type Content = { name: string; value: Value; partition: string | undefined; tags: Value | undefined }
+export type Content = {
+  name: string
+  value: Value
+  partition: string | undefined
+  tags: Value | undefined
+  by?: string
+  reason?: string
+}
 
 /** The caller must have proven the cluster, the client and the head. */
 export function openValue(
@@ -70,9 +77,10 @@ function padme(length: number): number {
 
 export function decodeContent(content: Buffer): Content {
   const items = decode((reader) => readValue(reader, -1), content)
-  checkContent(Array.isArray(items) && items.length <= 4, 'The content is not an array of at most four items.')
-  const [name, value, third, tags] = items
-  const partition = tags === undefined ? third : (third ?? undefined)
+  checkContent(Array.isArray(items) && items.length <= 5, 'The content is not an array of at most five items.')
+  const [name, value, third, fourth, fifth] = items
+  const partition = fourth === undefined ? third : (third ?? undefined)
+  const tags = fifth === undefined ? fourth : (fourth ?? undefined)
   checkContent(typeof name === 'string' && value !== undefined, 'The content lacks its name or its value.')
   checkContent(partition === undefined || typeof partition === 'string', 'The partition is not a text.')
   if (tags !== undefined) {
@@ -82,7 +90,14 @@ export function decodeContent(content: Buffer): Content {
       'The tags are malformed.',
     )
   }
-  return { name, value, partition, tags }
+  if (fifth === undefined) return { name, value, partition, tags }
+  const fields = fifth !== null && Object.getPrototypeOf(fifth) === Object.prototype ? Object.entries(fifth) : []
+  const isText = (text: unknown) => typeof text === 'string' && text !== '' && Buffer.byteLength(text) <= 1024
+  checkContent(
+    fields.length >= 1 && fields.every(([key, text]) => ['by', 'reason'].includes(key) && isText(text)),
+    'The author or the reason is malformed.',
+  )
+  return { name, value, partition, tags, ...(fifth as Pick<Content, 'by' | 'reason'>) }
 }
 
 function readValue(reader: Reader, depth: number): Value {

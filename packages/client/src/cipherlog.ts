@@ -41,6 +41,7 @@ import { ReadSigner } from './keys/read-signer.ts'
 import { statusOf, type LogStatus } from './log-status.ts'
 import { LowLevel } from './low-level.ts'
 import { checkArgument, checkOptions } from './model/arguments.ts'
+import { attributionKinds, type Attribution } from './model/attribution.ts'
 import type { Value } from './model/content.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from './model/deadline.ts'
 import type { AppliedEvent } from './operator/operator.ts'
@@ -73,7 +74,8 @@ import {
   type ErasureOptions,
   type ErasureStatus,
 } from './values/erasures.ts'
-import { Kv, kvOptionKinds, type KvOptions } from './values/kv.ts'
+import { Kv } from './values/kv.ts'
+import { kvOptionKinds, type KvOptions } from './values/kv-options.ts'
 import { Machine } from './values/machine.ts'
 import type { ProvenPuts } from './values/proven-puts.ts'
 import type { RewrapOptions, Rewrapped } from './values/rewrap.ts'
@@ -387,6 +389,7 @@ export class Cipherlog {
    * requires the grant `transact`.
    * @param options.timeoutMs - the timeout of all attempts together. Default: `proposeMsMax` for the attempts, and as long
    *   for each run of the callback.
+   * @param options.by - applies to each write that does not give its own, as does `reason`.
    * @throws the callback's exception, if its reads show one moment. Nothing is written then.
    * @throws RangeError on more than 256 names, 4 MiB or 32 groups; CipherlogError `ERR_TRANSACTION_CONFLICT`, `ERR_TIMEOUT`,
    *   `ERR_UNAVAILABLE`; RejectedError; PolicyError. Nothing is written then either.
@@ -395,10 +398,10 @@ export class Cipherlog {
    */
   async transaction<T = void>(
     callback: TransactionCallback<T>,
-    options: CallOptions = {},
+    options: CallOptions & Attribution = {},
   ): Promise<TransactionDone<T>> {
     checkArgument('the callback of transaction()', callback, 'function')
-    checkOptions('transaction', options, callOptionKinds)
+    checkOptions('transaction', options, { ...callOptionKinds, ...attributionKinds })
     if (this.#transactions === undefined) {
       const { Transactions } = await import('./transactions/transactions.ts')
       this.#transactions ??= new Transactions(this.#writer, this.#reader.earlyReads)

@@ -54,6 +54,7 @@ export class LowLevel {
   /** Seals a put. If its key envelope is not on the log yet, the command for the envelope comes first. */
   async sealPut(namespace: string, name: string, value: Value): Promise<SealedCommand[]> {
     const stored = checkedName(name)
+    this.#options.writer.safeguards.attributionOf({ namespace }, {})
     const content = this.#options.writer.encodeRecord({ namespace }, stored, value)
     const key = this.#options.reader.names.keyOf(namespace, stored)
     return this.#seal({ place: { namespace, machine: 'kv', op: 'put', key }, content })
@@ -61,6 +62,7 @@ export class LowLevel {
 
   /** Seals an append. If its key envelope is not on the log yet, the command for the envelope comes first. */
   async sealAppend(namespace: string, value: Value): Promise<SealedCommand[]> {
+    this.#options.writer.safeguards.attributionOf({ namespace }, {})
     const content = this.#options.writer.encodeRecord({ namespace }, '', value)
     return this.#seal({ place: { namespace, machine: 'log', op: 'append' }, content })
   }

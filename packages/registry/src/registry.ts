@@ -66,7 +66,7 @@ import {
   nodeWithId,
   stateOfGenesis,
 } from './registry-state.ts'
-import { erasuresSince, readersChangeSince, requireRules, successorsSince } from './model/rules.ts'
+import { erasuresSince, readersChangeSince } from './model/rules.ts'
 import { checkBackupDue, isByClient } from './events/signed-alone.ts'
 
 /** The log's state at the moment of the check. */
@@ -673,8 +673,6 @@ export class Registry {
     const opened = decodeKeyEvent(signed)
     const { event, digest } = opened
     checkKnownToRules(this, event.operation)
-    if (event.operation.type === 'addClient' && event.operation.replaces !== undefined)
-      requireRules(this, successorsSince, 'know no successors of clients', 'ERR_REGISTRY_UNDECODABLE')
     checkCluster(event, this.cluster)
     const applied = this.#events[event.number]
     if (applied !== undefined && equalBytes(applied.digest, digest)) return { kind: 'duplicate', number: event.number }

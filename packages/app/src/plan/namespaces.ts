@@ -4,7 +4,7 @@ import type { IndexReport } from '@cipherlog/client/operator'
 import { requireSame, shapeOf } from '@cipherlog/client/schema'
 import { minutesOrMonths } from '@cipherlog/common/units'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
-import { describeTerm, shownName } from '@cipherlog/registry'
+import { attributionsSince, describeTerm, shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { allows } from '../schema/rights.ts'
 import { planDeclaration } from './declarations.ts'
@@ -17,6 +17,11 @@ export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, 
   const target = wanted.name
   const existing = log.view.current.registry.namespace(target)
   try {
+    const { rulesVersion } = log.view.current.registry
+    if (declared.attributed === true && rulesVersion < attributionsSince)
+      throw new RangeError(
+        `rules ${rulesVersion} take no attributed writes; raise them with \`cipherlog cluster rules ${attributionsSince}\``,
+      )
     if (existing === undefined) return void plan.steps.push(await planCreation(log, declared, plan))
     const [term, wantedTerm] = [existing.permanentMs, wanted.permanentMs]
     requireSame(existing, { ...wanted, retention: existing.retention, permanentMs: wantedTerm && (term ?? wantedTerm) })

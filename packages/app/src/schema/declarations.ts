@@ -10,7 +10,7 @@ export function declarationsOf({ namespaces }: CheckedSchema, warn: (warning: Wa
 }
 
 function declarationOf(name: string, declared: CheckedNamespace, warn: (warning: Warning) => void): Declaration {
-  const { machine, partitioned, subject, expiresIn } = declared
+  const { machine, partitioned, attributed, subject, expiresIn } = declared
   let isAccepted = declared.store === 'given'
   const warnIfAltered = (value: unknown, parsed: unknown, replaced: unknown): void => {
     if (isSame(value, parsed) || (replaced !== undefined && !isAltered(value, parsed, replaced))) return
@@ -30,7 +30,7 @@ function declarationOf(name: string, declared: CheckedNamespace, warn: (warning:
     const copy = structuredClone(value)
     return (stored) => requireStored(declared, copy, stripped, stored)
   }
-  return { machine, partitioned, subject, expiresIn, check }
+  return { machine, partitioned, attributed, subject, expiresIn, check }
 }
 
 /** Whether the validator alters a part that an update has changed. The other parts may come from a newer deployment. */

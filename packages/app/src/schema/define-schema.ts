@@ -51,7 +51,13 @@ export interface CheckedSchema {
 }
 
 const ofAll = { machine: ['string'], readPolicy: ['string'] } as const
-const ofRecords = { ...ofAll, keep: ['string'], partitioned: ['boolean'], subject: ['function'] } as const
+const ofRecords = {
+  ...ofAll,
+  keep: ['string'],
+  partitioned: ['boolean'],
+  attributed: ['boolean'],
+  subject: ['function'],
+} as const
 const ofFiles = { ...ofRecords, expiresIn: ['string', 'number'] } as const
 const ofLog = {
   ...ofRecords,

@@ -62,6 +62,8 @@ export interface NamespaceOptions extends ValueFunctions<never>, Partial<Statist
   readonly permanent?: string | undefined
   /** If true, each handle and each search must name a partition. */
   readonly partitioned?: boolean | undefined
+  /** If true, a program with this schema refuses a write without the option `by`. Requires rules 8. */
+  readonly attributed?: boolean | undefined
   /** Decides which clients may fetch the ciphertext. Default: `public`, and `granted` for a permanent log. */
   readonly readPolicy?: 'public' | 'granted' | undefined
   /** If true, names are stored in plaintext and in order. */
@@ -83,9 +85,18 @@ export type NamespaceSchema =
   | Of<'kv', Exclude<keyof NamespaceOptions, 'vector' | 'permanent' | keyof StatisticsDeclaration>>
   | Of<
       'log',
-      'readPolicy' | 'keep' | 'permanent' | 'partitioned' | 'subject' | 'value' | 'store' | 'columns' | 'search'
+      | 'readPolicy'
+      | 'keep'
+      | 'permanent'
+      | 'partitioned'
+      | 'attributed'
+      | 'subject'
+      | 'value'
+      | 'store'
+      | 'columns'
+      | 'search'
     >
-  | Of<'files', 'readPolicy' | 'keep' | 'partitioned' | 'subject' | 'expiresIn'>
+  | Of<'files', 'readPolicy' | 'keep' | 'partitioned' | 'attributed' | 'subject' | 'expiresIn'>
   | Of<'counter', 'readPolicy' | 'circuit'>
   | (Of<'vector', 'readPolicy' | 'vector'> & Required<Pick<NamespaceOptions, 'vector'>>)
   | (Of<'statistics', 'readPolicy' | keyof StatisticsDeclaration> & StatisticsDeclaration)

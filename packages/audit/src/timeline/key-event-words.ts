@@ -13,8 +13,8 @@ type Words = {
 }
 
 const words: Words = {
-  addClient: ({ client, label, grants, reader }, nameOf) =>
-    `Adds the client ${label === undefined ? nameOf(client) : quoted(label)}${reader === undefined ? '' : ', who may also read'}. It may ${listOf(grants.map(grantInWords), 'do nothing yet')}.`,
+  addClient: ({ client, label, grants, reader, replaces }, nameOf) =>
+    `Adds the client ${label === undefined ? nameOf(client) : quoted(label)}${reader === undefined ? '' : ', who may also read'}. It may ${listOf(grants.map(grantInWords), 'do nothing yet')}.${replaces === undefined ? '' : ` It is the successor of ${nameOf(replaces)}.`}`,
   setGrants: ({ client, grants }, nameOf) =>
     `Changes what ${nameOf(client)} may do: ${listOf(grants.map(grantInWords), 'nothing')}.`,
   revokeClient: ({ client, reason }, nameOf) => `Revokes ${nameOf(client)}${because(reason)}`,

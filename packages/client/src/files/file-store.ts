@@ -1,7 +1,9 @@
 /** The methods of the `files` handle: checks their arguments, and turns manifests into results. */
 import { PolicyError, type VerificationError } from '@cipherlog/core'
+import { attributionsSince } from '@cipherlog/registry'
 import { checkMayWrite } from '../keys/identity.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { attributionIn, attributionKinds } from '../model/attribution.ts'
 import { checkedName, type Value } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, noResult } from '../model/errors.ts'
@@ -9,7 +11,7 @@ import type { Read } from '../read/reader.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { valueOptionKinds, type ValueOptions } from '../values/condition.ts'
 import { Kv } from '../values/kv.ts'
-import { findNamespace } from '../verify/namespaces.ts'
+import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
 import { replacingOptionKinds, type OrNone } from '../write/update-options.ts'
 import { download, faultyFile } from './download.ts'
@@ -58,9 +60,12 @@ export class FileStore {
     const { host, manifests } = this.#layout
     const file = { name: checkedName(name), value: given.meta as Value | undefined }
     const options = Kv.safeguardsOf(manifests).withDefaults('files', this.#scope, file, given)
-    const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
+    const { meta = null, timeoutMs, signal, onProgress: _, by: _by, reason: _reason, ...ofValue } = options
+    const attribution = Kv.safeguardsOf(manifests).attributionOf(this.#scope, given)
     await readWithDeadline(host.replicas, options, async () => {
       await this.#checkNamespace()
+      // Only the manifest has them, and that comes last.
+      if (attribution !== undefined) await requireRules(host.view, attributionsSince, 'the options by and reason')
       await Kv.requireStated(this.#scope, options)
     })
     // This also refuses wrong names and options before the bytes are sent.
@@ -102,16 +107,20 @@ export class FileStore {
     } while (limit > 0)
   }
 
-  async delete(name: string, options: CallOptions & Pick<ValueOptions, 'ifPosition'>): Promise<boolean> {
-    checkOptions('delete', options, { ...callOptionKinds, ifPosition: ['string'] })
+  async delete(
+    name: string,
+    options: CallOptions & Pick<ValueOptions, 'ifPosition' | 'by' | 'reason'>,
+  ): Promise<boolean> {
+    checkOptions('delete', options, { ...callOptionKinds, ...attributionKinds, ifPosition: ['string'] })
     const layout = this.#layout
+    const attribution = Kv.safeguardsOf(layout.manifests).attributionOf(this.#scope, options)
     await readWithDeadline(layout.host.replicas, options, () => Kv.requireStated(this.#scope))
     const ofCalls = { timeoutMs: options.timeoutMs, signal: options.signal }
     const { value } = await layout.host.transaction(async (tx) => {
       const old = (await readManifest(layout, tx, name, options))?.value
       // Any write makes the log check that the file is absent. A deletion of the name would store it without a subject.
       if (old === undefined) tx.delete(layout.loose, 'none', housekeeping)
-      else tx.delete(layout.manifests, name)
+      else tx.delete(layout.manifests, name, attribution)
       return { existed: old !== undefined, released: releaseParts(layout, tx, layout.fileOf(name), old) }
     }, ofCalls)
     // The file is deleted whether or not this succeeds, and a sweep deletes what is left.
@@ -163,7 +172,7 @@ export class FileStore {
   }
 
   #fileOf(name: string, read: Read, manifest: Manifest): StoredFile {
-    const { position, client, newest, expiresAt, subjectId } = read
+    const { position, client, writer, logTime, newest, expiresAt, subjectId } = read
     const { id, size, sha256, meta } = manifest
     return {
       name,
@@ -172,7 +181,10 @@ export class FileStore {
       meta,
       position,
       client,
+      writer,
+      logTime,
       newest,
+      ...attributionIn(read),
       ...(expiresAt !== undefined && { expiresAt }),
       ...(subjectId !== undefined && { subjectId }),
       receipt: (options) => read.receipt(options),

@@ -10,7 +10,8 @@ import type { ListOptions } from '../read/listing.ts'
 import type { Read } from '../read/reader.ts'
 import type { ValueOptions } from '../values/condition.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
-import type { GetOptions, Kv } from '../values/kv.ts'
+import type { Kv } from '../values/kv.ts'
+import type { GetOptions } from '../values/kv-options.ts'
 import type { Done } from '../write/done.ts'
 import type { OrNone } from '../write/update-options.ts'
 import { chunksOf } from './chunks.ts'
@@ -58,7 +59,10 @@ export interface FileDone extends Pick<Done, 'position' | 'receipt'> {
 }
 
 /** A file whose bytes have not been read yet. */
-export interface StoredFile extends FileDone, Pick<Read, 'client' | 'newest' | 'expiresAt' | 'subjectId'> {
+export interface StoredFile
+  extends
+    FileDone,
+    Pick<Read, 'client' | 'writer' | 'logTime' | 'newest' | 'expiresAt' | 'subjectId' | 'by' | 'reason'> {
   readonly name: string
   readonly meta: Value | undefined
   /**
@@ -132,7 +136,10 @@ export class Files {
    * Deletes a file. Its bytes stay on the disks until the namespace's retention drops them.
    * @returns whether there was a file.
    */
-  async delete(name: string, options: CallOptions & Pick<ValueOptions, 'ifPosition'> = {}): Promise<boolean> {
+  async delete(
+    name: string,
+    options: CallOptions & Pick<ValueOptions, 'ifPosition' | 'by' | 'reason'> = {},
+  ): Promise<boolean> {
     return (await this.#store()).delete(name, options)
   }
 

@@ -1,6 +1,7 @@
 /**
  * The content of a sealed value: deterministic CBOR [name, value] (RFC 8949 §4.2.1), as cbor2 has it within our bounds. In a
- * partition it is [name, value, partition]. An append with tags is ['', value, partition or null, tags].
+ * partition it is [name, value, partition]. An append with tags is ['', value, partition or null, tags]. From rules 8 on,
+ * a write that says who has made it or why is [name, value, partition or null, tags or null, { by, reason }].
  *
  * The name is repeated here and compared after opening, so a replica cannot return one name's value for another.
  *
@@ -25,6 +26,7 @@ import {
 import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal/value'
 import { tagsMax } from '@cipherlog/format'
 import { checkArgument } from './arguments.ts'
+import { attributionIn, type Attribution } from './attribution.ts'
 import { depthMax, readPlain, writePlain, type Encoding } from './plain-values.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'
@@ -52,8 +54,17 @@ const integerMax = 2n ** 64n - 1n
 /** ECMAScript's last date. */
 const dateMsMax = 8.64e15
 
-/** @throws TypeError or RangeError if a value cannot be sealed; the message names the path within the value. */
-export function encodeContent(name: string, value: Value, partition?: string, tags?: Tags): Uint8Array {
+/**
+ * @param attribution - from {@link checkedAttribution}.
+ * @throws TypeError or RangeError if a value cannot be sealed; the message names the path within the value.
+ */
+export function encodeContent(
+  name: string,
+  value: Value,
+  partition?: string,
+  tags?: Tags,
+  attribution?: Attribution,
+): Uint8Array {
   const length = typeof value === 'string' || value instanceof Uint8Array ? value.length : 0
   const isLarge = length > pieceBytesMax
   const writer = isLarge
@@ -61,7 +72,8 @@ export function encodeContent(name: string, value: Value, partition?: string, ta
     : (idleWriter ?? new CborWriter())
   // A getter within the value may encode another value.
   if (!isLarge) idleWriter = undefined
-  writer.head(majorType.array, tags !== undefined ? 4 : partition !== undefined ? 3 : 2)
+  const items = attribution !== undefined ? 5 : tags !== undefined ? 4 : partition !== undefined ? 3 : 2
+  writer.head(majorType.array, items)
   writer.text(name)
   try {
     writePlain(writer, value, 0, encoding)
@@ -70,8 +82,9 @@ export function encodeContent(name: string, value: Value, partition?: string, ta
     checkedValue(value, 'value', 0, encoding.convert)
     throw error
   }
-  if ((tags ?? partition) !== undefined) writePlain(writer, partition ?? null, 0, encoding)
-  if (tags !== undefined) writePlain(writer, tags, 0, encoding)
+  if (items > 2) writePlain(writer, partition ?? null, 0, encoding)
+  if (items > 3) writePlain(writer, tags ?? null, 0, encoding)
+  if (items > 4) writePlain(writer, attribution as Value, 0, encoding)
   const encoded = writer.finishView()
   // A writer that has grown for a large value is not kept.
   if (encoded.length > pieceBytesMax) return encoded
@@ -80,6 +93,9 @@ export function encodeContent(name: string, value: Value, partition?: string, ta
   piece.set(encoded)
   return piece
 }
+
+/** Whether a content has five items, which readers before rules 8 cannot decode. */
+export const isAttributed = (content: Uint8Array): boolean => content[0] === 0x85
 
 /** Whether two values are stored alike, so the order of fields does not count. @throws as {@link encodeContent}. */
 export const isSameValue = (a: Value, b: Value): boolean => equalBytes(encodedAlone(a), encodedAlone(b))
@@ -92,7 +108,7 @@ const pieces = new Slab(16 * pieceBytesMax)
 let idleWriter: CborWriter | undefined
 
 /** An opened value with the name under which it was sealed. */
-export interface Content {
+export interface Content extends Attribution {
   readonly name: string
   readonly value: Value
   readonly partition?: string
@@ -149,18 +165,45 @@ export function decodeAnyContent(content: Uint8Array): Content {
 /** Checks all items but the value. */
 function contentOf(items: unknown): Content {
   if (!Array.isArray(items)) throw badContent()
-  const [name, value, partition, tags] = items as [unknown, Value, unknown, Tags | undefined]
+  const [name, value, partition, tags, attribution] = items as [
+    unknown,
+    Value,
+    unknown,
+    Tags | null | undefined,
+    unknown,
+  ]
   const hasPartition = typeof partition === 'string'
   const isRight =
-    items.length === 4 ? (hasPartition || partition === null) && areTags(tags) : items.length === (hasPartition ? 3 : 2)
+    items.length < 4
+      ? items.length === (hasPartition ? 3 : 2)
+      : (hasPartition || partition === null) &&
+        (items.length === 4
+          ? areTags(tags)
+          : items.length === 5 && (tags === null || areTags(tags)) && isAttribution(attribution))
   if (!isRight || typeof name !== 'string') throw badContent()
   const placed = hasPartition ? { name, value, partition } : { name, value }
-  return tags === undefined ? placed : { ...placed, tags }
+  return tags === undefined ? placed : { ...placed, ...(tags && { tags }), ...(attribution as Attribution | undefined) }
 }
 
 function areTags(tags: unknown): boolean {
   const values = typeof tags === 'object' && tags !== null && isPlain(tags) ? Object.values(tags) : []
   return values.length >= 1 && values.length <= tagsMax && values.every((text) => typeof text === 'string')
+}
+
+function isAttribution(item: unknown): item is Attribution {
+  const fields = typeof item === 'object' && item !== null && isPlain(item) ? Object.entries(item) : []
+  const isField = ([name, text]: [string, unknown]): boolean =>
+    (name === 'by' || name === 'reason') && typeof text === 'string' && text !== '' && utf8(text).length <= nameBytesMax
+  return fields.length > 0 && fields.every(isField)
+}
+
+/** The fields as they are stored; undefined if neither is given. Throws as {@link checkedName}. */
+export function checkedAttribution({ by, reason }: Attribution): Attribution | undefined {
+  if (by === undefined && reason === undefined) return undefined
+  return attributionIn({
+    by: by === undefined ? undefined : checkedName(by, 'the option by'),
+    reason: reason === undefined ? undefined : checkedName(reason, 'the option reason'),
+  })
 }
 
 /**

@@ -7,6 +7,7 @@ import { valuesMax, type CommandPosition, type HistoryQuery, type KeyHistory } f
 import { routingKeyOf } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
 import type { OptionKinds } from '../model/arguments.ts'
+import { attributionIn } from '../model/attribution.ts'
 import type { Value } from '../model/content.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { anotherCommand } from '../model/errors.ts'
@@ -41,8 +42,6 @@ export interface Version<T = Value> extends Omit<Read<T>, 'value' | 'newest'> {
   readonly op: 'put' | 'delete'
   /** Undefined for a deletion, and if there is a `problem`. */
   readonly value: T | undefined
-  /** The log time of the command, in milliseconds since 1970. */
-  readonly logTime: number
   /** The error code that explains why the value was not opened, such as `ERR_KEY_MISSING`. */
   readonly problem: string | undefined
 }
@@ -60,9 +59,8 @@ export async function* versionsOf(
   checkLimit(limit, 'versions')
   let left = limit
   for await (const found of commandsOf(context, scope, name, until, { max: limit, withLost: true })) {
-    const { head, logTime } = found.put
-    const op = head.op as Version['op']
-    const facts = { ...factsOf(found.put), op, logTime }
+    const op = found.put.head.op as Version['op']
+    const facts = { ...factsOf(found.put), op }
     if (facts.position === skip) continue
     try {
       if (found.isLost) throw new DecodeError('ERR_DECODE_BODY', 'The value is lost.')
@@ -70,7 +68,13 @@ export async function* versionsOf(
       if (content === undefined) continue
       const { value, subjectId } = content
       const subject = subjectId === undefined ? {} : { subjectId }
-      const version = { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
+      const version = {
+        ...facts,
+        ...subject,
+        ...attributionIn(content),
+        value: op === 'put' ? value : undefined,
+        problem: undefined,
+      }
       yield context.reader.withReceipt(version, found.put)
     } catch (error) {
       // A faulty writer must not hide what was there before.

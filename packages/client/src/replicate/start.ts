@@ -41,6 +41,10 @@ export function startMachine(
     const message = `The schema declares a subject for ${namespace}, but an erasure could not remove a command from the state of a machine. Replicate it in a namespace without a subject.`
     throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
   }
+  if (writer.safeguards.declarations.get(namespace)?.attributed === true) {
+    const message = `The schema declares ${namespace} as attributed, but the records of a machine have no author. Name the person in the command, and leave out attributed.`
+    throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
+  }
   const waitsFor = () => `the machine to load its snapshot and the commands of ${namespace}`
   return withDeadline(
     log.clock,

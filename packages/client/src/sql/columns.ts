@@ -12,7 +12,11 @@ export interface Column {
   /** The names that lead from the value to the field. */
   readonly path: readonly string[]
   readonly isSearched: boolean
+  /** The column shows this fact of the write, and no field. */
+  readonly of?: keyof WriteFacts
 }
+
+type WriteFacts = Readonly<Partial<Record<'by' | 'reason' | 'writer', string | undefined>>>
 
 /** By namespace. */
 export type DeclaredColumns = ReadonlyMap<string, readonly Column[]>
@@ -41,8 +45,9 @@ function columnsOf(table: string, typed: Readonly<Record<string, SqlColumn>> = {
   return [...declared].map(([name, column]): Column => {
     const what = `the column ${name} of ${table}`
     checkArgument(what, column, 'string', 'object')
-    if (typeof column === 'object') checkOptions('column', column, { type: ['string'], field: ['string', 'Array'] })
-    const { type, field = name } = typeof column === 'string' ? { type: column } : column
+    if (typeof column === 'object')
+      checkOptions('column', column, { type: ['string'], field: ['string', 'Array'], of: ['string'] })
+    const { type, field = name } = typeof column === 'string' ? { type: column, field: undefined } : column
     if (!Object.hasOwn(columnTypes, type))
       throw new RangeError(`${what} needs one of the types ${Object.keys(columnTypes).join(', ')}`)
     const path = [field].flat()
@@ -52,7 +57,10 @@ function columnsOf(table: string, typed: Readonly<Record<string, SqlColumn>> = {
     names.add(foldCase(name))
     const isSearched = searched.includes(name)
     if (isSearched && type !== 'text') throw new RangeError(`${what} is searched, so its type must be text`)
-    return { name, type, path, isSearched }
+    if (typeof column === 'string' || column.of === undefined) return { name, type, path, isSearched }
+    if (!['by', 'reason', 'writer'].includes(column.of) || type !== 'text' || column.field !== undefined)
+      throw new RangeError(`${what} needs of: 'by', 'reason' or 'writer', the type text, and no field`)
+    return { name, type, path, isSearched, of: column.of }
   })
 }
 
@@ -97,11 +105,12 @@ export function cellsOf(
   columns: readonly Column[],
   value: Value | undefined,
   onFound?: (column: Column) => void,
+  facts: WriteFacts = {},
 ): DeclaredCells {
   const finder = new FieldFinder(value)
   const misfits: Column[] = []
   const cells = columns.map((column) => {
-    const field = finder.find(column.path)
+    const field = column.of === undefined ? finder.find(column.path) : { value: facts[column.of] ?? null }
     if (field !== undefined) onFound?.(column)
     const cell = cellOf(column.type, field?.value)
     if (cell === undefined) misfits.push(column)

@@ -5,10 +5,14 @@ import type { UnreadableValue } from '../read/listing.ts'
 
 export type ColumnType = 'text' | 'integer' | 'real' | 'boolean' | 'date' | 'bytes'
 
-/** By default a column shows the field of its own name. `field` names another one, or the path to a nested one. */
+/**
+ * By default a column shows the field of its own name. `field` names another one, or the path to a nested one. With `of`, it
+ * shows the `by` or `reason` of the write instead, or the label of its `writer`, which is the id in hex for a client without one.
+ */
 export type SqlColumn =
   | ColumnType
-  | { readonly type: ColumnType; readonly field?: string | readonly string[] | undefined }
+  | { readonly type: ColumnType; readonly field?: string | readonly string[] | undefined; readonly of?: undefined }
+  | { readonly type: 'text'; readonly of: 'by' | 'reason' | 'writer'; readonly field?: undefined }
 
 /** `timeoutMs` and `signal` limit the first load. By default it fails only when it makes no progress. */
 export interface SqlOptions extends CallOptions {

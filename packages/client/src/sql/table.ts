@@ -34,7 +34,8 @@ export interface Row {
   readonly key: Uint8Array | string
   /** The stored key of the value, if that is under an earlier name key; the partition id of an append. */
   readonly otherKey?: Uint8Array | undefined
-  readonly record: Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'position' | 'client' | 'subjectId'>
+  readonly record: Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'position' | 'client' | 'subjectId'> &
+    Partial<Pick<WatchEntry, 'writer' | 'by' | 'reason'>>
   readonly time: number
   readonly expires: number | undefined
 }
@@ -275,7 +276,10 @@ export class Table {
     const { namespace, isLog, columns, misfits: choice } = this.#layout
     const id = ++this.#lastId
     const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
-    const { cells, misfits } = cellsOf(columns, value, (column) => this.unseen.delete(column.name))
+    const facts = columns.some(({ of }) => of !== undefined)
+      ? { by: record.by, reason: record.reason, writer: record.writer?.label ?? toHex(record.client) }
+      : undefined
+    const { cells, misfits } = cellsOf(columns, value, (column) => this.unseen.delete(column.name), facts)
     let ofRow: SqlValue[] = [
       id,
       isLog ? JSON.stringify(tags) : name!,
@@ -297,7 +301,7 @@ export class Table {
         details: { position, namespace, column: unfit[0], columns: unfit },
       })
     }
-    if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags]) + json)) {
+    if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags, facts]) + json)) {
       const message = `${this.#describe(row)} has the character U+0000, at which this runtime cuts the text of a result. ${advise('Use Node.js')}`
       error = new CipherlogError('ERR_UNSUPPORTED_RUNTIME', message, {
         details: { ...error?.details, position, namespace },

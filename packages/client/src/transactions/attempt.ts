@@ -9,16 +9,18 @@ import { commandsPerBundleMax } from '@cipherlog/format'
 import { companionOf } from '@cipherlog/registry'
 import type { LookupValue } from '../indexes/field-index.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
+import { attributionIn, attributionKinds, type Attribution } from '../model/attribution.ts'
+import { checkedName, decodeContent, encodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import type { CallOptions } from '../model/deadline.ts'
 import { freeIfLarge } from '../model/large-buffers.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import type { Read } from '../read/reader.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { AppendLog, type AppendOptions } from '../values/append-log.ts'
+import { AppendLog, recordOptionKinds, type AppendOptions } from '../values/append-log.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
 import { expiryOf } from '../values/expiry.ts'
-import { Kv, type GetOptions } from '../values/kv.ts'
+import { Kv } from '../values/kv.ts'
+import type { GetOptions } from '../values/kv-options.ts'
 import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from '../values/subject.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
 import {
@@ -72,7 +74,7 @@ export interface Transaction {
    */
   put<T>(kv: Kv<T>, name: string, value: WrittenValue<T>, options?: TransactionPutOptions): void
   /** Deletes a name when the transaction commits. The deletion has the subject of the value, unless `options` names one. */
-  delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions): void
+  delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions & Attribution): void
   /**
    * Appends a record when the transaction commits. An append conflicts with nothing. It precedes the appends of all calls that
    * begin after the transaction has returned. Requires rules 5.
@@ -81,7 +83,7 @@ export interface Transaction {
   append<T>(
     log: AppendLog<T>,
     value: WrittenValue<T>,
-    options?: OrNone<Pick<AppendOptions, 'tags' | 'subject' | 'subjectId'>>,
+    options?: OrNone<Pick<AppendOptions, 'tags' | 'subject' | 'subjectId' | 'by' | 'reason'>>,
   ): void
 }
 
@@ -99,6 +101,8 @@ interface PendingWrite {
   readonly op: 'put' | 'delete'
   readonly content: Uint8Array
   readonly options: TransactionPutOptions
+  /** The content has it already. */
+  readonly attribution: Attribution
   /** The transaction has deleted the old value, so this put keeps nothing of it. */
   readonly isAfterDeletion: boolean
   /** It waits for the read of the old value. */
@@ -125,10 +129,14 @@ export interface UploadTransaction extends Transaction {
   [markBulk](): void
 }
 
+const putOptionKinds = { ...replacingOptionKinds, ...attributionKinds }
+const deleteOptionKinds = { ...subjectOptionKinds, ...attributionKinds }
+
 export class Attempt {
   readonly #writer: Writer
   readonly #earlyReads: EarlyReads
   readonly #ofReads: GetOptions
+  readonly #attribution: Attribution
   readonly #entries = new Map<string, Entry>()
   readonly #written = new Set<Entry>()
   readonly #appends: (() => Promise<AtomicWrite>)[] = []
@@ -169,22 +177,28 @@ export class Attempt {
     },
     findOne: (kv, index, value) => this.#findOne(kv, index, value),
     put: (kv, name, value, options = {}) => {
-      checkOptions('put', options, replacingOptionKinds)
+      checkOptions('put', options, putOptionKinds)
       this.#write(kv, name, 'put', value as Value, options)
     },
     delete: (kv, name, options = {}) => {
-      checkOptions('delete', options, subjectOptionKinds)
+      checkOptions('delete', options, deleteOptionKinds)
       this.#write(kv, name, 'delete', null, options)
     },
     append: (log, value, options = {}) => {
       this.#checkRunning()
       if (this.#appends.length === namesMax) throw tooManyNames()
-      this.#appends.push(AppendLog.commandOf(log, this.#writer, value as Value, options, this.#ofReads))
+      checkOptions('append', options, recordOptionKinds)
+      const given = { ...options, ...this.#attributionOf(options) }
+      this.#appends.push(AppendLog.commandOf(log, this.#writer, value as Value, given, this.#ofReads))
     },
   }
 
-  /** @param ofReads - the timeout and the signal of each read. */
-  constructor(writer: Writer, earlyReads: EarlyReads, ofReads: CallOptions) {
+  /**
+   * @param ofReads - the timeout and the signal of each read.
+   * @param attribution - of each write that does not give its own.
+   */
+  constructor(writer: Writer, earlyReads: EarlyReads, ofReads: CallOptions, attribution: Attribution = {}) {
+    this.#attribution = attribution
     this.#writer = writer
     this.#earlyReads = earlyReads
     this.#ofReads = { ...ofReads, early: earlyReads.beforeWrite }
@@ -275,7 +289,7 @@ export class Attempt {
     const own = await Promise.all([...writes, ...checks])
     const deletionsOf = (entries: readonly Entry[]) =>
       entries.flatMap(({ kv, name, found, write }) =>
-        Kv.deletionsOfOtherForms(kv, name, subjectOfDeletion(found, write!.options)),
+        Kv.deletionsOfOtherForms(kv, name, { ...subjectOfDeletion(found, write!.options), ...write!.attribution }),
       )
     const deleted = written.filter(({ write }) => write!.op === 'delete')
     let deletions = deletionsOf(deleted)
@@ -331,16 +345,22 @@ export class Attempt {
     // Wrong arguments fail here, where the stack shows the call.
     const stored = checkedName(name)
     const writer = this.#writer
-    const content = writer.encode(stored, value, kv.partition)
+    const safeguards = Kv.safeguardsOf(kv as Kv)
+    const attribution = this.#attributionOf(given)
+    const content = encodeContent(stored, value, kv.partition, undefined, safeguards.attributionOf(kv, attribution))
     const replaced = entry.found?.value as Value | undefined
-    const ofStored = op === 'put' ? Kv.safeguardsOf(kv as Kv).checkReplacement(kv, value, replaced) : undefined
+    const ofStored = op === 'put' ? safeguards.checkReplacement(kv, value, replaced) : undefined
     subjectOfWrite(writer, given)
     expiryOf(given)
     const last = entry.write
     const isAfterDeletion = op === 'put' && (last?.op === 'delete' || last?.isAfterDeletion === true)
     const before = op === 'put' && last?.op === 'delete' ? undefined : last?.options
-    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), isAfterDeletion, ofStored }
+    entry.write = { op, content, options: subjectAndExpiryAfter(before, given), attribution, isAfterDeletion, ofStored }
     this.#written.add(entry)
+  }
+
+  #attributionOf(own: Attribution): Attribution {
+    return { ...this.#attribution, ...attributionIn(own) }
   }
 
   /** Those of the options, or else those of the old value, or else the declared ones. */

@@ -6,6 +6,8 @@
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { checkOptions } from '../model/arguments.ts'
+import type { Attribution } from '../model/attribution.ts'
+import { checkedAttribution } from '../model/content.ts'
 import { cancellable, withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
@@ -55,19 +57,25 @@ export class Transactions {
   }
 
   /** Throws as `Cipherlog.transaction`. */
-  run<T>(callback: TransactionCallback<T>, options: CallOptions): Promise<TransactionDone<T>> {
+  run<T>(callback: TransactionCallback<T>, options: CallOptions & Attribution): Promise<TransactionDone<T>> {
     const { clock, random, done } = this.#writer
     const { timeoutMs = done.proposeMsMax } = options
+    const attribution = checkedAttribution(options)
     const end = clock.monotonic() + timeoutMs
     let awaited = ''
     const limits = { timeoutMs: options.timeoutMs, signal: options.signal, waitsFor: () => awaited }
     return withDeadline(clock, limits, async (deadline) => {
       let contended = new Set<string>()
       for (let attempts = 1; ; attempts++) {
-        const attempt = new Attempt(this.#writer, this.#earlyReads, {
-          timeoutMs: options.timeoutMs,
-          signal: deadline?.signal,
-        })
+        const attempt = new Attempt(
+          this.#writer,
+          this.#earlyReads,
+          {
+            timeoutMs: options.timeoutMs,
+            signal: deadline?.signal,
+          },
+          attribution,
+        )
         awaited = 'other transactions that write the same names'
         const call = () => {
           deadline?.signal.throwIfAborted()

@@ -1,12 +1,13 @@
 /** The options and the results of `log.undo` (docs/operating/undo.md). */
 import { CipherlogError, counted } from '@cipherlog/core'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { attributionKinds, type Attribution } from '../model/attribution.ts'
 import { checkedPartition } from '../model/content.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 
-/** Options of `undo`. `timeoutMs` limits the whole call. */
-export interface UndoOptions extends CallOptions {
+/** Options of `undo`. `timeoutMs` limits the whole call. Its writes get its own `by` and `reason`, and not those of the earlier values. */
+export interface UndoOptions extends CallOptions, Attribution {
   /** The first log time whose writes are undone. */
   readonly since: Moment
   /** The first log time whose writes count as later ones. */
@@ -74,6 +75,7 @@ export interface CheckedUndo extends Omit<UndoOptions, 'since' | 'until' | keyof
 
 const optionKinds: OptionKinds<UndoOptions> = {
   ...callOptionKinds,
+  ...attributionKinds,
   since: ['Date', 'number'],
   until: ['Date', 'number'],
   partition: ['string'],
@@ -96,8 +98,8 @@ export function checkedUndo(namespace: string, options: UndoOptions): CheckedUnd
   if (options.clients?.every((id) => typeof id === 'string' && /^[0-9a-f]{32}$/.test(id)) === false)
     throw new RangeError('clients must be a list of client ids, each in hex')
   const partition = options.partition === undefined ? undefined : checkedPartition(options.partition)
-  const { clients, later, skipMissing, dryRun, onPlan, onProgress } = options
-  return { namespace, partition, since, until, clients, later, skipMissing, dryRun, onPlan, onProgress }
+  const { clients, later, skipMissing, dryRun, onPlan, onProgress, by, reason } = options
+  return { namespace, partition, since, until, clients, later, skipMissing, dryRun, onPlan, onProgress, by, reason }
 }
 
 export function describeName({

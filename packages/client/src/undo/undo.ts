@@ -7,6 +7,8 @@
 import { CipherlogError, equalBytes, errorCode, PolicyError } from '@cipherlog/core'
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { hasRule } from '@cipherlog/registry'
+import { attributionsSince } from '@cipherlog/registry'
+import { attributionIn } from '../model/attribution.ts'
 import { kvAt } from '../indexes/entries.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import { encodeContent, type Value } from '../model/content.ts'
@@ -17,7 +19,7 @@ import type { Read } from '../read/reader.ts'
 import type { Transaction } from '../transactions/attempt.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { Kv } from '../values/kv.ts'
-import { checkGrant, findNamespace } from '../verify/namespaces.ts'
+import { requireRules, checkGrant, findNamespace } from '../verify/namespaces.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import { aheadMsMax } from '../watch/proven/past-values.ts'
 import { forRestoring, type Declarations } from '../write/safeguards.ts'
@@ -70,6 +72,10 @@ class Undo {
   async run(): Promise<UndoPlan> {
     const [{ log, writer }, signal] = [this.#context, this.#signal]
     const { namespace, dryRun, onPlan, onProgress } = this.#options
+    if (writer.safeguards.attributionOf({ namespace }, this.#options) !== undefined)
+      await retryTransient(log.replicas, { signal }, () =>
+        requireRules(log.view, attributionsSince, 'the options by and reason'),
+      )
     const indexes = await retryTransient(log.replicas, { signal }, () => this.#checkNamespace())
     const touched = await touchedNames(log, this.#options, signal)
     let done = 0
@@ -186,11 +192,11 @@ class Undo {
   async #writeEach(batch: readonly Change[]): Promise<void> {
     const write = async (change: Change): Promise<void> => {
       const { name, restored, ifPosition } = change
-      const [kv, signal] = [this.#kvOf(change), this.#signal]
+      const [kv, options] = [this.#kvOf(change), { ifPosition, signal: this.#signal, ...attributionIn(this.#options) }]
       await (
         restored === undefined
-          ? kv.delete(name, { ifPosition, signal })
-          : kv.put(name, restored.value, { ifPosition, signal, ...attributesOf(restored) })
+          ? kv.delete(name, options)
+          : kv.put(name, restored.value, { ...options, ...attributesOf(restored) })
       ).catch((error: unknown) => {
         throw errorCode(error) === 'ERR_REJECTED_CHANGED' ? changedMeanwhile(change) : error
       })
@@ -211,6 +217,7 @@ class Undo {
       async (tx) => void (await Promise.all(batch.map((change) => write(tx, change)))),
       {
         signal: this.#signal,
+        ...attributionIn(this.#options),
       },
     )
   }
@@ -238,7 +245,7 @@ class Undo {
       const [kv, signal] = [this.#kvOf(change), this.#signal]
       const present = await kv.get(change.name, { signal })
       if (!isSame(present, change.restored)) continue
-      await kv.delete(change.name, { ifPosition: present!.position, signal })
+      await kv.delete(change.name, { ifPosition: present!.position, signal, ...attributionIn(this.#options) })
       returned.push(describeName(change))
     }
     if (returned.length === 0) return

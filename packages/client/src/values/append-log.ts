@@ -8,7 +8,15 @@ import { toHex } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
 import type { Files } from '../files/files.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { checkedPartition, checkedTags, type Tags, type WrittenValue, type Value } from '../model/content.ts'
+import { attributionKinds, type Attribution } from '../model/attribution.ts'
+import {
+  checkedPartition,
+  checkedTags,
+  encodeContent,
+  type Tags,
+  type WrittenValue,
+  type Value,
+} from '../model/content.ts'
 import { callOptionKinds, eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
 import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definition.ts'
 import type { Replicated } from '../replicate/replicated.ts'
@@ -28,7 +36,7 @@ import type { OrNone } from '../write/update-options.ts'
 import type { Write } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
-import { statesPartition, type KvOptions } from './kv.ts'
+import { statesPartition, type KvOptions } from './kv-options.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 import { refuseAsText, type ResponseBody } from '../model/response-body.ts'
 
@@ -41,13 +49,18 @@ interface TagOptions {
 }
 
 /** Options of {@link AppendLog.append}. */
-export interface AppendOptions extends WriteOptions, SubjectOptions, TagOptions {}
+export interface AppendOptions extends WriteOptions, SubjectOptions, TagOptions, Attribution {}
 
 type AppendReadOptions = Omit<ReadOptions, 'namespace'> & TagOptions
 type AppendWatchOptions = Omit<WatchOptions, 'namespace' | 'waitForNamespace'> & TagOptions
 
 const tagOptionKinds: OptionKinds<TagOptions> = { tags: ['object'] }
-const recordOptionKinds = { subject: ['string', 'null'], subjectId: ['string'], ...tagOptionKinds } as const
+export const recordOptionKinds = {
+  subject: ['string', 'null'],
+  subjectId: ['string'],
+  ...tagOptionKinds,
+  ...attributionKinds,
+} as const
 const appendOptionKinds: OptionKinds<AppendOptions> = { ...writeOptionKinds, ...recordOptionKinds }
 const { namespace: _ofRead, ...pageOptionKinds } = { ...readOptionKinds, ...tagOptionKinds }
 const {
@@ -115,11 +128,9 @@ export class AppendLog<T = Value> {
    */
   async append(value: WrittenValue<T>, options: OrNone<AppendOptions> = {}): Promise<Done> {
     checkOptions('append', options, appendOptionKinds)
-    const { writer, isOfMachine } = this.#context
+    const { writer } = this.#context
     const tags = checkedTags(options.tags)
-    const content = isOfMachine
-      ? writer.encode('', value as Value, this.partition, tags)
-      : writer.encodeRecord(this, '', value as Value, tags)
+    const content = this.#contentOf(value as Value, tags, options)
     const subject = this.#subjectOf(value as Value, options)
     const place = { namespace: this.namespace, machine: 'log', op: appendOperation, subject } as const
     const unstated = this.#unstatedOf(options)
@@ -229,20 +240,26 @@ export class AppendLog<T = Value> {
     handle: AppendLog<T>,
     writer: Writer,
     value: Value,
-    options: OrNone<SubjectOptions> & TagOptions,
+    options: OrNone<SubjectOptions> & TagOptions & Attribution,
     ofReads: CallOptions,
   ): () => Promise<AtomicWrite> {
     if (!(handle instanceof AppendLog) || handle.#context.writer !== writer) {
       throw new TypeError('append() of a transaction takes a handle from log() of the same log as its first argument')
     }
-    checkOptions('append', options, recordOptionKinds)
     const tags = checkedTags(options.tags)
-    const content = writer.encodeRecord(handle, '', value, tags)
+    const content = handle.#contentOf(value, tags, options)
     const subject = handle.#subjectOf(value, options)
     return async () => {
       if (!handle.#isReady) await retryTransient(writer.done.replicas, ofReads, () => handle.#untilReady())
       return handle.#commandOf(content, tags, subject, handle.#unstatedOf(options))
     }
+  }
+
+  #contentOf(value: Value, tags: Tags | undefined, options: Attribution): Uint8Array {
+    const { safeguards } = this.#context.writer
+    const content = encodeContent('', value, this.partition, tags, safeguards.attributionOf(this, options))
+    if (this.#context.isOfMachine !== true) safeguards.check(this, value)
+    return content
   }
 
   #subjectOf(value: Value, given: OrNone<SubjectOptions>): Uint8Array | undefined {

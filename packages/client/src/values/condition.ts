@@ -7,6 +7,7 @@ import type { Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
 import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
+import { attributionKinds, type Attribution } from '../model/attribution.ts'
 import { isErasure } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import { factsOf, type Reader } from '../read/reader.ts'
@@ -19,8 +20,8 @@ import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import { subjectOptionKinds, type SubjectOptions } from './subject.ts'
 
-/** The conditions and the subject of a write to a name. */
-export interface ValueOptions extends SubjectOptions {
+/** The conditions, the subject and the author of a write to a name. */
+export interface ValueOptions extends SubjectOptions, Attribution {
   /**
    * Writes only if the name's newest value is still the one at this position: that of a `get`, or of an earlier write.
    * Otherwise nothing changes, and the error is `ERR_REJECTED_CHANGED`. If `ifPosition` is given as `undefined`, as in
@@ -40,6 +41,7 @@ export interface ValueOptions extends SubjectOptions {
 
 export const valueOptionKinds: OptionKinds<ValueOptions> = {
   ...subjectOptionKinds,
+  ...attributionKinds,
   ifPosition: ['string'],
   ifAbsent: ['boolean'],
 }

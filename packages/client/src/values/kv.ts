@@ -6,8 +6,9 @@ import type { IndexInfo, LookupValue } from '../indexes/field-index.ts'
 import type { FindOptions } from '../indexes/find.ts'
 import type { Indexes } from '../indexes/indexes.ts'
 import type { StoredName } from '../keys/names.ts'
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { attributionIn, type Attribution } from '../model/attribution.ts'
+import { checkedName, checkedPartition, encodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import { eachWithDeadline, withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import {
@@ -29,7 +30,6 @@ import {
   type ListPage,
 } from '../read/listing.ts'
 import type { Read, Reader } from '../read/reader.ts'
-import type { ReplicasAsked } from '../transport/quorum-read.ts'
 import {
   readEachWithDeadline,
   readRunsWithDeadline,
@@ -50,7 +50,6 @@ import {
   givesExpiry,
   givesSubject,
   noSubjectOrExpiry,
-  replacingOptionKinds,
   subjectAndExpiryAfter,
   updateOptionKinds,
   type OrNone,
@@ -72,6 +71,18 @@ import {
 } from './condition.ts'
 import { eraseKey } from './erasures.ts'
 import { expiryOf, type ExpiryOptions } from './expiry.ts'
+import {
+  findOneOptionKinds,
+  findOptionKinds,
+  getOptionKinds,
+  listAtOptionKinds,
+  putOptionKinds,
+  statesPartition,
+  toPutOptionKinds,
+  type GetOptions,
+  type KvOptions,
+  type PutOptions,
+} from './kv-options.ts'
 import { ifReadable, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
@@ -82,79 +93,6 @@ const updateAttemptsMax = 100
  * for it.
  */
 const changeMsMax = 1_000
-
-export interface GetOptions extends CallOptions {
-  /** If true, a quorum confirms that no newer value has been acknowledged. Default: true. */
-  readonly linearizable?: boolean | undefined
-  /**
-   * If true, a quorum of replicas signs that the value is the newest, or that the name has none. The value then has
-   * `newest: 'confirmed'`. With `replicas: 'all'`, every replica must sign. Default: false.
-   */
-  readonly confirmed?: boolean | undefined
-  /**
-   * With `quorum`, a new value is returned once a quorum of replicas has signed its leaf, and then has `treeSize: 0`. The
-   * client compares the leaf with a checkpoint later. The read still waits for the checkpoint if the trust policy requires
-   * witnesses, if no quorum signs, and with `confirmed` or `at`. Default: the option of the connection.
-   */
-  readonly early?: 'quorum' | false | undefined
-  /**
-   * How many replicas are asked. Default: `one`. With `quorum`, a single follower cannot hide the newest value, but a
-   * lying leader can, by keeping a follower behind. With `all`, that leader can hide only a write that has no receipt yet,
-   * and the call fails if one replica does not answer. Without `confirmed`, `all` returns only once every replica has this
-   * value or a newer one.
-   */
-  readonly replicas?: ReplicasAsked | undefined
-  /** Reads the value that the name had at this position, which can be the `position` of any read or write. */
-  readonly at?: string | undefined
-}
-
-const getOptionKinds: OptionKinds<GetOptions> = {
-  ...callOptionKinds,
-  linearizable: ['boolean'],
-  confirmed: ['boolean'],
-  early: ['string', 'boolean'],
-  replicas: ['string'],
-  at: ['string'],
-}
-
-export interface KvOptions {
-  /**
-   * Groups the names that you write together, such as those of a tenant, an account or a document: 1 to 1,024 bytes of
-   * UTF-8. Each partition has its own names, and `log.atomic` writes several of them at once. Servers can see which
-   * names share a partition.
-   */
-  readonly partition?: string | undefined
-  /** Says that a handle has no partition on purpose, although the schema of the namespace declares partitions. */
-  readonly withoutPartition?: boolean | undefined
-}
-
-export const kvOptionKinds: OptionKinds<KvOptions> = { partition: ['string'], withoutPartition: ['boolean'] }
-
-/** @throws TypeError if the options contradict each other. */
-export function statesPartition({ partition, withoutPartition = false }: KvOptions): boolean {
-  if (withoutPartition && partition !== undefined) throw new TypeError('give partition or withoutPartition, not both')
-  return withoutPartition || partition !== undefined
-}
-
-/** Options of `put`. */
-export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
-
-const putOptionKinds: OptionKinds<PutOptions> = { ...nameWriteOptionKinds, ...replacingOptionKinds }
-
-const toPutOptionKinds: OptionKinds<ValueOptions & ExpiryOptions> = { ...valueOptionKinds, ...replacingOptionKinds }
-
-const findOneOptionKinds: OptionKinds<Omit<FindOptions, 'after' | 'limit'>> = {
-  ...callOptionKinds,
-  confirmed: ['boolean'],
-}
-
-const findOptionKinds: OptionKinds<FindOptions> = { ...findOneOptionKinds, after: ['string'], limit: ['number'] }
-
-const listAtOptionKinds: OptionKinds<ListAtOptions> = {
-  ...callOptionKinds,
-  allPartitions: ['boolean'],
-  onMissing: ['function'],
-}
 
 type KvOperation = 'put' | 'delete' | 'check'
 
@@ -218,6 +156,7 @@ export class Kv<T = Value> {
    *   {@link SubjectOptions}. Default: the one that the schema declares. With null, the value has none.
    * @param options.expiresIn - the value expires after this duration, such as `'15m'`. Default: as the schema declares.
    *   `expiresAt` takes a date instead, or null for a value that does not expire.
+   * @param options.by - who has made the write. It is sealed with the value, as is `reason`: see {@link Attribution}.
    * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link PutOptions}.
    * @returns once a replica has applied the write. `receipt()` of the result waits for the proof.
    * @throws TypeError, RangeError on a name or value that cannot be sealed, before anything is sent.
@@ -463,6 +402,7 @@ export class Kv<T = Value> {
   ): Promise<Done | undefined> {
     checkArgument('the change of update()', change, 'function')
     checkOptions('update', options, updateOptionKinds)
+    this.#safeguards.attributionOf(this, options)
     // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
     // the condition of each write keeps updates correct.
     const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
@@ -489,7 +429,7 @@ export class Kv<T = Value> {
             read === undefined
               ? subjectAndExpiryAfter(undefined, options)
               : this.#safeguards.ofRewrite(this, record, old, options)
-          const ofWrite = { ...kept, ifPosition: read?.position }
+          const ofWrite = { ...kept, ...attributionIn(options), ifPosition: read?.position }
           try {
             return await this.#put(name, value, ofWrite, deadline, { replaced: replaced as Value | undefined })
           } catch (error) {
@@ -518,7 +458,8 @@ export class Kv<T = Value> {
     let subject: Promise<Uint8Array | undefined> | undefined
     const options = { ...given, findSubject: findSubject && (() => (subject ??= findSubject(deadline))) }
     const deletion = this.#write(this.#deleteOf(name, options), { deadline, idempotencyKey: options.idempotencyKey })
-    const ofOthers = { subject: options.subject, subjectId: options.subjectId, findSubject: options.findSubject }
+    const { subject: about, subjectId, by, reason } = options
+    const ofOthers = { subject: about, subjectId, findSubject: options.findSubject, by, reason }
     const deleteOthers = () =>
       this.#deletionsOfOtherForms(name, ofOthers).map((write) => this.#writer.write(write, { deadline }))
     if (hasCondition(options)) {
@@ -584,7 +525,7 @@ export class Kv<T = Value> {
     ofUpdate?: { readonly replaced: Value | undefined },
   ): KvWrite {
     const [stored, safeguards] = [checkedName(name), this.#safeguards]
-    const content = this.#writer.encode(stored, value as Value, this.partition)
+    const content = this.#contentOf(stored, value as Value, given)
     const ofStored = safeguards.checkReplacement(this, value as Value, ofUpdate?.replaced)
     const knowsStored = ofUpdate !== undefined || given.ifAbsent === true
     if (knowsStored) ofStored?.(ofUpdate?.replaced)
@@ -655,7 +596,7 @@ export class Kv<T = Value> {
   #deleteOf(name: string, options: WithSubject<ValueOptions>): KvWrite {
     const stored = checkedName(name)
     if (!hasCondition(options)) this.#safeguards.noteRead(this, stored, undefined)
-    return this.#writeOf('delete', name, stored, this.#deletionOf(stored), options)
+    return this.#writeOf('delete', name, stored, this.#contentOf(stored, null, options), options)
   }
 
   /** Whether a value is a handle of the log that has this writer. */
@@ -678,12 +619,14 @@ export class Kv<T = Value> {
   }
 
   /** The further commands of a transaction that deletes a name, as in {@link Kv.delete}. */
-  static deletionsOfOtherForms(kv: Kv<unknown>, name: string, options: SubjectOptions): AtomicWrite[] {
+  static deletionsOfOtherForms(kv: Kv<unknown>, name: string, options: SubjectOptions & Attribution): AtomicWrite[] {
     return kv.#deletionsOfOtherForms(name, kv.#keepingSubject(name, options))
   }
 
-  #deletionsOfOtherForms(name: string, options: WithSubject<SubjectOptions>): KvWrite[] {
-    return this.#otherForms(name).map((form) => this.#writeOf('delete', name, form, this.#deletionOf(form), options))
+  #deletionsOfOtherForms(name: string, options: WithSubject<SubjectOptions & Attribution>): KvWrite[] {
+    return this.#otherForms(name).map((form) =>
+      this.#writeOf('delete', name, form, this.#contentOf(form, null, options), options),
+    )
   }
 
   /** Whether {@link Kv.deletionsOfOtherForms} would delete a value. */
@@ -803,8 +746,8 @@ export class Kv<T = Value> {
     }
   }
 
-  /** The name in the content shows readers which one was deleted. */
-  #deletionOf(stored: string): Uint8Array {
-    return this.#writer.encode(stored, null, this.partition)
+  /** A deletion has the value null. The name in its content shows readers which one was deleted. */
+  #contentOf(stored: string, value: Value, options: Attribution): Uint8Array {
+    return encodeContent(stored, value, this.partition, undefined, this.#safeguards.attributionOf(this, options))
   }
 }

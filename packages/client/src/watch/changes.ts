@@ -13,7 +13,18 @@ import type { LogContext, WatchEntry } from './log-entry.ts'
 /** The facts that a change shares with the entry of a watch. */
 type ChangeFacts = Pick<
   WatchEntry,
-  'position' | 'resume' | 'client' | 'logTime' | 'partition' | 'subjectId' | 'transaction' | 'receipt' | 'caughtUp'
+  | 'position'
+  | 'resume'
+  | 'client'
+  | 'writer'
+  | 'by'
+  | 'reason'
+  | 'logTime'
+  | 'partition'
+  | 'subjectId'
+  | 'transaction'
+  | 'receipt'
+  | 'caughtUp'
 >
 
 /** A put or a deletion. `expiresAt` is a log time, in milliseconds since 1970, and may have passed. */

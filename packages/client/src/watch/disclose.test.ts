@@ -91,6 +91,7 @@ describe('a disclosure', () => {
     const shown = async ({ position }: { position: string }) => verify(await other.disclose(position))
     const { leafRecord, checkpoint } = await put.receipt()
     expect(await shown(put)).toEqual({
+      writer: {},
       position: put.position,
       namespace: 'orders',
       op: 'put',
@@ -309,7 +310,7 @@ test('the receipt of an early read fails if the log has another value at its pos
   const receiptAt = () => Promise.resolve(receipts[0])
   const reader = new Reader({ cluster, keyring, replicas, view, envelopes, earlyReads, receiptAt })
   const [right, wrong] = receipts.map(({ head }) =>
-    reader.withReceipt({ position: one.position }, { head, treeSize: 0 } as ProvenPut),
+    reader.withReceipt({ position: one.position }, { client: new Uint8Array(16), head, treeSize: 0 } as ProvenPut),
   )
   expect(await right!.receipt()).toBe(receipts[0])
   await expect(wrong!.receipt()).rejects.toThrow(withCode('ERR_VERIFY_ANSWER'))

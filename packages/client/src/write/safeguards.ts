@@ -5,11 +5,12 @@
  *
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */
-import { BoundedCache, emitWarning, type Clock, type Warning } from '@cipherlog/core'
+import { BoundedCache, emitWarning, PolicyError, type Clock, type Warning } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import type { DeclaredFlags } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
-import { checkedName, encodedAlone, type Value } from '../model/content.ts'
+import type { Attribution } from '../model/attribution.ts'
+import { checkedAttribution, checkedName, encodedAlone, isPartitionOfFiles, type Value } from '../model/content.ts'
 import { RejectedError } from '../model/errors.ts'
 import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
 
@@ -25,6 +26,7 @@ export interface Declaration {
   /** In a namespace of `files`, the defaults are those of each file, and not of the records that store it. */
   readonly machine: string
   readonly partitioned?: boolean | undefined
+  readonly attributed?: boolean | undefined
   readonly subject?: ((record: NewRecord) => string | null) | undefined
   readonly expiresIn?: number | string | undefined
   /**
@@ -102,6 +104,22 @@ export class Safeguards {
     if (this.#warned.has(cause)) return
     this.#warned.add(cause)
     onWarning({ code, severity: 'warning', message })
+  }
+
+  /**
+   * The checked `by` and `reason` of a write; undefined if it has neither. A file is checked as a whole, and not its records.
+   * @throws PolicyError `ERR_POLICY_UNATTRIBUTED`; as {@link checkedAttribution}.
+   */
+  attributionOf({ namespace, partition }: NameScope, given: Attribution): Attribution | undefined {
+    if (
+      given.by === undefined &&
+      this.declarations.get(namespace)?.attributed === true &&
+      !isPartitionOfFiles(partition ?? '')
+    ) {
+      const message = `Nothing was sent, because the schema of ${namespace} demands that each write says who has made it. Pass the option by (--by).`
+      throw new PolicyError('ERR_POLICY_UNATTRIBUTED', message, { details: { namespace } })
+    }
+    return checkedAttribution(given)
   }
 
   /** For a value that replaces none. */

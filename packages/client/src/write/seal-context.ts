@@ -4,12 +4,20 @@
  */
 import { CipherlogError, encode, toHex, type Random } from '@cipherlog/core'
 import { commandArguments, type CommandArguments, type NamespaceDefinition } from '@cipherlog/format'
-import { checkOperation, erasuresSince, omissionsSince, transactionsSince, type Registry } from '@cipherlog/registry'
+import {
+  attributionsSince,
+  checkOperation,
+  erasuresSince,
+  omissionsSince,
+  transactionsSince,
+  type Registry,
+} from '@cipherlog/registry'
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
 import { sealContent, startHead, newValueFormat as valueFormat, withBodies } from '../keys/seal-command.ts'
 import { checkFits } from '../model/content.ts'
+import { isAttributed } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { Replicas } from '../transport/replicas.ts'
@@ -71,7 +79,7 @@ export class SealContexts {
   resolveIfReady(write: Write): ResolvedWrite | undefined {
     if (write.needsRead === true || write.place.findSubject !== undefined || needsGuard(write)) return undefined
     const context = this.#cached(write.place)
-    return context && resolvedUnder(context, write)
+    return context && !outrunsRules(write, context.proven) ? resolvedUnder(context, write) : undefined
   }
 
   /** Looks up the subjects and contexts of writes. The contexts are from one view, so they have the same key versions. */
@@ -79,6 +87,9 @@ export class SealContexts {
     const writes = given.some(({ place }) => place.findSubject !== undefined)
       ? await Promise.all(given.map((write) => withSubject(write, deadline)))
       : given
+    const { view } = this.#options
+    if (writes.some((write) => outrunsRules(write, view.current)))
+      await this.beforeSending(deadline, () => requireRules(view, attributionsSince, 'the options by and reason'))
     for (;;) {
       const resolved: ResolvedWrite[] = []
       for (const write of writes) {
@@ -175,6 +186,12 @@ function requireRulesFor(view: RegistryView, { machine, op }: WriteTarget): Prom
   if (machine !== 'application' && op === 'erase') return requireRules(view, erasuresSince, 'erasures')
   if (machine === 'kv' && op === checkOperation) return requireRules(view, transactionsSince, 'transactions')
   return requireRulesForWrites(view)
+}
+
+/** Readers of older releases work until the raise, and a consumer among them would pass a content that it cannot decode. */
+function outrunsRules({ place: { machine }, content }: Write, { registry }: ProvenView): boolean {
+  const isRecord = content !== undefined && (machine === 'kv' || machine === 'log')
+  return registry.rulesVersion < attributionsSince && isRecord && isAttributed(content)
 }
 
 /** Whether a command changes a record of a namespace with indexes. */

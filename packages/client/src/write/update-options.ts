@@ -1,12 +1,14 @@
 /** A value that is read, changed and written again keeps its subject and its expiry, unless the caller gives others. */
 import { cleared } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
+import { attributionKinds, type Attribution } from '../model/attribution.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import type { SubjectOptions } from '../values/subject.ts'
 
 /** Options of `update`. The new value keeps the subject and the lifetime of the old one, unless they are given here. */
-export interface UpdateOptions extends CallOptions, Omit<ExpiryOptions, 'expiresAt'>, Omit<SubjectOptions, 'subject'> {
+export interface UpdateOptions
+  extends CallOptions, Attribution, Omit<ExpiryOptions, 'expiresAt'>, Omit<SubjectOptions, 'subject'> {
   /** As for `put`. With `null`, the new value has no subject. */
   readonly subject?: string | null | undefined
   /** As for `put`. With `null`, the new value does not expire. */
@@ -14,7 +16,7 @@ export interface UpdateOptions extends CallOptions, Omit<ExpiryOptions, 'expires
 }
 
 /** The subject and the expiry of a write. Undefined leaves them to a stored value or a declaration, and null says that it has none. */
-export type SubjectAndExpiry = Omit<UpdateOptions, keyof CallOptions>
+export type SubjectAndExpiry = Omit<UpdateOptions, keyof CallOptions | keyof Attribution>
 
 /** The options of a write, which may also say with null that it has no subject, or does not expire. */
 export type OrNone<Options> = { readonly [Name in keyof Options]: Options[Name] | NoneFor<Name> }
@@ -29,7 +31,11 @@ export const replacingOptionKinds: OptionKinds<SubjectAndExpiry> = {
   expiresAt: ['Date', 'number', 'null'],
 }
 
-export const updateOptionKinds: OptionKinds<UpdateOptions> = { ...callOptionKinds, ...replacingOptionKinds }
+export const updateOptionKinds: OptionKinds<UpdateOptions> = {
+  ...callOptionKinds,
+  ...attributionKinds,
+  ...replacingOptionKinds,
+}
 
 export const givesSubject = ({ subject, subjectId }: SubjectAndExpiry): boolean =>
   subject !== undefined || subjectId !== undefined

@@ -24,7 +24,7 @@ import {
   type SigningRole,
 } from '../model/operator-signatures.ts'
 import { refuse } from '../model/refusal.ts'
-import { declarationsSince, permanentLogsSince, requireRules } from '../model/rules.ts'
+import { declarationsSince, permanentLogsSince, requireRules, successorsSince } from '../model/rules.ts'
 
 /** Bytes of a signed key event: the event and at most 16 signatures. */
 export const signedKeyEventBytesMax = keyEventBytesMax + 4096
@@ -140,6 +140,8 @@ export function checkKnownToRules(state: { readonly rulesVersion: number }, oper
   const isPermanent = operation.type === 'createNamespace' && operation.permanentMs !== undefined
   if (isPermanent || operation.type === 'extendPermanence')
     requireRules(state, permanentLogsSince, 'know no permanent logs', 'ERR_REGISTRY_UNDECODABLE')
+  if (operation.type === 'addClient' && operation.replaces !== undefined)
+    requireRules(state, successorsSince, 'know no successors of clients', 'ERR_REGISTRY_UNDECODABLE')
 }
 
 /**

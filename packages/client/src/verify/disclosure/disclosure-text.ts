@@ -40,12 +40,14 @@ export function disclosureText(
   const mayBeOfOperators = restores.length > 0 && !isPinned
   const { position, namespace, op, name, partition, partitionId, tags, value, client, logTime, expiresAt, binding } =
     verified
+  const [{ by, reason }, { label }] = [verified, verified.writer]
   const isSigned = verified.restsOn === 'signature'
   const { text, file } = value === undefined ? {} : shorten(value)
   const facts = {
     position,
     'log time': timeText(logTime),
     client: toHex(client),
+    'its label': label && valueText(label),
     'its key': writerKey && toHex(writerKey),
     command: `${op} in ${namespace}: applied`,
     partition: partition === undefined ? undefined : valueText(partition),
@@ -53,6 +55,8 @@ export function disclosureText(
     tags: tags && valueText(tags),
     name: op === 'append' && name === '' ? undefined : valueText(name),
     value: text,
+    by: by && `${valueText(by)}, as that client says`,
+    reason: reason && valueText(reason),
     'as a file': file && sizeAndDigest(file.bytes),
     expires: expiresAt === undefined ? undefined : timeText(expiresAt),
     binding: binding === 'committed' ? 'the ciphertext has no other content' : 'only if the writer was honest',

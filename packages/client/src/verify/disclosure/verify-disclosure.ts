@@ -25,12 +25,13 @@ import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { checkApplied, openPolicyChain, openReceipt, type PolicyView } from '@cipherlog/registry'
 import { verifyBundleSigner } from '@cipherlog/registry/client-key-proof'
 import { checkArgument, checkOptions } from '../../model/arguments.ts'
+import type { Attribution, RecordWriter } from '../../model/attribution.ts'
 import { decodeContent, type Tags, type Value } from '../../model/content.ts'
 import { checkAgreement, checkWriterKey, operatorChangesOf, restoresOf } from './signers.ts'
 import type { DisclosedOperators, DisclosedRestore } from './signers.ts'
 
 /** What a disclosure proves: this client has recorded this content at this position and time. */
-export interface VerifiedDisclosure<T = Value> {
+export interface VerifiedDisclosure<T = Value> extends Attribution {
   /** `origin#leaf.command`. */
   readonly position: string
   readonly namespace: string
@@ -47,6 +48,8 @@ export interface VerifiedDisclosure<T = Value> {
   readonly value: T | undefined
   /** The id of the writer, 16 bytes. */
   readonly client: Uint8Array
+  /** The label that operators have signed for that client. A file shows no revocation, and one of version 1 no label. */
+  readonly writer: Pick<RecordWriter, 'label'>
   /** The log time of the command, in milliseconds since 1970. */
   readonly logTime: number
   /** The log time at which the value expires. Present only if it does. */
@@ -178,6 +181,7 @@ export function verifyDisclosure<T = Value>(parts: {
     // The content of a deletion only shows the name. Readers ignore its value.
     value: op === 'delete' ? undefined : (content.value as T),
     client,
+    writer: signer?.label === undefined ? {} : { label: signer.label },
     logTime,
     ...(expiry && { expiresAt: expiryTime(expiry, logTime) }),
     binding,

@@ -6,6 +6,7 @@
 import { CipherlogError, equalBytes, PolicyError, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { CommandHead } from '@cipherlog/format'
+import { attributionIn } from '../../model/attribution.ts'
 import { openDisclosed } from '../disclosure/verify-disclosure.ts'
 import {
   malformed,
@@ -138,7 +139,12 @@ export class RecordLines<Append extends ProvenAppend> {
     if (partitionId !== undefined) this.#partition = content.partition
     this.#records++
     const { partition, tags, value } = content
-    const sealed = { ...(partition !== undefined && { partition }), ...(tags && { tags }), value }
+    const sealed = {
+      ...(partition !== undefined && { partition }),
+      ...(tags && { tags }),
+      ...attributionIn(content),
+      value,
+    }
     return { append, record: { position: append.position, logTime, client, ...sealed } }
   }
 

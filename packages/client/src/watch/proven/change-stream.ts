@@ -10,6 +10,7 @@ import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/fo
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { isPartitionOfFiles } from '../../model/content.ts'
 import { withDeadline } from '../../model/deadline.ts'
+import { attributionIn } from '../../model/attribution.ts'
 import { isProblemOfValue, wrongName } from '../../model/value-problems.ts'
 import { retryUntilAborted } from '../../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum } from '../../verify/namespaces.ts'
@@ -131,7 +132,7 @@ function problemOfName({ reader }: LogContext, { machine }: ChangeQuery, entry: 
 
 function changeOf(entry: StoredEntry): Change | Appended {
   const { op, name, value, partition, tags, subjectId, transaction } = entry
-  const { position, resume, client, logTime, receipt } = entry
+  const { position, resume, client, writer, logTime, receipt } = entry
   const facts = {
     ...(partition !== undefined && { partition }),
     ...(subjectId !== undefined && { subjectId }),
@@ -139,6 +140,8 @@ function changeOf(entry: StoredEntry): Change | Appended {
     position,
     resume,
     client,
+    writer,
+    ...attributionIn(entry),
     logTime,
     receipt,
   }

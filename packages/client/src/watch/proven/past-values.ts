@@ -7,6 +7,7 @@
 import { CipherlogError, counted, equalBytes, PolicyError, toHex, VerificationError } from '@cipherlog/core'
 import { partitionOfKey } from '@cipherlog/format'
 import type { NameScope } from '../../keys/names.ts'
+import { attributionIn, type Attribution, type RecordWriter } from '../../model/attribution.ts'
 import type { Value } from '../../model/content.ts'
 import type { CallOptions } from '../../model/deadline.ts'
 import { wrongName } from '../../model/value-problems.ts'
@@ -38,7 +39,7 @@ export interface ListAtOptions extends CallOptions {
 }
 
 /** A name with the value that it had at a time. */
-export interface PastValue<T = Value> {
+export interface PastValue<T = Value> extends Attribution {
   readonly name: string
   /** Present only if the name is in a partition. */
   readonly partition?: string
@@ -48,6 +49,8 @@ export interface PastValue<T = Value> {
   readonly logTime: number
   /** The client that wrote the value, 16 bytes. */
   readonly client: Uint8Array
+  /** The label of that client, and its revocation. */
+  readonly writer: RecordWriter
   /** Present only if the value expires, which it may have done by now. */
   readonly expiresAt?: number
   /** Present only if the value has a subject. */
@@ -111,7 +114,16 @@ export async function* pastValues(
         ...(expiresAt && { expiresAt }),
         ...(subjectId && { subjectId }),
       }
-      yield { name: name!, value: value!, position, logTime, client, ...further }
+      yield {
+        name: name!,
+        value: value!,
+        position,
+        logTime,
+        client,
+        writer: entry.writer,
+        ...attributionIn(entry),
+        ...further,
+      }
     }
   }
   const [unread] = chosen.keys()

@@ -79,9 +79,10 @@ export class EventTable {
 
   /** Returns false if the event exceeds a limit. The table is then incomplete, and must not be shown. */
   add(record: OpenedRecord): boolean {
-    const { value, tags = {}, partition = '' } = record
-    const searched = searchForm(valuesText([value, tags]))
-    this.#bytes += memoryOf([value, tags, partition, searched])
+    const { value, tags = {}, partition = '', by, reason } = record
+    const said = [by, reason].filter((text) => text !== undefined)
+    const searched = searchForm(valuesText([value, tags, ...said]))
+    this.#bytes += memoryOf([value, tags, partition, searched, ...said])
     if (this.#bytes <= this.#limits.bytesMax) this.#bytes += this.#fields.add(value)
     if (this.#events.length >= this.#limits.eventsMax || this.#bytes > this.#limits.bytesMax) return false
     const ids = Object.entries(tags).map(([name, text]) => this.#tags.add(name, text))
@@ -109,7 +110,7 @@ export class EventTable {
   }
 
   details(id: number): EventDetails {
-    const { position, logTime, client, partition, tags, value } = this.#events[id]!.record
+    const { position, logTime, client, partition, tags, by, reason, value } = this.#events[id]!.record
     const fields = [...fieldsOf(value)]
     return {
       fields: fields
@@ -121,6 +122,8 @@ export class EventTable {
         ...(partition === undefined ? [] : [['Partition', detailText(partition)] as const]),
         ...(tags === undefined ? [] : [['Tags', detailText(tags)] as const]),
         ['Writer', toHex(client)],
+        ...(by === undefined ? [] : [['By', detailText(by)] as const]),
+        ...(reason === undefined ? [] : [['Reason', detailText(reason)] as const]),
         ['Position', position],
       ],
     }
