@@ -399,6 +399,49 @@ const recoveryMutants: readonly UnitMutant[] = [
   audit('fast-restore-erases-again', [planner, 'this.#roots.has(log) || ', ''], model, 'came before the groups'),
 ]
 
+const discardedInAudits = 'test/conformance/audit/discarded-bodies.test.ts'
+const [abortedOnNodes, lostCopies] = ['pipeline/transactions/aborted-bodies', 'has lost against an erasure']
+
+/** Rules about the bodies of rejected and aborted commands. The simulator catches those of discarded-mutants.ts. */
+const discardedMutants: readonly UnitMutant[] = [
+  ledger(
+    'backup-has-a-rejected-body',
+    ['plan/trail-body', '!hasWraps && !heads.some(isLeftOut)', '!hasWraps'],
+    'test/promises/model.test.ts',
+    lostCopies,
+  ),
+  recovery(
+    'follower-keeps-an-aborted-body',
+    ['follow/pruner', 'index.abort(log, prepare, part!.heads)', 'void part'],
+    'test/promises/model.test.ts',
+    lostCopies,
+  ),
+  server(
+    'backup-has-an-aborted-body',
+    ['pipeline/repair/trail-scrubber', 'await this.#aborted.catchUp(trail.store)', 'void trail'],
+    'test/promises/model.test.ts',
+    lostCopies,
+  ),
+  server(
+    'snapshot-lacks-an-open-prepare',
+    ['pipeline/erase/edge-as-of', 'open.get(leaf) ?? ', ''],
+    abortedOnNodes,
+    'edge of a snapshot',
+  ),
+  ledger(
+    'merge-forgets-aborts',
+    ['logs/merge-states', 'statePrefixes.aborted, ', ''],
+    'transactions/aborted',
+    'a merged group',
+  ),
+  audit(
+    'every-prepare-may-be-missing',
+    ['erased-bodies', "=== 'aborted'\n", '!== undefined\n'],
+    discardedInAudits,
+    'in an open prepare',
+  ),
+]
+
 export const unitMutants: readonly UnitMutant[] = [
   ...sdkMutants,
   ...nodeMutants,
@@ -406,4 +449,5 @@ export const unitMutants: readonly UnitMutant[] = [
   ...interimMutants,
   ...restoreMutants,
   ...recoveryMutants,
+  ...discardedMutants,
 ]

@@ -40,14 +40,16 @@ async function verdictOn({ groups, group }: MemoryNode, leaf: number) {
   return (await groups.successors.judge.judgeLeaf({ leaf, entry, bundle: bundle!, commands: [0] }))[0]
 }
 
+async function untilHolds(check: () => Promise<boolean>): Promise<void> {
+  let holds = false
+  await until(() => {
+    void check().then((result) => (holds ||= result))
+    return holds
+  }, 'the files have changed')
+}
+
 async function untilZeros(nodes: readonly MemoryNode[], leaf: number): Promise<void> {
-  for (const { group } of nodes) {
-    let body: Uint8Array | undefined
-    await until(() => {
-      void group!.trail.readBody(leaf).then((read) => (body = read))
-      return body !== undefined && isAllZero(body)
-    }, 'the body is overwritten')
-  }
+  for (const { group } of nodes) await untilHolds(async () => isAllZero(await group!.trail.readBody(leaf)))
 }
 
 test('an aborted prepare is withheld at once and then overwritten on every node, without a snapshot', async () => {
@@ -64,6 +66,19 @@ test('an aborted prepare is withheld at once and then overwritten on every node,
     expect((await node.holding(body)).filter((file) => !file.startsWith('log '))).toEqual([])
   }
   expect([snapshots.flatMap(({ mock }) => mock.calls), many.faults]).toEqual([[], []])
+})
+
+test('a rejected body is in no trail, state or snapshot of any node', async () => {
+  const { many, group, part } = await started(8)
+  await part('a')
+  const { leaf, verdict, body } = await part('a')
+  expect([verdict, await group.replica.leaf(leaf)]).toMatchObject([verdicts.locked, { withheld: [0] }])
+  const kept = (await part('b')).body
+  await group.ownSnapshots.request(true)
+  for (const node of many.nodes) {
+    await untilHolds(async () => (await node.holding(kept)).some((file) => file.startsWith('snapshots')))
+    expect((await node.holding(body)).filter((file) => !file.startsWith('log '))).toEqual([])
+  }
 })
 
 test('a node that stops before the overwrite makes it after its start', async () => {
