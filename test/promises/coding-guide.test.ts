@@ -41,6 +41,7 @@ const pages = [
   'vectors',
   'amounts',
   'tenants',
+  'permanent-logs',
   'replicate',
   'deployments',
   'merging',

@@ -13,7 +13,7 @@ export type { FieldValue, IndexInfo, LookupValue } from './indexes/field-index.t
 export type { FindOptions } from './indexes/find.ts'
 export type { Transaction, TransactionFound, TransactionPutOptions, TransactionRead } from './transactions/attempt.ts'
 export type { TransactionDone } from './transactions/transactions.ts'
-export type { AppendLog, AppendOptions } from './values/append-log.ts'
+export type { AppendCount, AppendLog, AppendOptions } from './values/append-log.ts'
 export type {
   ColumnType,
   QueryOptions,

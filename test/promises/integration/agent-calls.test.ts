@@ -196,6 +196,18 @@ describe('the calls', () => {
     await resumed.return()
   })
 
+  test('count the records of a partition, with a receipt that the command verifies', async () => {
+    const handle = cluster.log.log('events', { partition: 'counted' })
+    await Promise.all([handle.append(1), handle.append(2)])
+    const { json } = await agent.call('GET', '/v1/count?namespace=events&partition=counted&receipt=true')
+    expect(json).toMatchObject({ count: 2, number: 2 })
+    const { bytes, bundle, command } = (json as { receipt: { bytes: string; bundle: string; command: number } }).receipt
+    const file = join(folder, 'count')
+    await writeFile(file, Buffer.from(bytes, 'base64'))
+    await writeFile(`${file}.bundle`, Buffer.from(bundle, 'base64'))
+    await cipherlog('receipt', 'verify', file, '--bundle', `${file}.bundle`, '--command', String(command))
+  })
+
   test('export a partition with proofs, and never all partitions by mistake', async () => {
     const handle = cluster.log.log('events', { partition: 'exported' })
     await handle.append('shown')

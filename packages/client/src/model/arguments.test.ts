@@ -91,6 +91,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     read: [],
     watch: [],
     changes: [],
+    count: [],
     partitionId: [],
     exportWithProof: [],
     replicate: [{ version: 1, initial: () => ({}), apply: () => 0 }],

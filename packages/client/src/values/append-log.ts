@@ -4,8 +4,9 @@
  * Invariant: a handle appends to one partition and reads only that one. No partition counts as a partition of its own, so a
  * tenant that is undefined by mistake never reads the records of all tenants.
  */
-import { toHex } from '@cipherlog/core'
+import { toHex, VerificationError } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
+import { countOperation } from '@cipherlog/registry'
 import type { Files } from '../files/files.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { attributionKinds, type Attribution } from '../model/attribution.ts'
@@ -22,6 +23,7 @@ import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definitio
 import type { Replicated } from '../replicate/replicated.ts'
 import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
+import type { Receipt } from '../verify/receipt.ts'
 import { changesOf, type Appended, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import type { Moment } from '../watch/log-time.ts'
@@ -68,6 +70,28 @@ const {
   waitForNamespace: _wait,
   ...followOptionKinds
 } = { ...watchOptionKinds, ...tagOptionKinds }
+
+/** The result of {@link AppendLog.count}. */
+export interface AppendCount {
+  /**
+   * The number of records that were ever appended to the partition, including erased and expired ones. It is undefined in a
+   * namespace that was created before rules 8, because nobody has counted the earlier records.
+   */
+  readonly count: number | undefined
+  /**
+   * The number of the newest record, so the next one gets this plus 1. It equals `count`, except in an older namespace, where
+   * it is 1 plus the records that were appended under rules 8.
+   */
+  readonly number: number
+  /** The position of the command that has counted. The result holds for the records before it. */
+  readonly position: string
+  /** The index of that command in its bundle, from 0. */
+  readonly command: number
+  /** The log time of that command, in milliseconds since 1970. */
+  readonly logTime: number
+  /** Proves `number` to anyone with the trust policy. */
+  readonly receipt: Receipt
+}
 
 interface ExportOptions extends CallOptions, LossOptions {
   /** The first log time of the range. Default: the beginning of the log. */
@@ -143,6 +167,33 @@ export class AppendLog<T = Value> {
       // The call takes its turn in the queue now, so that later calls do not overtake it.
       const now = () => writer.contexts.beforeSending(deadline, () => this.#untilReady()).then(build)
       return writer.write({ place, needsRead: true, now }, call)
+    })
+  }
+
+  /**
+   * Counts the records of the handle's partition without reading them, and proves the result. It includes every append that was
+   * acknowledged before the call. The call adds a small command to the log, and needs the grant `read` or `append`. After a
+   * restore, the lost records do not count, and new ones get their numbers. Requires rules 8.
+   * @throws PolicyError `ERR_POLICY_RULES`; otherwise as {@link AppendLog.append} and `receipt()`. It is always safe to repeat.
+   */
+  async count(options: CallOptions = {}): Promise<AppendCount> {
+    checkOptions('count', options, callOptionKinds)
+    const { writer } = this.#context
+    const { namespace, partition } = this
+    return withDeadline(writer.clock, options, async (deadline) => {
+      if (!this.#isReady) await writer.contexts.beforeSending(deadline, () => this.#untilReady())
+      const key = partition === undefined ? undefined : writer.names.selectionOf(this, undefined).partition
+      const unstated = writer.safeguards.unstatedOf(namespace, this.#statesPartition)
+      const done = await writer.write(
+        { place: { namespace, machine: 'log', op: countOperation, key }, unstated },
+        { deadline },
+      )
+      const receipt = await done.receipt({ signal: deadline?.signal })
+      const { number, position, leafRecord } = receipt
+      if (number === undefined)
+        throw new VerificationError('ERR_VERIFY_LEAF', `The count at ${position} has no number; audit the log.`)
+      const count = writer.view.current.registry.isNumberedFromStart(namespace) ? number : undefined
+      return { count, number, position, command: done.command, logTime: leafRecord.logTime, receipt }
     })
   }
 

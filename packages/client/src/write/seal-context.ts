@@ -2,12 +2,14 @@
  * Checks a write against the proven registry before anything is sealed: its namespace, the client's key and grant, and the active
  * key version. The result is a {@link SealContext}, from which the command is built.
  */
-import { CipherlogError, encode, toHex, type Random } from '@cipherlog/core'
+import { CipherlogError, encode, PolicyError, toHex, type Random } from '@cipherlog/core'
 import { commandArguments, type CommandArguments, type NamespaceDefinition } from '@cipherlog/format'
 import {
   attributionsSince,
   checkOperation,
+  countOperation,
   erasuresSince,
+  numberedAppendsSince,
   omissionsSince,
   transactionsSince,
   type Registry,
@@ -123,6 +125,7 @@ export class SealContexts {
     const identity = requireIdentity(this.#options.identity)
     await requireRulesFor(view, target)
     const namespace = await findNamespace(view, name, machine)
+    if (namespace.permanentMs !== undefined && target.subject !== undefined) throw subjectInPermanentLog(name)
     await checkMayWrite(identity, view)
     await checkGrant(view, identity.client, name, op)
     await this.#untilNameKeyIsSynced(name)
@@ -139,7 +142,7 @@ export class SealContexts {
       proven,
       namespace,
       active:
-        machine !== 'application' && op === 'erase'
+        machine !== 'application' && (op === 'erase' || op === countOperation)
           ? versionForErasure(proven, namespace.keyset)
           : activeVersion(proven, namespace.keyset),
       keyVersions: ofView.keyVersions,
@@ -184,6 +187,7 @@ export class SealContexts {
  */
 function requireRulesFor(view: RegistryView, { machine, op }: WriteTarget): Promise<void> {
   if (machine !== 'application' && op === 'erase') return requireRules(view, erasuresSince, 'erasures')
+  if (machine === 'log' && op === countOperation) return requireRules(view, numberedAppendsSince, 'counts of appends')
   if (machine === 'kv' && op === checkOperation) return requireRules(view, transactionsSince, 'transactions')
   return requireRulesForWrites(view)
 }
@@ -192,6 +196,14 @@ function requireRulesFor(view: RegistryView, { machine, op }: WriteTarget): Prom
 function outrunsRules({ place: { machine }, content }: Write, { registry }: ProvenView): boolean {
   const isRecord = content !== undefined && (machine === 'kv' || machine === 'log')
   return registry.rulesVersion < attributionsSince && isRecord && isAttributed(content)
+}
+
+function subjectInPermanentLog(namespace: string): PolicyError {
+  return new PolicyError(
+    'ERR_POLICY_PERMANENT',
+    `The events of the permanent log ${namespace} cannot be erased by a subject, so nothing was appended. Keep personal data in a kv namespace, and append a reference to it without a subject.`,
+    { details: { namespace } },
+  )
 }
 
 /** Whether a command changes a record of a namespace with indexes. */

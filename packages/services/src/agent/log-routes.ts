@@ -2,7 +2,7 @@
 import type { CaughtUp, Value, WatchEntry } from '@cipherlog/client'
 import { parseExactJson } from '@cipherlog/common/exact-json'
 import { parseMoment, parsePeriod } from '@cipherlog/common/units'
-import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
+import { CipherlogError, Semaphore, toBase64, toHex } from '@cipherlog/core'
 import { z } from 'zod'
 import { RequestError } from './errors.ts'
 import { checked } from './request.ts'
@@ -43,12 +43,13 @@ const entry = z.strictObject({
   client: z.string().describe('The id of the writer, in hex.'),
   logTime: z.int().describe('Milliseconds since 1970.'),
   transaction: z.string().optional(),
+  number: z.int().optional().describe('In a proven watch: the number of an appended record in its partition.'),
   problem: z.string().optional().describe('The code of the error that kept the value out.'),
 })
 
 function entryOf({ namespace, op, name, partition, tags, value, ...entry }: WatchEntry): Value {
-  const { position, client, logTime, transaction, problem } = entry
-  const about = { position, client: toHex(client), logTime, transaction, problem }
+  const { position, client, logTime, transaction, number, problem } = entry
+  const about = { position, client: toHex(client), logTime, transaction, number, problem }
   return present({ namespace, op, name, partition, tags, ...(op === 'delete' ? {} : fieldsOf(value)), ...about })
 }
 
@@ -97,6 +98,34 @@ const readRecords = route({
     const options = { ...others, tags: tagsIn(tags), ...parsePeriod(since, until, Date.now()) }
     const { entries, cursor } = await pages.take(() => log.log(namespace, { partition }).read(options))
     return { json: present({ entries: entries.map(entryOf), next: cursor }) }
+  },
+})
+
+const countRecords = route({
+  id: 'countRecords',
+  method: 'GET',
+  path: '/v1/count',
+  summary: 'Get the proven number of the records of a partition, or of those that have none',
+  query: z.strictObject({
+    namespace: z.string().describe('A `log` namespace.'),
+    ...scope,
+    receipt: flag.describe('With `true`, the answer contains the receipt that proves `number`.'),
+    ...callQuery,
+  }),
+  answer: z.strictObject({
+    count: z
+      .int()
+      .optional()
+      .describe('All records ever appended, including erased ones. Absent in a namespace from before rules 8.'),
+    number: z.int().describe('The number of the newest record. The next one gets this plus 1.'),
+    position,
+    logTime: entry.shape.logTime,
+    receipt: written.shape.receipt,
+  }),
+  async handle({ log, query: { namespace, receipt: withReceipt, timeoutMs, ...given } }) {
+    const { receipt, command, ...counted } = await log.log(namespace, scopeOf(given)).count({ timeoutMs })
+    const proof = { bytes: toBase64(receipt.bytes), bundle: toBase64(receipt.bundle), command }
+    return { json: present({ ...counted, receipt: withReceipt ? proof : undefined }) }
   },
 })
 
@@ -258,6 +287,7 @@ const ready = route({
 export const logRoutes = [
   append,
   readRecords,
+  countRecords,
   ...sumRoutes('counter', z.int()),
   ...sumRoutes('vector', z.array(z.int())),
   watch,

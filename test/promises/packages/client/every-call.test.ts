@@ -213,6 +213,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'AppendLog.exportWithProof': (options) => log.log('audit', { partition: 'p' }).exportWithProof(options).next(),
   'AppendLog.replicate': (options) =>
     log.log('audit').replicate({ version: 1, initial: () => [], apply: () => 0 }, options),
+  'AppendLog.count': (options) => log.log('audit', { partition: 'p' }).count(options),
   'AppendLog.partitionId': (options) => log.log('unknown', { partition: 'p' }).partitionId(options),
   'AppendLog.append, with a key': (options) => log.log('audit').append('x', { idempotencyKey: 'k', ...options }),
   'Counter.add': (options) => log.counter('usage').add(1n, options),
@@ -272,6 +273,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
       options,
     ),
   'Operator.ensureNamespace': (options) => operator.ensureNamespace(definition(), options),
+  'Operator.extendPermanence': (options) => operator.extendPermanence('audit', 1, options),
   'Operator.setRetention': (options) => operator.setRetention('orders', undefined, options),
   'Operator.createIndex': (options) => operator.createIndex('orders', 'plate', { fields: ['plate'], ...options }),
   'Operator.rebuildIndex': (options) => operator.rebuildIndex('orders', 'plate', options),

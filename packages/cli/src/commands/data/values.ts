@@ -1,4 +1,4 @@
-/** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
+/** `cipherlog put | get | delete | append | count`: sealed values by name, and sealed records in order. */
 import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { toExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -66,6 +66,17 @@ const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
 
 interface PutOptions extends ValueOptions, ConditionOptions, ReplacingOptions {}
 
+async function count(context: Context, namespace: string, options: PartitionOptions & WriteOptions): Promise<void> {
+  const { output } = context
+  await requireReceiptFiles(options)
+  const { receipt, ...found } = await withLog(context, (log) => appendLogOf(log, namespace, options).count())
+  const files = options.receipt === undefined ? undefined : await saveReceipt(options.receipt, receipt)
+  const since = `${found.number - 1} since rules 8; earlier records have no numbers`
+  output.result({ ...found, ...files }, found.count === undefined ? since : String(found.count))
+  if (options.partition === undefined) output.note('This counts only the records that have no partition.')
+  if (files !== undefined) output.note(howToVerify(files.receipt, found.command))
+}
+
 export function addValues(program: CliCommand): void {
   const put = withIfPosition(
     withWriteOptions(program.command('put').description('encrypt and store a value under a name (kv)')),
@@ -130,6 +141,12 @@ export function addValues(program: CliCommand): void {
       )
       context.output.note(given.taken)
     })
+
+  withoutPartition(withPartition(program.command('count')))
+    .description('print the proven number of records in a partition, including erased ones (log)')
+    .argument('<namespace>', 'the namespace')
+    .option('--receipt <file>', 'write the receipt of the number to this file, and its bundle to FILE.bundle')
+    .handle(count)
 
   interface DeleteOptions extends WriteOptions, ConditionOptions, Pick<ValueOptions, 'subject'> {}
   withoutPartition(withIfPosition(withIdempotencyKey(program.command('delete'))))
