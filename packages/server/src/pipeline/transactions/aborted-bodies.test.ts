@@ -22,11 +22,11 @@ async function started(rulesVersion: number, names?: string[]) {
   const group = await many.group()
   let count = 0
   /** Sends a part. A second one for the same name is rejected. */
-  async function part(name: string) {
+  async function part(...names: string[]) {
     const { ledger, replica } = group
     const descriptor = { nonce: idOf(`nonce ${count++}`), deadline: ledger.logTime + transactionMsMax }
     const named = { ...descriptor, registry: ledger.registry.head.number, groups: [ledger.group] }
-    const proposal = writer.part(named, writer.put(name))
+    const proposal = writer.part(named, ...names.map((name) => writer.put(name)))
     const { leaf, verdicts: decided } = appliedOf(await replica.propose({ ...proposal, receipt: false }))
     return { leaf, verdict: decided[0], body: proposal.body }
   }
@@ -71,8 +71,8 @@ test('an aborted prepare is withheld at once and then overwritten on every node,
 test('a rejected body is in no trail, state or snapshot of any node', async () => {
   const { many, group, part } = await started(8)
   await part('a')
-  const { leaf, verdict, body } = await part('a')
-  expect([verdict, await group.replica.leaf(leaf)]).toMatchObject([verdicts.locked, { withheld: [0] }])
+  const { leaf, verdict, body } = await part('a', 'c')
+  expect([verdict, await group.replica.leaf(leaf)]).toMatchObject([verdicts.locked, { withheld: [0, 1] }])
   const kept = (await part('b')).body
   await group.ownSnapshots.request(true)
   for (const node of many.nodes) {
