@@ -298,8 +298,7 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     }
     case 'extendPermanence': {
       const { namespace, permanentMs } = operation
-      state.namespaces.set(namespace, { ...state.namespaces.get(namespace)!, permanentMs })
-      return
+      return void state.namespaces.set(namespace, { ...state.namespaces.get(namespace)!, permanentMs })
     }
     case 'cosignerSet': {
       if (stamp.leafIndex === undefined) throw new TypeError('a cosigner set event needs stamp.leafIndex')
@@ -351,14 +350,11 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
         })
       return
     }
-    case 'announceBackup': {
+    case 'announceBackup':
       state.lastAnnouncement = stamp.number
       return
-    }
-    case 'backup': {
+    case 'backup':
       state.lastBackup = stamp.number
-      return
-    }
   }
 }
 

@@ -25,6 +25,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog history': ['cipherlog history orders order-42 --limit 5', 'cipherlog history revenue eu'],
   'cipherlog delete': ['cipherlog delete orders order-42'],
   'cipherlog append': [`cipherlog append audit '{"event":"login"}'`, 'cipherlog append audit --lines server.log'],
+  'cipherlog count': ['cipherlog count audit --partition acme'],
   'cipherlog add': ['cipherlog add revenue 1999 --cell eu', `cipherlog add latency '[1,2,3]'`],
   'cipherlog read': [
     'cipherlog read revenue --cell eu',
@@ -44,6 +45,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog namespaces create jobs --machine machines/queue.ts',
   ],
   'cipherlog namespaces keep': ['cipherlog namespaces keep orders 30d'],
+  'cipherlog namespaces extend': ['cipherlog namespaces extend minutes 30y --yes'],
   'cipherlog namespaces list': ['cipherlog namespaces list'],
   'cipherlog indexes': ['cipherlog indexes list cars'],
   'cipherlog indexes create': [
