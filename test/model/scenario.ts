@@ -127,6 +127,8 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'changeOwner',
     'copyDuringErasure',
     'putAfterRead',
+    'putUnread',
+    'declare',
     'backfill',
     'split',
     'mergeGroups',

@@ -66,6 +66,8 @@ export const tour: readonly Step[] = [
   { op: 'putOwned', namespace: 'people', name: 'cy', owner: 'ada', isPermanent: true },
   { op: 'changeOwner', value: 0, owner: 'bob', call: 'transaction' },
   { op: 'putAfterRead', by, namespace: 'people', name: 'cy' },
+  { op: 'putUnread', value: 0, subject: 'bob', hours: null },
+  { op: 'declare', namespace: 'people', name: 'cy', stays: true },
   { op: 'undoImport', namespace: 'people' },
   { op: 'undoImport', namespace: 'people', later: 'keep', killedAfter: 30 },
   ...['race', 'afterCommit'].map((op) => ({ op, ...pair })),

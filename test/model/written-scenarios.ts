@@ -138,6 +138,12 @@ const ownersChange: Step[] = [
   { op: 'putOwned', namespace: 'people', name: 'bob', owner: 'ada', isPermanent: true },
   { op: 'changeOwner', value: 0, owner: 'bob', call: 'update' },
   { op: 'putAfterRead', by: 'veteran', namespace: 'people', name: 'bob' },
+  { op: 'putOwned', namespace: 'people', name: 'cy', owner: 'ada' },
+  { op: 'putUnread', value: 0, hours: 72 },
+  { op: 'putUnread', value: 0, subject: 'bob' },
+  { op: 'putUnread', value: 0, subject: null, hours: null },
+  { op: 'changeOwner', value: 0, owner: 'bob', call: 'update', hasNoneOnPurpose: true },
+  { op: 'declare', namespace: 'prices', name: 'cy', stays: true },
   ...['subject', 'partition'].flatMap((erases) =>
     ['people', 'prices'].map((from) => ({
       op: 'copyDuringErasure',
@@ -156,6 +162,7 @@ export const changingOwners: Scenario = {
     ...ownersChange,
     { op: 'split', at: 'prices' },
     { op: 'rotateNames' },
+    { op: 'putUnread', value: 0, hours: null },
     ...ownersChange,
     { op: 'wait', hours: 216 },
   ],

@@ -64,6 +64,9 @@ export const kinds: readonly string[] = [
   // Work
   'put',
   'put after another one',
+  'put rejected for an omission',
+  'put without an omission',
+  'flags declared',
   'delete',
   'append',
   'add',

@@ -10,6 +10,7 @@
  */
 import { discardedMutants } from './discarded-mutants.ts'
 import { groupsMutants } from './groups-mutants.ts'
+import { omissionMutants } from './omission-mutants.ts'
 import { placementMutants } from './placement-mutants.ts'
 import { systemMutants } from './system-mutants.ts'
 import { transactionMutants } from './transaction-mutants.ts'
@@ -506,6 +507,7 @@ export const mutants: readonly Mutant[] = [
   ...groupsMutants,
   ...transactionMutants,
   ...discardedMutants,
+  ...omissionMutants,
   ...wearMutants,
   ...zerosMutants,
   ...placementMutants,

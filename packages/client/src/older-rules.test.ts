@@ -154,6 +154,8 @@ test('a reader from rules 2 who is invited again after the raise reads across a 
   expect((await reader.kv('orders').page()).entries).toHaveLength(3)
 })
 
-test.each([4, 6, 8])('createGenesis() refuses rules %i', async (rulesVersion) => {
-  await expect(createGenesis({ rulesVersion } as GenesisOptions)).rejects.toThrow('begins with rules 5 or 7')
+test.each([4, 6, 9])('createGenesis() refuses rules %i', async (rulesVersion) => {
+  await expect(createGenesis({ rulesVersion } as GenesisOptions)).rejects.toThrow(
+    'begins with one of the rules 5, 7, 8',
+  )
 })

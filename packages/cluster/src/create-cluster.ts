@@ -46,7 +46,7 @@ export interface NewCluster {
   readonly logN?: number | undefined
   /** It is permanent. The default, `production`, accepts no Groth16 keys without a ceremony. `development` does, for trials. */
   readonly mode?: keyof typeof modes
-  /** 5 or 7. Default: the newest that this software knows. */
+  /** 5, 7 or 8. Default: the newest that this software knows. */
   readonly rulesVersion?: number
   /** Hardware or a key service that keeps the signing keys of operator and client, as a PKCS #11 URI. */
   readonly token?: string | undefined

@@ -46,7 +46,7 @@ export async function initCluster(context: Context, options: InitOptions, hosts?
     )
   }
   const { name, basePort, rules } = options
-  if (rules !== undefined && rules !== 5 && rules !== 7) throw new UsageError('--rules takes 5 or 7.')
+  if (rules !== undefined && ![5, 7, 8].includes(rules)) throw new UsageError('--rules takes 5, 7 or 8.')
   const passphrase = await context.passphrase(true)
   const { createCluster } = await import('@cipherlog/cluster/create-cluster')
   const profile = await createCluster(context.directory, {

@@ -60,7 +60,7 @@ export interface GenesisOptions {
   /** Circuits whose proofs are accepted; `production` refuses those without a ceremony. */
   readonly circuits?: readonly Circuit[]
   readonly limits?: Partial<Limits>
-  /** 5 or 7. Default: the newest that this software knows. */
+  /** 5, 7 or 8. Default: the newest that this software knows. */
   readonly rulesVersion?: number
   readonly clock?: Clock
 }

@@ -23,5 +23,5 @@ test('a production cluster refuses a circuit with development keys, also in a la
 
 test('no key event chooses the rules of a rescue', () => {
   const state = { genesis: {} as Genesis, rulesVersion: 5, circuits: [] }
-  expect(() => checkSetRules(state, { type: 'setRules', rulesVersion: 6 })).toThrow('only a rescue leads; name rules 7')
+  expect(() => checkSetRules(state, { type: 'setRules', rulesVersion: 6 })).toThrow('only a rescue leads; name rules 8')
 })

@@ -18,6 +18,7 @@ import { ClientHistory, additionsMax } from './checkers/client-history.ts'
 import { simulatedDial } from './world/client-link.ts'
 import { Counts } from './world/counts.ts'
 import { Expectations, messageOf } from './checkers/expectations.ts'
+import { Clerk } from './actors/clerk.ts'
 import { drawFaults, FaultInjector } from './actors/faults.ts'
 import { checkDiscardedOn, overwriteMs } from './checkers/discarded-check.ts'
 import { auditDisk, checkNothingWithdrawn, checkTrails, searchDisk, stateOf } from './checkers/final-checks.ts'
@@ -309,6 +310,7 @@ class SimulationWorld {
     operator.start((each) => each.operate(writers[victimAt], this.#blueprint.clients[victimAt]!.client))
     const afterFaults = groups && this.#giveManyLogs(groups)
     this.#tellers?.start()
+    this.#client('clerk', 0).start((client) => new Clerk(this.#operatorWorld(), client).work())
     this.#administer()
     this.#upgrade()
     this.#quarantine()

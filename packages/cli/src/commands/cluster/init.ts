@@ -31,7 +31,7 @@ export function addInit(program: CliCommand): void {
     .option('--mode <mode>', modeHelp, initDefaults.mode)
     .option(
       '--rules <n>',
-      '5 or 7; under 5, a grant of erase does not cover whole partitions; default: 7',
+      '5, 7 or 8; older ones admit older software, and have the faults that `doctor` names; default: 8',
       integer(1, 99),
     )
     .option('--token <uri>', 'keep your signing keys in this PKCS #11 token')

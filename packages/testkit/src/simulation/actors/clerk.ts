@@ -1,6 +1,6 @@
 /**
  * A client that stores a value with a subject or an expiry, and replaces it a while later, perhaps in another group. The log must
- * reject exactly the puts that omit one. Each round has a name of its own, so a repetition after a lost answer changes nothing.
+ * reject exactly the puts that omit one. Each round has a name of its own, so a write without an answer cannot disturb a later round.
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
@@ -9,7 +9,9 @@ import { omissionsSince } from '@cipherlog/registry'
 import { namespaces } from '../world/blueprint.ts'
 import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'
 
-const pauseMsMax = 1500
+const pauseMsMax = 1000
+
+type Options = { readonly subject?: string | null | undefined; readonly expiresAt?: number | null | undefined }
 
 /** An append never expires, so this declaration asks nothing of the other clients. */
 const declaration = { namespace: namespaces.log, subjects: false, partitions: false, expiry: true } as const
@@ -26,19 +28,15 @@ export class Clerk {
 
   async work(): Promise<void> {
     for (let round = 1; this.#world.busy(); round++) {
-      await this.#pause()
+      await this.#client.sleep(100)
       try {
         const log = await this.#client.log()
         if ((await log.view.refresh()).registry.rulesVersion < omissionsSince) continue
-        await (this.#hasDeclared || round % 4 !== 0 ? this.#replace(log, round) : this.#declare(log))
+        await (this.#hasDeclared || round % 3 !== 0 ? this.#replace(log, round) : this.#declare(log))
       } catch (error) {
         if (errorCode(error)?.startsWith('ERR_REGISTRY_') !== true) this.#client.expected(error)
       }
     }
-  }
-
-  #pause(): Promise<void> {
-    return this.#client.sleep(this.#world.prng.between(1, pauseMsMax))
   }
 
   async #declare(log: Cipherlog): Promise<void> {
@@ -48,19 +46,27 @@ export class Clerk {
   }
 
   async #replace(log: Cipherlog, round: number): Promise<void> {
-    const { prng, counts } = this.#world
+    const { prng, counts, history } = this.#world
     const isDeclared = log.view.current.registry.declarationOf(declaration.namespace) !== undefined
     invariant(isDeclared || !this.#hasDeclared, 'A declaration was acknowledged, and is gone.')
     const [kv, name] = [log.kv(namespaces.kv, { partition: 'clerk' }), `${canaryText} ${round}`]
-    const draw = () => ({
-      subject: prng.pick([undefined, null, `${canaryText} person`]),
-      expiresAt: prng.pick([undefined, null, 4e12]),
-    })
-    const [first, second] = [draw(), draw()]
-    await kv.put(name, 1, first)
-    await this.#pause()
+    const [subject, expiresAt] = [`${canaryText} person`, 4e12]
+    const first = prng.pick([{ subject }, { expiresAt }, { subject, expiresAt }, { subject, expiresAt }, {}]) as Options
+    const second = {
+      subject: prng.pick([undefined, null, subject]),
+      expiresAt: prng.pick([undefined, null, expiresAt]),
+    }
+    const put = async (number: number, options: Options): Promise<void> => {
+      const value = `${canaryText} clerk ${round}.${number}`
+      history.writing(value, this.#client.process.name)
+      const operation = history.begin({ kind: 'write', client: this.#client.process.name, key: name, value })
+      history.acknowledged(value, await kv.put(name, value, options))
+      history.end(operation)
+    }
+    await put(1, first)
+    await this.#client.sleep(prng.between(1, pauseMsMax))
     const omits = (['subject', 'expiresAt'] as const).some((each) => first[each] && second[each] === undefined)
-    const isRejected = await kv.put(name, 2, second).then(
+    const isRejected = await put(2, second).then(
       () => false,
       (error: unknown) => errorCode(error) === 'ERR_REJECTED_OMITTED' || Promise.reject(error as Error),
     )
