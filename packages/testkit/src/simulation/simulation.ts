@@ -12,7 +12,7 @@ import { Prng } from '../prng.ts'
 import { Administrator } from './actors/administrator.ts'
 import { RescueCheck } from './checkers/rescue-check.ts'
 import { checkBackup } from './checkers/backup-check.ts'
-import { blueprintOf, namespaces, type Blueprint } from './world/blueprint.ts'
+import { blueprintOf, namespaces, permanentLog, type Blueprint } from './world/blueprint.ts'
 import { Checkers } from './checkers/checkers.ts'
 import { ClientHistory, additionsMax } from './checkers/client-history.ts'
 import { simulatedDial } from './world/client-link.ts'
@@ -41,6 +41,7 @@ import { Zeros } from './zeros/zeros.ts'
 import { awaitHealing, hasUnusableTrail } from './checkers/healing-check.ts'
 import { WireCheck } from './checkers/wire-check.ts'
 import { canaryText, SimulatedClient, type WorkloadWorld, type OperatorWorld } from './actors/workload.ts'
+import { RecordKeeper } from './actors/record-keeper.ts'
 
 export interface SimulationResult {
   readonly seed: number
@@ -184,6 +185,7 @@ class SimulationWorld {
   /** Only in a cluster that gets many logs. */
   readonly #tellers: Tellers | undefined
   readonly #wear: Wear | undefined
+  #keeper: RecordKeeper | undefined
   /** Whether the clients are working. */
   #busy = false
 
@@ -314,6 +316,7 @@ class SimulationWorld {
     this.#administer()
     this.#upgrade()
     this.#quarantine()
+    this.#keepRecords()
     // Clients that have connected and opened their sessions get more work done under faults.
     if (groups !== undefined && this.#fleet.isSplit)
       await this.#expectations.until(() => false, this.#scheduler.now + headStartMs)
@@ -512,6 +515,12 @@ class SimulationWorld {
     client.start(() => this.#poison.setAside(this.#workload, this.#fleet.replicas, client))
   }
 
+  #keepRecords(): void {
+    if (!this.#blueprint.hasPermanentLog) return
+    const keeper = (this.#keeper = new RecordKeeper(this.#operatorWorld()))
+    this.#client('keeper', 0).start((each) => keeper.work(each))
+  }
+
   /** Proposes the key events that make clients, keysets and namespaces. */
   async #setUp(): Promise<void> {
     const process = new SimulatedProcess('setup', this.#fork())
@@ -582,6 +591,7 @@ class SimulationWorld {
     let size = 0
     reader.start(async (client) => {
       const log = await client.log()
+      await this.#keeper?.check(log)
       const value = `${canaryText} at last`
       this.#workload.history.writing(value, client.process.name)
       const done = await log.log(namespaces.log).append(value)
@@ -596,7 +606,7 @@ class SimulationWorld {
         return
       }
       for await (const entry of log.watch()) {
-        entries.push(entry)
+        if (entry.namespace !== permanentLog.name) entries.push(entry)
         if (entry.position === done.position) break
       }
     })
@@ -616,14 +626,15 @@ class SimulationWorld {
     await checkDiscardedOn(this.#fleet.living, this.counts)
     if (this.#tellers !== undefined) {
       const { history } = this.#tellers
-      await this.#rescues.check(await checkTrails(this.#fleet.replicas, this.#checkers.logs, this.counts))
+      const final = await checkTrails(this.#fleet.replicas, this.#checkers.logs, this.counts)
+      await this.#rescues.check(final)
       history.check(transacted)
       const whole = this.#fleet.living.filter(({ damaged }) => !damaged)
-      await checkBackup(whole, this.#workload, (has) => {
+      await checkBackup(whole, this.#workload, final, (has) => {
         this.#workload.history.checkCopy(has)
         this.counts.add('transaction in a backup', history.checkCopy(transacted, has))
       })
-    } else await checkNothingWithdrawn(this.#fleet.living, this.#checkers, this.counts)
+    } else await checkNothingWithdrawn(this.#fleet.living, this.#checkers, this.counts, this.#blueprint.rulesVersion)
     const { history } = this.#workload
     history.check(this.counts.has('trail file repaired') ? history.withExpiredValues(entries) : entries)
     for (const { group, ledger } of this.#checkers.logs) {

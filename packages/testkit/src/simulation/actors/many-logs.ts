@@ -11,7 +11,7 @@ import type { GroupEntry, KeyOperation } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import type { NodeGroups } from '@cipherlog/server/pipeline'
 import { nameIn } from '../checkers/service-check.ts'
-import { idleNamespace, namespaces } from '../world/blueprint.ts'
+import { idleNamespace, namespaces, permanentLog } from '../world/blueprint.ts'
 import type { SimulatedClient, OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
@@ -235,6 +235,7 @@ export class ManyLogs {
     const { prng } = this.#world
     const inside = [
       ...Object.values(namespaces).map((name) => routingKeyOf(name)),
+      ...[0x55, 0xaa].map((first) => routingKeyOf(permanentLog.name, Uint8Array.of(first))),
       ...[0x40, 0x80, 0xc0].map((first) => routingKeyOf(namespaces.kv, Uint8Array.of(nameKeyVersion, first))),
     ].filter((key) => rangeContains(entry, key) && toHex(key) !== toHex(entry.from))
     return inside.length === 0 ? undefined : splitAt(entry, prng.pick(inside))

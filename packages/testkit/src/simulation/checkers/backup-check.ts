@@ -11,7 +11,8 @@ import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupS
 import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
 import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts'
 import { filesOf } from './final-checks.ts'
-import { checkRanges } from './logs-checker.ts'
+import type { AppendsChecker } from './appends-checker.ts'
+import { checkRanges, type LogsChecker } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import type { WorkloadWorld } from '../actors/workload.ts'
@@ -28,6 +29,7 @@ interface CutTrail {
 export async function checkBackup(
   replicas: readonly SimulatedReplica[],
   { blueprint, counts }: WorkloadWorld,
+  final: LogsChecker,
   checkCopy: (has: (position: string) => boolean) => void,
 ): Promise<void> {
   const [first] = replicas
@@ -78,7 +80,7 @@ export async function checkBackup(
   invariant(partial === undefined, 'A backup has a commit without all its parts, or a part without its commit.', {
     partial,
   })
-  await restore(rebuilt, blueprint)
+  await restore(rebuilt, blueprint, final.appends(sizes))
   counts.add('backup restored')
 }
 
@@ -151,6 +153,7 @@ async function wrapsOn(replicas: readonly SimulatedReplica[]): Promise<ReadonlyM
 export async function restore(
   { state, groups, report, policyChain: chain }: Awaited<ReturnType<typeof rebuildState>>,
   { operator }: Blueprint,
+  appends: AppendsChecker,
   rescue?: GroupStart['rescue'],
 ): Promise<void> {
   const old = (await Ledger.open(state!, ledgerOptions))!
@@ -172,6 +175,8 @@ export async function restore(
   for (const [i, successor] of ledger.successors.entries()) {
     const own = await takeRootRegistry(groups[i]!.state, state!, successor)
     ranges.push((await Ledger.startSuccessor(groups[i]!.state, own, ledgerOptions)).ledger.range!)
+    appends.checkCounters(groups[i]!.state, ranges[i]!)
   }
+  if (ledger.range !== undefined) appends.checkCounters(state!, ledger.range)
   checkRanges(ledger.range === undefined ? ranges : [ledger.range])
 }

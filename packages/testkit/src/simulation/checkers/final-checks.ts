@@ -14,6 +14,7 @@ import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import type { WorkloadWorld } from '../actors/workload.ts'
 import { BaseCheck } from './base-check.ts'
+import { AppendsChecker, leavesOf } from './appends-checker.ts'
 
 export async function searchDisk({ name, disk }: SimulatedReplica, { wire }: WorkloadWorld): Promise<void> {
   const folders = [disk, ...disk.groups.values()]
@@ -85,12 +86,15 @@ export async function checkNothingWithdrawn(
   living: readonly SimulatedReplica[],
   { root }: Checkers,
   counts: Counts,
+  firstRules: number,
 ): Promise<void> {
   const whole = living.find(({ damaged, running }) => !damaged && running!.member.trail.trailFrom === 0)
   if (whole === undefined) return
   const size = whole.running!.member.replica.publishedSize
   const files = await openMemoryTrail(size, whole.disk.stores.trail)
-  root.ledger.kept(await Promise.all(Array.from({ length: size }, (_, leaf) => files.readEntry(leaf))))
+  const leaves = await leavesOf(files)
+  root.ledger.kept(leaves.map(({ record }) => record))
+  void new AppendsChecker([['0', leaves]], firstRules)
   counts.add('signed trees found in a trail')
 }
 
@@ -118,6 +122,7 @@ export async function checkTrails(
   }
   counts.add('command on a trail', checker.check())
   checkCommits(checker.signedLeaves, counts)
+  checker.appends()
   for (const { group, ledger } of logs) ledger.kept(checker.recordsOf(origins.get(toHex(group)) ?? ''))
   return checker
 }

@@ -22,12 +22,7 @@ import {
 } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import type { TrailStore } from '@cipherlog/storage'
-
-interface Leaf {
-  readonly record: Uint8Array
-  /** Empty: a batch record. */
-  readonly signed: Uint8Array
-}
+import { AppendsChecker, generationOf, type Leaf } from './appends-checker.ts'
 
 export class LogsChecker {
   /** Leaves by the origin of their log. The root log comes first. */
@@ -64,6 +59,12 @@ export class LogsChecker {
   /** The leaves of all logs, without their batch records. */
   get signedLeaves(): readonly Leaf[] {
     return [...this.#logs.values()].flat().filter(({ signed }) => signed.length > 0)
+  }
+
+  /** Checks the numbers and the erasures of appends. @param sizes - by generation, for a copy that ends earlier. */
+  appends(sizes?: ReadonlyMap<number, number>): AppendsChecker {
+    const sizeOf = (origin: string) => (sizes === undefined ? Infinity : (sizes.get(generationOf(origin)) ?? 0))
+    return new AppendsChecker([...this.#logs].map(([origin, leaves]) => [origin, leaves.slice(0, sizeOf(origin))]))
   }
 
   /** @returns the number of applied commands. */

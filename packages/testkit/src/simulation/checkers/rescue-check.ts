@@ -39,6 +39,7 @@ import { BaseCheck, checkEqualRescues } from './base-check.ts'
 import { checkDiscarded } from './discarded-check.ts'
 import { filesOf } from './final-checks.ts'
 import type { LogsChecker } from './logs-checker.ts'
+import { AppendsChecker, leavesOf } from './appends-checker.ts'
 
 type Files = Promise<Map<string, Uint8Array>>
 
@@ -173,7 +174,10 @@ export class RescueCheck {
       await checkEqualRescues({ plan, states: rebuilt }, fast, ledgerOptions, plan.covers.to + 86_400_000)
       counts.add('rescued from bases')
     }
-    await restore(rebuilt, blueprint, plan.rescue)
+    const leaves = plan.logs.map(
+      async ({ origin, size }) => [origin, await leavesOf(await openMemoryTrail(size, disks.get(origin)))] as const,
+    )
+    await restore(rebuilt, blueprint, new AppendsChecker(await Promise.all(leaves)), plan.rescue)
     counts.add(plan.gaps.length === 0 ? 'rescue whole' : 'rescue named a gap')
     counts.add('rescue finished a transaction', plan.added.transactions)
     counts.add('rescue took a key event from a group', plan.added.keyEvents)

@@ -25,6 +25,7 @@ import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import {
   buildKeyEvent,
   cosignerMemberOf,
+  permanentLogsSince,
   positionAfter,
   possessionOf,
   readySignature,
@@ -44,6 +45,8 @@ export const tellersNamespaces: readonly string[] = ['accounts', 'fees', 'stock'
 export const wearNamespace = 'archive'
 /** A `log` namespace without a retention, for the tenants of runs with wear. */
 export const wearLogNamespace = 'journal'
+/** Only under rules that have permanent logs, and without wear. */
+export const permanentLog = { name: 'minutes', termMs: 1500 } as const
 /** The last namespace. Runs with wear have no tellers, and can give it a group that stays idle. */
 export const idleNamespace = tellersNamespaces.at(-1)!
 const circuit = 'sealed-amount-32'
@@ -86,6 +89,9 @@ export interface Blueprint {
   readonly clusterName: string
   readonly maxClockErrorMs: number
   readonly operator: OperatorSigner
+  /** The rules of the genesis. */
+  readonly rulesVersion: number
+  readonly hasPermanentLog: boolean
   /** Key events to propose first, in order. */
   readonly setup: readonly Proposal[]
   /** Name key, and the keys of all versions: the first keyring of every reader. */
@@ -218,6 +224,11 @@ async function makeBlueprint(
   for (const name of manyLogs ? tellersNamespaces : []) add({ type: 'createNamespace', name, machine: 'kv', ...sealed })
   if (wear) add({ type: 'createNamespace', name: wearNamespace, machine: 'kv', ...sealed })
   if (wear) add({ type: 'createNamespace', name: wearLogNamespace, machine: 'log', ...sealed })
+  const hasPermanentLog = rulesVersion >= permanentLogsSince && !wear
+  if (hasPermanentLog) {
+    const { name, termMs: permanentMs } = permanentLog
+    add({ type: 'createNamespace', name, machine: 'log', ...sealed, keyset: await addKeyset(suite), permanentMs })
+  }
   const operations = [
     'envelope',
     'append',
@@ -235,7 +246,10 @@ async function makeBlueprint(
       client,
       publicKey: publicKeyOf(secretKey),
       possession,
-      grants: [{ namespaces: '*', operations }],
+      grants: [
+        { namespaces: '*', operations },
+        ...(hasPermanentLog ? [{ namespaces: permanentLog.name, operations: ['erase'] }] : []),
+      ],
     })
     return { client, secretKey }
   })
@@ -251,6 +265,8 @@ async function makeBlueprint(
     clusterName: genesis.name,
     maxClockErrorMs: genesis.limits.maxClockErrorMs,
     operator,
+    rulesVersion,
+    hasPermanentLog,
     setup,
     keyring: () => new Keyring(entries),
     keysets: { records, amounts },
