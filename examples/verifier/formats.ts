@@ -79,7 +79,7 @@ const grant = map(
 const keysetMember = map({ signingKey: [1, bytes(32)], possession: [2, bytes(64)], kemKey: [3, bytes(1216)] })
 const addClient = map(
   { client: [1, bytes(16)], publicKey: [2, bytes(32)], possession: [3, bytes(64)], grants: [4, list(0, 64, grant)] },
-  { label: [5, text(64)], reader: [6, keysetMember], kemKey: [7, bytes(1216)] },
+  { label: [5, text(64)], reader: [6, keysetMember], kemKey: [7, bytes(1216)], replaces: [8, bytes(16)] },
 )
 const namespaceName = text(128, /^[a-z0-9][a-z0-9._-]*(\/[a-z0-9][a-z0-9._-]*)*$/)
 const vectorLimits = map({

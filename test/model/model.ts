@@ -178,6 +178,8 @@ export class Model {
   readonly polls = new PollModel()
   /** The offline copies of the merging set, by device. */
   readonly #copies = new Map<string, MergingSet>()
+  /** What each write that names its author or its reason says, by its position. */
+  readonly authors = new Map<string, { readonly by: string | undefined; readonly reason: string }>()
   /** A restore undoes none of these. */
   readonly erasures: Erasure[] = []
   readonly revocations: Revocation[] = []

@@ -103,6 +103,8 @@ export class Scene {
     service: undefined as Service | undefined,
     /** The secrets of all services by their names, also of those that a restore has lost. */
     secrets: new Map<string, string>(),
+    /** Every secret that the service `job` has had. */
+    jobSecrets: [] as string[],
     /** One for each stolen secret. The operator's own keyring is stolen as often at the end. */
     ownThefts: [] as Interruption[],
     /** The secrets that `keys destroy` has removed. */

@@ -300,6 +300,15 @@ export const samples: readonly Sample[] = [
     { ...world.addClient.value.operation, type: 'addClient', reader: member } as format.KeyOperation,
     'addClient/reader',
   ),
+  sample(
+    format.keyOperation,
+    {
+      ...world.addClient.value.operation,
+      type: 'addClient',
+      replaces: new Uint8Array(16).fill(7),
+    } as format.KeyOperation,
+    'addClient/replaces',
+  ),
   caseOf(format.keyOperation, {
     type: 'setGrants',
     client: clientId,

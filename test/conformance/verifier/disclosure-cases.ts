@@ -114,7 +114,12 @@ export const encodingCases: Cases = {
   }),
   'content ERR_DECODE_CONTENT': contents({
     'text-in-place-of-the-array': '626162',
-    'five-items': '856000f6a16161616100',
+    'number-as-the-author-and-reason': '856000f6a16161616100',
+    'six-items': '866000f6f6a1626279616100',
+    'neither-author-nor-reason': '856000f6f6a0',
+    'empty-author': '856000f6f6a162627960',
+    'author-of-1025-bytes': `856000f6f6a1626279790401${'61'.repeat(1025)}`,
+    'unknown-field-beside-the-author': '856000f6f6a2616161616262796161',
     'number-as-the-name': '820000',
     'no-value': '8160',
     'number-as-the-partition': '83600000',

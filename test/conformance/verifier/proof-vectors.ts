@@ -121,6 +121,10 @@ const disclosures: Cases = {
           '{"10":"ff","a":[null,-1,1.5,0.1,-0,"NaN",5,-18446744073709551616],"at":"1970-01-01T00:00:01.500Z","text":"é\\n\\u202e"}',
       },
     },
+    'put-with-author-and-reason': {
+      content: toHex(encodeContent('ada', 1, undefined, undefined, { by: 'staff-7', reason: 'typing error' })),
+      shows: { name: 'ada', value: '1' },
+    },
     group: { entry },
     'version-1': { writerKey: 'none' },
     'trusted-writer': { ...firstFormat, options: { trustWriter: true } },

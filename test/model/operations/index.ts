@@ -12,6 +12,7 @@ import { exporting } from './exporting.ts'
 import { files } from './files.ts'
 import { followedBackups } from './followed-backups.ts'
 import { following } from './following.ts'
+import { identities } from './identities.ts'
 import { indexes } from './indexes.ts'
 import { keys } from './keys.ts'
 import { lostValues } from './lost-values.ts'
@@ -73,6 +74,7 @@ const ofOperators = [
   rescues,
   access,
   thefts,
+  identities,
   cluster,
   cancelledMoves,
   nodes,

@@ -125,6 +125,12 @@ function checkNewest(reads: readonly Read[], confirmed: boolean | undefined): vo
 export async function checkGet({ model }: Scene, log: Cipherlog, target: Target): Promise<void> {
   const read = await kvOf(log, target).get(target.name)
   assert.deepEqual(factsOf(read), factsOf(model.get(target)), `the newest value of ${target.namespace} ${target.name}`)
+  if (read !== undefined) checkAuthor(model, read)
+}
+
+function checkAuthor(model: Scene['model'], { position, by, reason }: Pick<Read, 'position' | 'by' | 'reason'>): void {
+  const said = model.authors.get(position)
+  assert.deepEqual([by, reason], [said?.by, said?.reason], 'who has made a write, and why')
 }
 
 /** Every name has the model's value. @returns the names. */
@@ -167,6 +173,7 @@ export async function checkHistory({ model }: Scene, log: Cipherlog, target: Tar
     .versions(target)
     .filter((command) => (command.op === 'put' && command.isErased ? false : isThere(command) || isOwed(command)))
   assert.deepEqual(opened.map(factsOf), expected.map(factsOf).reverse(), `the history of ${target.name}`)
+  for (const version of opened) checkAuthor(model, version)
 }
 
 /** Whether a reader must be given a command. */

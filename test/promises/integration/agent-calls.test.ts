@@ -196,12 +196,30 @@ describe('the calls', () => {
     await resumed.return()
   })
 
+  test('say who has made a write, and page through the history of a name', async () => {
+    const [path, said] = ['/v1/kv/orders/who', { by: 'staff-7', reason: 'a b' }]
+    const query = '?by=staff-7&reason=a%20b'
+    await agent.call('PUT', path + query, { body: 1 })
+    const writes = [{ op: 'put', namespace: 'orders', name: 'who', value: 2 }]
+    await agent.call('POST', `/v1/transactions${query}`, { body: { writes } })
+    await agent.call('DELETE', path + query)
+    const { json } = await agent.call('GET', '/v1/history/orders/who?limit=2')
+    expect(json['entries']).toMatchObject([
+      { op: 'delete', ...said, writer: { label: 'me' } },
+      { value: 2, ...said },
+    ])
+    const rest = await agent.call('GET', `/v1/history/orders/who?limit=2&after=${encodeURIComponent(json['next']!)}`)
+    expect(rest.json).toEqual({ entries: [expect.objectContaining({ op: 'put', value: 1, ...said })] })
+    await agent.call('POST', `/v1/logs/events${query}&partition=who`, { body: 1 })
+    expect((await agent.call('GET', '/v1/logs/events?partition=who')).json['entries']).toMatchObject([said])
+  })
+
   test('count the records of a partition, with a receipt that the command verifies', async () => {
     const handle = cluster.log.log('events', { partition: 'counted' })
     await Promise.all([handle.append(1), handle.append(2)])
     const { json } = await agent.call('GET', '/v1/count?namespace=events&partition=counted&receipt=true')
     expect(json).toMatchObject({ count: 2, number: 2 })
-    const { bytes, bundle, command } = (json as { receipt: { bytes: string; bundle: string; command: number } }).receipt
+    const { bytes, bundle, command } = json['receipt']! as { bytes: string; bundle: string; command: number }
     const file = join(folder, 'count')
     await writeFile(file, Buffer.from(bytes, 'base64'))
     await writeFile(`${file}.bundle`, Buffer.from(bundle, 'base64'))

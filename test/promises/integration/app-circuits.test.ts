@@ -35,7 +35,8 @@ const schemaWith = (changes: Partial<CircuitFile> = {}, ceremony?: { file: Uint8
 test('a temporary cluster enforces the rule of a schema, and refuses a changed rule under the same name', async () => {
   await using app = await open(schemaWith(), options)
   const stock = app.kv('stock')
-  await stock.put('sku', { inStock: 60, sold: 0 })
+  await stock.put('sku', { inStock: 60, sold: 0 }, { by: 'staff-7' })
+  expect((await stock.get('sku'))?.by).toBe('staff-7')
   await expect(stock.put('sku', { inStock: 9, sold: 51 })).rejects.toMatchObject({ code: 'ERR_RULE_BROKEN' })
   expect((await stock.get('sku'))?.value).toEqual({ inStock: 60, sold: 0 })
 

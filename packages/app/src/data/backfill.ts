@@ -4,7 +4,7 @@
  * Invariant: each rewrite reads again and writes under a condition. So it loses no other write, and brings no
  * erased record back. No progress is stored, because the records show what is left.
  */
-import type { Cipherlog, Listed, Value } from '@cipherlog/client'
+import type { Attribution, Cipherlog, Listed, Value } from '@cipherlog/client'
 import { checkArgument, checkOptions } from '@cipherlog/client/schema'
 import { encodedAlone, isProblemOfValue, Kv, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
@@ -72,6 +72,10 @@ interface Rewrite {
   readonly run: (record: Place) => Promise<unknown>
 }
 
+/** No person has made a rewrite, and it must not be put down to the author of the earlier value. */
+const attributionOf = ({ namespaces }: CheckedSchema, namespace: string, reason: string): Attribution =>
+  namespaces.get(namespace)!.attributed === true ? { by: 'backfill', reason } : {}
+
 export function rewriteAll(
   log: Cipherlog,
   schema: CheckedSchema,
@@ -86,7 +90,7 @@ export function rewriteAll(
     run(record) {
       const change = (value: Value | undefined) => (value === undefined ? undefined : newFormOf(fill, value))
       const kv = Kv.declare(plainKv(log, namespace, record.partition), declarations)
-      return kv.update(record.name, change, { signal: options.signal })
+      return kv.update(record.name, change, { signal: options.signal, ...attributionOf(schema, namespace, 'new form') })
     },
   })
 }
@@ -111,6 +115,7 @@ export function expireAll(
           return await kv.put(name, read.value, {
             subjectId: read.subjectId,
             expiresIn,
+            ...attributionOf(schema, namespace, 'declared expiry'),
             ifPosition: read.position,
             signal,
           })

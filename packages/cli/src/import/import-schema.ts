@@ -25,7 +25,8 @@ export async function loadImportSchema(
   {
     missingExpiry,
     partition: target,
-  }: { readonly missingExpiry?: MissingExpiry; readonly partition?: string | undefined },
+    by,
+  }: { readonly by?: string; readonly missingExpiry?: MissingExpiry; readonly partition?: string | undefined },
   onWarning: (message: string) => void,
 ): Promise<ImportSchema> {
   const schema = await loadSchema(file)
@@ -46,6 +47,8 @@ export async function loadImportSchema(
       { kv: 'Give --name-field.', log: 'Leave out --name-field.' }[declared.machine] ?? 'It takes no records.'
     throw new UsageError(`${file} gives ${namespace} the machine ${declared.machine}. ${need}`)
   }
+  if (declared.attributed === true && by === undefined)
+    throw new UsageError(`${file} demands that each write to ${namespace} says who has made it. Give --by.`)
   const reasonOf = (error: unknown, value: Value): string => {
     if (!(error instanceof InvalidValueError)) return `the function subject or the validator fails: ${String(error)}.`
     // Unlike columns and options, a validator takes a name only as it is spelled.

@@ -7,6 +7,8 @@ import { bytesIn, rangeOf } from './byte-range.ts'
 import { RequestError } from './errors.ts'
 import { anyValue, callQuery, fileAnswer, fileBody, present, route, storedFile } from './route.ts'
 import {
+  attribution,
+  attributionOf,
   conditionOf,
   confirmed,
   pageOf,
@@ -62,6 +64,7 @@ const put = route({
   query: z.strictObject({
     ...scope,
     ...replacing,
+    ...attribution,
     meta: z.string().optional().describe('JSON that lists show with the file.'),
     timeoutMs,
   }),
@@ -71,7 +74,13 @@ const put = route({
   async handle(call) {
     const { log, namespace, name, query, body } = call
     const { timeoutMs } = query
-    const options = { ...subjectAndExpiryOf(query), timeoutMs, meta: parseMeta(query.meta), ...conditionOf(call) }
+    const options = {
+      ...subjectAndExpiryOf(query),
+      ...attributionOf(query),
+      timeoutMs,
+      meta: parseMeta(query.meta),
+      ...conditionOf(call),
+    }
     const { position, size, sha256 } = await log.files(namespace, scopeOf(query)).put(name, body, options)
     return { json: { position, size, sha256 }, position }
   },
@@ -89,13 +98,17 @@ const remove = route({
   method: 'DELETE',
   path: get.path,
   summary: 'Delete a file',
-  query: z.strictObject({ ...scope, timeoutMs }),
+  query: z.strictObject({ ...scope, ...attribution, timeoutMs }),
   headers: ['if-match'],
   answer: z.strictObject({ wasStored: z.boolean() }),
   async handle(call) {
     const { timeoutMs } = call.query
     const files = call.log.files(call.namespace, scopeOf(call.query))
-    return { json: { wasStored: await files.delete(call.name, { timeoutMs, ...conditionOf(call) }) } }
+    return {
+      json: {
+        wasStored: await files.delete(call.name, { timeoutMs, ...attributionOf(call.query), ...conditionOf(call) }),
+      },
+    }
   },
 })
 

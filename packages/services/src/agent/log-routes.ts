@@ -2,7 +2,7 @@
 import type { CaughtUp, Value, WatchEntry } from '@cipherlog/client'
 import { parseExactJson } from '@cipherlog/common/exact-json'
 import { parseMoment, parsePeriod } from '@cipherlog/common/units'
-import { CipherlogError, Semaphore, toBase64, toHex } from '@cipherlog/core'
+import { CipherlogError, Semaphore, toBase64 } from '@cipherlog/core'
 import { z } from 'zod'
 import { RequestError } from './errors.ts'
 import { checked } from './request.ts'
@@ -22,7 +22,19 @@ import {
   written,
   type ServerEvent,
 } from './route.ts'
-import { partition, replacing, scope, scopeOf, subject, subjectAndExpiryOf, tags } from './value-routes.ts'
+import {
+  attribution,
+  attributionOf,
+  authorFields,
+  authorOf,
+  partition,
+  replacing,
+  scope,
+  scopeOf,
+  subject,
+  subjectAndExpiryOf,
+  tags,
+} from './value-routes.ts'
 
 const tagsQuery = z.string().optional().describe('Up to four tags as a JSON object, such as `{"actor":"ada"}`.')
 const tagsIn = (text: string | undefined) =>
@@ -40,16 +52,15 @@ const entry = z.strictObject({
   tags,
   ...valueFields,
   position,
-  client: z.string().describe('The id of the writer, in hex.'),
-  logTime: z.int().describe('Milliseconds since 1970.'),
+  ...authorFields,
   transaction: z.string().optional(),
   number: z.int().optional().describe('In a proven watch: the number of an appended record in its partition.'),
   problem: z.string().optional().describe('The code of the error that kept the value out.'),
 })
 
 function entryOf({ namespace, op, name, partition, tags, value, ...entry }: WatchEntry): Value {
-  const { position, client, logTime, transaction, number, problem } = entry
-  const about = { position, client: toHex(client), logTime, transaction, number, problem }
+  const { position, transaction, number, problem } = entry
+  const about = { position, ...authorOf(entry), transaction, number, problem }
   return present({ namespace, op, name, partition, tags, ...(op === 'delete' ? {} : fieldsOf(value)), ...about })
 }
 
@@ -63,6 +74,7 @@ const append = route({
     tags: tagsQuery,
     subject,
     withoutSubject: replacing.withoutSubject,
+    ...attribution,
     ...writeQuery,
   }),
   headers: ['idempotency-key'],
@@ -71,7 +83,7 @@ const append = route({
   handle({ log, namespace, query, headers, body }) {
     const [{ subject }, { timeoutMs }] = [subjectAndExpiryOf(query), query]
     const options = { tags: tagsIn(query.tags), subject, timeoutMs, idempotencyKey: headers['idempotency-key'] }
-    return answerTo(log.log(namespace, scopeOf(query)).append(body, options), query)
+    return answerTo(log.log(namespace, scopeOf(query)).append(body, { ...options, ...attributionOf(query) }), query)
   },
 })
 

@@ -1,8 +1,18 @@
 /** The agent's calls on `kv` namespaces. */
-import type { Cipherlog, KvOptions, Listed, LookupValue, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
+import type {
+  Attribution,
+  Cipherlog,
+  KvOptions,
+  Listed,
+  LookupValue,
+  NameWriteOptions,
+  Transaction,
+  Value,
+  Version,
+} from '@cipherlog/client'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { parseLookupValue, type LookupType } from '@cipherlog/common/lookup-values'
-import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
+import { CipherlogError, fromBase64, Semaphore, toHex } from '@cipherlog/core'
 import { z } from 'zod'
 import { RequestError } from './errors.ts'
 import {
@@ -12,6 +22,7 @@ import {
   fieldsOf,
   flag,
   position,
+  present,
   problemAfterWrite,
   route,
   valueFields,
@@ -38,6 +49,29 @@ const early = z
   .describe('With `quorum`, a new value does not wait for its checkpoint: a quorum of replicas signs it instead.')
 const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
 export const subject = z.string().optional().describe('The person or thing that the value is about, for its erasure.')
+
+export const attribution = {
+  by: z.string().optional().describe('Who makes the write, as the writer says. It is sealed with the value.'),
+  reason: z.string().optional().describe('Why the write is made. It is sealed with the value.'),
+}
+export const attributionOf = ({ by, reason }: Attribution): Attribution => ({ by, reason })
+
+/** The fields of an answer that say who has made a write, and when. */
+export const authorFields = {
+  client: z.string().describe('The id of the writer, in hex.'),
+  writer: z
+    .strictObject({ label: z.string().optional(), revoked: z.strictObject({ reason: z.string() }).optional() })
+    .describe('The label of that client, and its revocation.'),
+  ...attribution,
+  logTime: z.int().describe('Milliseconds since 1970.'),
+}
+export const authorOf = ({ client, writer, by, reason, logTime }: Pick<Version, keyof typeof authorFields>) => ({
+  client: toHex(client),
+  writer: { ...writer },
+  by,
+  reason,
+  logTime,
+})
 
 /** The parameters of a put, which replaces the subject and the expiry of the present value. */
 export const replacing = {
@@ -132,13 +166,18 @@ const put = route({
   method: 'PUT',
   path: get.path,
   summary: 'Store a value under a name',
-  query: z.strictObject({ ...scope, ...replacing, ...writeQuery }),
+  query: z.strictObject({ ...scope, ...replacing, ...attribution, ...writeQuery }),
   headers: ['if-match', 'if-none-match', 'idempotency-key'],
   body: anyValue,
   answer: written,
   handle(call) {
     const { log, namespace, name, query, body } = call
-    const options = { ...subjectAndExpiryOf(query), timeoutMs: query.timeoutMs, ...conditionOf(call) }
+    const options = {
+      ...subjectAndExpiryOf(query),
+      ...attributionOf(query),
+      timeoutMs: query.timeoutMs,
+      ...conditionOf(call),
+    }
     return answerTo(log.kv(namespace, scopeOf(query)).put(name, body, options), query)
   },
 })
@@ -148,13 +187,13 @@ const remove = route({
   method: 'DELETE',
   path: get.path,
   summary: 'Delete a name, and keep its history',
-  query: z.strictObject({ ...scope, subject, ...writeQuery }),
+  query: z.strictObject({ ...scope, subject, ...attribution, ...writeQuery }),
   headers: ['if-match', 'idempotency-key'],
   answer: written,
   handle(call) {
     const { log, namespace, name, query } = call
     const { subject, timeoutMs } = query
-    const options = { subject, timeoutMs, ...conditionOf(call) }
+    const options = { subject, timeoutMs, ...attributionOf(query), ...conditionOf(call) }
     return answerTo(log.kv(namespace, scopeOf(query)).delete(name, options), query)
   },
 })
@@ -185,6 +224,38 @@ const list = route({
       limit,
       entryOfValue,
     ),
+})
+
+const history = route({
+  id: 'history',
+  method: 'GET',
+  path: '/v1/history/{namespace}/{name}',
+  summary: 'Read a page of the values and deletions of a name, the newest first',
+  query: z.strictObject({ partition, ...paging, ...callQuery }),
+  answer: z.strictObject({
+    entries: z.array(
+      z.strictObject({
+        op: z.enum(['put', 'delete']),
+        ...valueFields,
+        position,
+        ...authorFields,
+        problem: z.string().optional().describe('The code of the error that kept the value out.'),
+      }),
+    ),
+    next: page.shape.next,
+  }),
+  handle({ log, namespace, name, query: { partition, limit = 256, after, timeoutMs } }) {
+    async function* versions() {
+      // The range includes the version at `until`, which the previous page has had.
+      const range = { until: after && positionIn(after), limit: limit + 1, timeoutMs }
+      for await (const version of log.kv(namespace, { partition }).history(name, range))
+        if (version.position !== range.until) yield { ...version, cursor: version.position }
+    }
+    return pageOf(versions, limit, (version) => {
+      const { op, value, position, problem } = version
+      return present({ op, ...fieldsOf(value), position, ...authorOf(version), problem })
+    })
+  },
 })
 
 const find = route({
@@ -303,7 +374,7 @@ const transaction = route({
   method: 'POST',
   path: '/v1/transactions',
   summary: 'Apply all writes if all conditions hold, and otherwise none',
-  query: z.strictObject(writeQuery),
+  query: z.strictObject({ ...attribution, ...writeQuery }),
   body: transactionBody,
   answer: z.strictObject({
     writes: z
@@ -314,7 +385,7 @@ const transaction = route({
   }),
   async handle({ log, query, body }): Promise<Answer> {
     const { timeoutMs } = query
-    const done = await log.transaction((tx) => run(tx, log, body), { timeoutMs })
+    const done = await log.transaction((tx) => run(tx, log, body), { timeoutMs, ...attributionOf(query) })
     try {
       const writes = await done.writes({ timeoutMs })
       return { json: { writes: await Promise.all(writes.map((each) => writtenOf(each, query))) } }
@@ -324,4 +395,4 @@ const transaction = route({
   },
 })
 
-export const valueRoutes = [get, put, remove, list, find, transaction]
+export const valueRoutes = [get, put, remove, list, history, find, transaction]

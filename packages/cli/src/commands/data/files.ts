@@ -3,7 +3,7 @@ import { fstatSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import type { Cipherlog, Files, StoredFile } from '@cipherlog/client'
+import type { Attribution, Cipherlog, Files, StoredFile } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream, requireWritable } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
@@ -23,10 +23,11 @@ import {
   withErasureOptions,
   type ErasureOptions,
 } from './erase.ts'
+import { attributionOf, withAttribution } from './attribution.ts'
 import { scopeOf, withoutPartition, withPartition, type PartitionOptions } from './partition.ts'
 import { subjectAndExpiryOf, withRemovals, type ReplacingOptions } from './replacing.ts'
 
-interface PutOptions extends PartitionOptions, ReplacingOptions {
+interface PutOptions extends PartitionOptions, ReplacingOptions, Attribution {
   readonly ifPosition?: string
 }
 
@@ -52,7 +53,7 @@ export function addFiles(program: CliCommand): void {
     .option('--expires-in <duration>', 'let the file expire this long after the start of the upload, such as 30d')
     .option('--if-absent', 'write only if the name has no file')
     .option('--if-position <position>', 'write only if the newest file is the one at this position')
-  withRemovals(putFile).handle(put)
+  withAttribution(withRemovals(putFile)).handle(put)
 
   ofName('get')
     .description('verify and decrypt a file')
@@ -76,10 +77,12 @@ export function addFiles(program: CliCommand): void {
       }),
     )
 
-  withoutPartition(ofName('delete'))
+  withAttribution(withoutPartition(ofName('delete')))
     .description('delete a file; retention then frees its space')
-    .handle(async (context, namespace: string, name: string, options: PartitionOptions) => {
-      const wasStored = await withLog(context, (log) => filesOf(log, namespace, options).delete(name))
+    .handle(async (context, namespace: string, name: string, options: PartitionOptions & Attribution) => {
+      const wasStored = await withLog(context, (log) =>
+        filesOf(log, namespace, options).delete(name, attributionOf(options)),
+      )
       context.output.result({ wasStored }, wasStored ? 'deleted' : noFile(namespace, name))
     })
 
@@ -129,7 +132,13 @@ async function put(
     const source = path === '-' ? (context.stdin as Readable) : await openStream(path)
     const onProgress = showBytes(context.output, stats?.isFile() === true ? stats.size : undefined)
     const { position, size, sha256 } = await files
-      .put(name, source, { ...subjectAndExpiryOf(options), ...condition, onProgress, signal: context.stopSignal() })
+      .put(name, source, {
+        ...subjectAndExpiryOf(options),
+        ...attributionOf(options),
+        ...condition,
+        onProgress,
+        signal: context.stopSignal(),
+      })
       // After a failure, a pipe that stays silent would keep the process alive.
       .finally(() => source.destroy())
     context.output.result({ position, size, sha256 }, `${formatSize(size)} stored at ${shortPosition(position)}`)

@@ -22,12 +22,15 @@ import { formatOption, separatorOption } from '../../import/source-options.ts'
 import { warnOnce, type Output } from '../../terminal/output.ts'
 import { declarationIn } from '../statistics/declared.ts'
 import { importRows, rowOptions } from '../statistics/import-rows.ts'
+import { attributionOf, withAttribution } from './attribution.ts'
 import { withPartitionAndTags } from './partition.ts'
 import { withRemovals, type ReplacingOptions } from './replacing.ts'
 
 interface ImportOptions
   extends Omit<ImportPlan, 'isSummed'>, Pick<ReplacingOptions, 'withoutSubject' | 'withoutExpiry'> {
   readonly withoutPartition?: true
+  readonly by?: string
+  readonly reason?: string
   readonly sumBy?: string
   readonly schema?: string
   readonly missingExpiry?: MissingExpiry
@@ -43,7 +46,7 @@ const fieldNames = (names: string, before: readonly string[] = []): string[] => 
 
 export function addImport(program: CliCommand): void {
   const command = program.command('import')
-  withRemovals(withPartitionAndTags(command, 'log: a tag of all records'))
+  withAttribution(withRemovals(withPartitionAndTags(command, 'log: a tag of all records')))
     .summary('load records from CSV, JSON Lines or JSON')
     .description(
       'encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter, or add them to statistics',
@@ -164,7 +167,7 @@ export function addImport(program: CliCommand): void {
           // Standard input is not read ahead.
           if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
           const scope = { partition, withoutPartition: partition === undefined && options.withoutPartition }
-          const subject = { subject: options.withoutSubject && null, ...about }
+          const subject = { subject: options.withoutSubject && null, ...about, ...attributionOf(options) }
           if (machine === 'log') return log.log(namespace, scope).append(value, { ...keyed, ...subject, tags })
           const lasts = options.withoutExpiry ?? (isExported === true && options.missingExpiry === 'none')
           return log
@@ -189,6 +192,10 @@ function planOf(options: ImportOptions): ImportPlan {
   if (options.cell !== undefined) throw new UsageError('--cell is for statistics. A counter takes --cell-field.')
   if (options.decimalMark !== undefined && options.numberField === undefined)
     throw new UsageError('--decimal-mark has no effect without --number-field. Give both, or neither.')
+  if (amountField !== undefined && (options.by ?? options.reason) !== undefined)
+    throw new UsageError(
+      '--by and --reason are for a kv or a log, because a counter stores only amounts. Leave them out.',
+    )
   checkSubjectPlan(options)
   checkTypePlan(options, options.keepNameField === true ? undefined : nameField)
   const hasSubjects = (options.subject ?? options.subjectField) !== undefined

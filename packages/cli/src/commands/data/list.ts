@@ -19,6 +19,7 @@ import { CommandEnded, type CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { requireMachine } from '../../session/lookups.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
+import { attributionLabels } from './attribution.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
 
 interface ListOptions extends PartitionOptions {
@@ -254,7 +255,8 @@ async function* sumsOf(
 function formatVersion(version: Version): string {
   const { op, value, problem } = version
   const text = problem !== undefined ? `(not opened: ${problem})` : op === 'delete' ? '(deleted)' : formatValue(value!)
-  return historyLine(version, text)
+  const said = attributionLabels(version)
+  return historyLine(version, said.length === 0 ? text : `${text}  (${said.join(', ')})`)
 }
 
 function historyLine({ logTime, position, client }: Version | Contribution, text: string): string {

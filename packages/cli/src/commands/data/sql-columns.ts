@@ -1,10 +1,10 @@
 /** The flags that declare the columns of a view, for `cipherlog sql` and for the agent. */
-import type { ColumnType, SqlColumn, SqlOptions } from '@cipherlog/client'
+import type { SqlColumn, SqlOptions } from '@cipherlog/client'
 import { parseExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
 
 export const columnHelp =
-  'TABLE.COLUMN=TYPE: a field as a column of text, integer, real, boolean, date or bytes; add :FIELD if the field has another name; repeatable'
+  'TABLE.COLUMN=TYPE: a field as a column of text, integer, real, boolean, date or bytes; add :FIELD if the field has another name, or :@by, :@reason or :@writer for that fact of the write; repeatable'
 export const misfitsHelp = 'keep the records that do not fit a column, with null in that cell and a warning for each'
 export const searchHelp = 'TABLE.COLUMN: a column of text in which to search for words; repeatable'
 
@@ -29,7 +29,9 @@ export function columnOptionsOf(
       throw new UsageError(`Write the column ${text} as TABLE.COLUMN=TYPE, such as ${table}.total=integer.`)
     if (columns.get(table)!.has(name))
       throw new UsageError(`The column ${table}.${name} is declared twice; leave one out.`)
-    columns.get(table)!.set(name, { type: type as ColumnType, field: field && fieldOf(field) })
+    const of = /^@(by|reason|writer)$/.exec(field ?? '')?.[1]
+    const shown = of === undefined ? { field: field && fieldOf(field) } : { of }
+    columns.get(table)!.set(name, { type, ...shown } as SqlColumn)
   }
   const search = searched.map(split)
   const byTable = <T>(of: (table: string) => T) => Object.fromEntries(namespaces.map((table) => [table, of(table)]))

@@ -12,16 +12,20 @@ import { withLog } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
+import { attributionOf, withAttribution } from './attribution.ts'
 import { withPartition } from './partition.ts'
 
-interface Flags extends Pick<UndoOptions, 'since' | 'until' | 'partition' | 'later' | 'skipMissing' | 'dryRun'> {
+interface Flags extends Pick<
+  UndoOptions,
+  'since' | 'until' | 'partition' | 'later' | 'skipMissing' | 'dryRun' | 'by' | 'reason'
+> {
   readonly client?: readonly string[]
   readonly yes?: true
 }
 
 export function addUndo(program: CliCommand): void {
   const instant = (text: string): number => parseInstant(text)
-  withPartition(program.command('undo'))
+  withAttribution(withPartition(program.command('undo')))
     .summary('undo the writes of a period, such as a bad import')
     .description(
       'give each name that was written in a period its earlier value, and delete the added ones (kv). If the command is interrupted, run it again',
@@ -56,7 +60,7 @@ async function undo(context: Context, namespace: string, flags: Flags): Promise<
   const plan = await withLog(context, (log) => {
     const [signal, onProgress] = [context.stopSignal(), progressOf(output)]
     const options = { since, until, partition, clients, later, skipMissing, dryRun, onPlan, onProgress, signal }
-    return log.undo(namespace, options).catch((error: unknown) => {
+    return log.undo(namespace, { ...options, ...attributionOf(flags) }).catch((error: unknown) => {
       throw signal.aborted
         ? new CipherlogError('ERR_CANCELED', 'Interrupted. The same command continues the undo.')
         : error

@@ -1,5 +1,5 @@
 /** `cipherlog put | get | delete | append | count`: sealed values by name, and sealed records in order. */
-import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
+import type { Attribution, Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { toExactJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable } from '@cipherlog/common/files'
@@ -8,7 +8,7 @@ import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { writePrivateFile } from '../../export/private-file.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { formatValue } from '../../terminal/format-value.ts'
+import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { warnOnce } from '../../terminal/output.ts'
 import { hasAttributes } from '../../export/exported-fields.ts'
 import { withLog } from '../../session/session.ts'
@@ -16,6 +16,7 @@ import { readValue, type ValueForm } from '../../arguments/value-input.ts'
 import { runImport } from '../../import/import-run.ts'
 import { readRecords } from '../../import/record-lines.ts'
 import { checkSubjectPlan } from '../../import/record-subject.ts'
+import { attributionLabels, attributionOf, withAttribution } from './attribution.ts'
 import { addLists } from './list.ts'
 import {
   appendLogOf,
@@ -38,7 +39,7 @@ import {
   type WriteOptions,
 } from './write-receipt.ts'
 
-interface ValueOptions extends WriteOptions, ValueForm {
+interface ValueOptions extends WriteOptions, ValueForm, Attribution {
   readonly subject?: string
 }
 
@@ -135,6 +136,7 @@ export function addValues(program: CliCommand): void {
       await write(context, options, (log) =>
         appendLogOf(log, namespace, options).append(given.value, {
           ...keyOf(options),
+          ...attributionOf(options),
           subject: subjectAndExpiryOf(options).subject,
           tags: options.tag,
         }),
@@ -148,8 +150,8 @@ export function addValues(program: CliCommand): void {
     .option('--receipt <file>', 'write the receipt of the number to this file, and its bundle to FILE.bundle')
     .handle(count)
 
-  interface DeleteOptions extends WriteOptions, ConditionOptions, Pick<ValueOptions, 'subject'> {}
-  withoutPartition(withIfPosition(withIdempotencyKey(program.command('delete'))))
+  interface DeleteOptions extends WriteOptions, ConditionOptions, Pick<ValueOptions, 'subject' | 'by' | 'reason'> {}
+  withoutPartition(withIfPosition(withAttribution(withIdempotencyKey(program.command('delete')))))
     .description('delete a name, but keep its history (kv)')
     .argument('<namespace>', 'the namespace')
     .argument('<name>', 'the name of the value')
@@ -227,12 +229,13 @@ function withIfPosition(command: CliCommand): CliCommand {
 }
 
 /** Options that were not given are left out: to the SDK, `ifPosition: undefined` is a condition too. */
-function optionsOfName(options: WriteOptions & ConditionOptions): NameWriteOptions {
+function optionsOfName(options: WriteOptions & ConditionOptions & Attribution): NameWriteOptions {
   const { ifPosition, ifAbsent } = options
   if (ifPosition !== undefined && ifAbsent === true)
     throw new UsageError('Give --if-position or --if-absent, not both.')
   return {
     ...keyOf(options),
+    ...attributionOf(options),
     ...(ifPosition === undefined ? {} : { ifPosition }),
     ...(ifAbsent === undefined ? {} : { ifAbsent }),
   }
@@ -247,7 +250,7 @@ const subjectOf = ({ subject }: Pick<ValueOptions, 'subject'>): SubjectOptions =
   subject === undefined ? {} : { subject }
 
 function withWriteOptions(command: CliCommand): CliCommand {
-  return withIdempotencyKey(command)
+  return withAttribution(withIdempotencyKey(command))
     .option('--subject <subject>', 'the person or thing that the value is about, for `cipherlog erase --subject`')
     .option('--text', 'store the value as text, even if it looks like JSON')
     .option('--bytes', 'store a file or standard input as bytes, unchanged')
@@ -259,10 +262,12 @@ function fileContent(value: Value): Uint8Array | string {
   return value instanceof Uint8Array || typeof value === 'string' ? value : toExactJson(value)
 }
 
-function provenance({ position, client, treeSize, newest }: Read): string {
+function provenance(read: Read): string {
+  const { position, client, treeSize, newest } = read
+  const said = attributionLabels(read).map(onOneLine).join(', ')
   const confirmed = newest === 'confirmed' ? ' A quorum has confirmed that it is the newest.' : ''
   const proof = treeSize === 0 ? 'signed by a quorum of replicas' : `proven by a checkpoint of ${treeSize} leaves`
-  return `Written at ${shortPosition(position)} by ${toHex(client)}, ${proof}.${confirmed}`
+  return `Written at ${shortPosition(position)} by ${toHex(client)}, ${proof}.${confirmed}${said && ` That client says: ${said}.`}`
 }
 
 /** `append --lines`. @param source - a file, or `-` for standard input. */
@@ -285,9 +290,13 @@ async function appendLines(context: Context, namespace: string, source: string, 
     },
     write: (log, record, keyed) => {
       isJson = record.isJson
-      return log
-        .log(namespace, scopeOf(options))
-        .append(record.value, { ...keyed, subject: options.withoutSubject && null, ...record.about, tags: options.tag })
+      return log.log(namespace, scopeOf(options)).append(record.value, {
+        ...keyed,
+        ...attributionOf(options),
+        subject: options.withoutSubject && null,
+        ...record.about,
+        tags: options.tag,
+      })
     },
   })
   output.result(

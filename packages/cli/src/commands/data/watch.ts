@@ -10,6 +10,7 @@ import type { CliCommand } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
+import { attributionLabels } from './attribution.ts'
 import { readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 
 interface RangeOptions {
@@ -151,10 +152,12 @@ export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): stri
   ].join('  ')
 }
 
-function labelsOf({ partition, tags = {} }: Pick<WatchEntry, 'partition' | 'tags'>): string[] {
+function labelsOf(entry: Pick<WatchEntry, 'partition' | 'tags' | 'by' | 'reason'>): string[] {
+  const { partition, tags = {} } = entry
   const labels = [
     ...(partition === undefined ? [] : [`in ${partition}`]),
     ...Object.entries(tags).map((tag) => tag.join('=')),
+    ...attributionLabels(entry),
   ]
   return labels.length === 0 ? [] : [`(${onOneLine(labels.join(', '))})`]
 }

@@ -107,7 +107,7 @@ async function finishReplacement(job: Replacement, named: ClientEntry, reason = 
   }
   for (const { id } of others)
     await job.attempt(async () => job.rotated.push(...(await operator.removeClient(id, reason)).rotated))
-  await job.rebuildIndexes()
+  if (others.some(({ reader }) => reader !== undefined)) await job.rebuildIndexes()
   return { successor: successor.id, ...job.finish(others.at(-1)!) }
 }
 
