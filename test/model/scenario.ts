@@ -63,6 +63,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   access: [
     'regrant',
     'theft',
+    'replaceSecret',
     'applyFile',
     'invite',
     'revoke',

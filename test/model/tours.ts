@@ -163,6 +163,8 @@ export const operatorsTour: readonly Step[] = [
   { op: 'dropIndex', index: 1 },
   { op: 'theft', killedAfter: 40 },
   { op: 'theft' },
+  { op: 'replaceSecret', name: 'ada', killedAfter: 20 },
+  { op: 'attribute', ...ada, call: 'transaction', author: 'staff-7' },
   { op: 'checkIndexes', index: 0 },
   { op: 'mistake', namespace: 'sorted' },
   { op: 'raceUpdates', ...ada },

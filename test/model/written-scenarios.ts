@@ -184,3 +184,24 @@ export const lostCopies: Scenario = {
     { op: 'rescue', node: 0, survivors: 'most', at: 0 },
   ],
 }
+
+const identities: Step[] = [
+  { op: 'replaceSecret', name: 'ada' },
+  ...['put', 'transaction'].map((call) => ({ ...put('people', 'ada', { call, author: 'staff-7' }), op: 'attribute' })),
+]
+
+/** Secrets are replaced, and writes name their authors: across a split, a restore that loses a successor, a merge and a rescue. */
+export const changedIdentities: Scenario = {
+  nodes: 1,
+  steps: [
+    ...identities,
+    { op: 'split', at: 'notes' },
+    { op: 'backup' },
+    { op: 'replaceSecret', name: 'bob', killedAfter: 12 },
+    { op: 'restore' },
+    ...identities,
+    { op: 'mergeGroups', group: 0 },
+    { op: 'rescue', node: 0, survivors: 'most', at: 0 },
+    ...identities,
+  ],
+}

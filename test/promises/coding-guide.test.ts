@@ -42,6 +42,7 @@ const pages = [
   'amounts',
   'tenants',
   'permanent-logs',
+  'history',
   'replicate',
   'deployments',
   'merging',

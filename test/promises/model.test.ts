@@ -10,6 +10,7 @@ import {
   erasureOnFollower,
   followedChanges,
   groupsOnThreeNodes,
+  changedIdentities,
   lostCopies,
   stoppedConsumers,
   tenantsLeave,
@@ -122,6 +123,7 @@ describe('the model', () => {
       'a poll keeps its ballots through a split and a merge, and has no second result after a restore',
       { nodes: 1, steps: pollSteps },
     ],
+    ['a request counts once under each secret, and each write keeps its own author', changedIdentities, tookEachStep],
     [
       'no backup has a copy that has lost against an erasure, through a split, a merge and a rescue',
       lostCopies,

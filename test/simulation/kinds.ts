@@ -123,6 +123,7 @@ export const manyLogsKinds: readonly string[] = [
   'all hosts slept',
   'laptop woke after the end of its log',
   'former member not believed',
+  'key of another secret refused',
   'transaction in one log',
   'transaction across groups',
   'transaction in a backup',

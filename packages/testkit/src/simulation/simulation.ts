@@ -33,6 +33,7 @@ import { checkStreams } from './checkers/stream-check.ts'
 import { SimulatedNetwork } from './world/simulated-network.ts'
 import { addressOf } from './world/simulated-replica.ts'
 import { olderSoftware, presentSoftware, type Software } from './world/software.ts'
+import { Successors } from './actors/successors.ts'
 import { Tellers, type Mishap } from './actors/tellers.ts'
 import type { AppliedWrite } from './checkers/transaction-history.ts'
 import { Upgrade } from './actors/upgrade.ts'
@@ -424,6 +425,7 @@ class SimulationWorld {
     const sleeper = this.#client('laptop', undefined)
     const laptop = new Laptop(this.#workload, this.#fleet, sleeper)
     sleeper.start(() => laptop.work())
+    this.#client('successors', undefined).start((each) => new Successors(this.#workload, each).work())
     const former = new FormerMember(this.#workload, this.#fleet)
     this.#client('directories', undefined).start((each) => former.keepDirectories(each))
     return async (hasSlept) => {
