@@ -76,7 +76,7 @@ export const identities = {
     await request(scene, kept.jobSecrets.at(-1)!, 'søren', [first, second])
     await request(scene, old, step.name, [second])
     await cluster.run(step, 'clients', 'replace', label, '--finish')
-    await assert.rejects(request(scene, old, step.name, ['too late']), /REVOKED|ERR_POLICY_CLIENT/)
+    await assert.rejects(request(scene, old, step.name, ['too late']), { code: /^ERR_.*(REVOKED|CLIENT)$/ })
     await request(scene, kept.jobSecrets.at(-1)!, step.name, [first, 'request of every step'])
   }),
 }
