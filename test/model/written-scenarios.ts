@@ -178,6 +178,7 @@ export const lostCopies: Scenario = {
     { op: 'split', at: 'sorted' },
     { op: 'followBackup' },
     { op: 'raceCopy', value: 0 },
+    { op: 'followBackup' },
     { op: 'backup' },
     { op: 'mergeGroups', group: 0 },
     { op: 'raceCopy', value: 0 },

@@ -23,7 +23,7 @@ export const discardedMutants: readonly Mutant[] = [
       '    isDiscarded(decided[command], registry.rulesVersion) &&',
       '    decided[command] !== 0 &&',
     ],
-    /audit of a trail found a problem|cannot be restored|Liveness/,
+    /lacks a value of leaf|audit of a trail found a problem|cannot be restored/,
   ),
   mutant(
     'abort-is-not-listed',

@@ -449,8 +449,8 @@ const discardedMutants: readonly UnitMutant[] = [
   server(
     'backup-has-an-aborted-body',
     ['pipeline/repair/trail-scrubber', 'await this.#aborted.catchUp(trail.store)', 'void trail'],
-    'test/promises/model.test.ts',
-    lostCopies,
+    abortedOnNodes,
+    'without waiting for a round',
   ),
   server(
     'snapshot-lacks-an-open-prepare',

@@ -92,7 +92,19 @@ test('a node that stops before the overwrite makes it after its start', async ()
   await untilZeros(many.nodes, leaf)
 })
 
-test('a backup need not wait for a round, and the scrubber repeats an overwrite that was lost', async () => {
+test('a backup gets an aborted prepare as zeros without waiting for a round', async () => {
+  const { many, group, part, abortAll } = await started(8, ['r1'])
+  const { leaf, body } = await part('a')
+  await abortAll()
+  const { trail, replica, ledger } = group
+  const { treeSize } = ledger
+  await until(() => replica.publishedSize >= treeSize, 'the abort is published')
+  expect(await trail.readBody(leaf)).toEqual(body)
+  await many.nodes[0]!.groups.mendTile(ledger.origin, 0)
+  expect(isAllZero(await trail.readBody(leaf))).toBe(true)
+})
+
+test('an abort is carried out once, and the scrubber repeats an overwrite that was lost', async () => {
   const { group, part, abortAll } = await started(8, ['r1'])
   const { leaf } = await part('a')
   await abortAll()
