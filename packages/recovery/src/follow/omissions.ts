@@ -1,13 +1,24 @@
 /**
  * The bodies and wraps that the nodes lacked when one log was copied. A restore needs the leaf that says why. That leaf is
  * among those of a later round, but a log with steady erasures has omissions in every round, so erasures are matched one by one.
+ * So are aborts, and the rules that explain a rejected body.
  *
  * This only delays commits, and excuses nothing: the judge decides about each missing body once its leaf is committed.
  */
 import { BoundedCache, decode, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { erasuresOf, keyEnvelope, partitionOfKey, verdicts, type CommandHead } from '@cipherlog/format'
+import {
+  batchRecord,
+  erasuresOf,
+  keyEnvelope,
+  leafKinds,
+  partitionOfKey,
+  verdicts,
+  type CommandHead,
+} from '@cipherlog/format'
+import { abortedIn } from '@cipherlog/format/decisions'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
+import { isDiscarded, rejectedBodiesSince } from '@cipherlog/registry'
 import type { Run } from './fetch-run.ts'
 
 /** More omissions than this are joined into one that no erasure explains. */
@@ -16,7 +27,7 @@ const countMax = 4096
 interface Omission {
   readonly leaf: number
   readonly round: number
-  /** The name, the partition and the subject whose erasure would explain it. */
+  /** The name, the partition and the subject whose erasure would explain it, and the abort or the rules that would. */
   readonly causes: readonly (string | undefined)[]
 }
 
@@ -28,6 +39,9 @@ function partitionIn({ namespace, key }: Pick<CommandHead, 'namespace' | 'key'>)
 }
 const subjectIn = (keyset: Uint8Array, subject: Uint8Array | undefined): string | undefined =>
   subject && `subject ${toHex(keyset)} ${toHex(subject)}`
+
+const abortOf = (prepare: number): string => `abort ${prepare}`
+const discardingRules = 'rules'
 
 export class Omissions {
   #open: Omission[]
@@ -44,7 +58,10 @@ export class Omissions {
     /** By cause: the number of omissions before its last erasure. */
     const erased = new Map<string | undefined, number>()
     for (const [i, leaf] of run.leaves.entries()) {
-      const { bundle, decided, bodies } = leaf
+      const { kind, entry, bundle, decided, bodies } = leaf
+      for (const prepare of abortedIn(entry)) erased.set(abortOf(prepare), this.#open.length)
+      const rulesVersion = kind === leafKinds.batchRecord ? decode(batchRecord, entry).rulesVersion : 0
+      if (rulesVersion >= rejectedBodiesSince) erased.set(discardingRules, this.#open.length)
       if (bundle === undefined) continue
       const { names, subjects, partitions } = erasuresOf(leaf)
       const erasures = new Map([
@@ -55,8 +72,10 @@ export class Omissions {
       const omit = (...causes: Omission['causes']): void => void this.#open.push({ leaf: firstLeaf + i, round, causes })
       for (const [command, head] of bundle.heads.entries()) {
         const { op, args, envelope } = head
-        if (bodies[command] !== 'intact')
-          omit(nameIn(head), partitionIn(head), envelope && this.#subjects.get(toHex(envelope)))
+        if (bodies[command] !== 'intact') {
+          const ofVerdict = isDiscarded(decided[command], Infinity) ? discardingRules : abortOf(firstLeaf + i)
+          omit(nameIn(head), partitionIn(head), envelope && this.#subjects.get(toHex(envelope)), ofVerdict)
+        }
         if (decided[command] !== verdicts.applied) continue
         if (erasures.has(command)) erased.set(erasures.get(command), this.#open.length)
         else if (args && head.wraps) {
