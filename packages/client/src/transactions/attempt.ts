@@ -188,7 +188,8 @@ export class Attempt {
       this.#checkRunning()
       if (this.#appends.length === namesMax) throw tooManyNames()
       checkOptions('append', options, recordOptionKinds)
-      const given = { ...options, ...this.#attributionOf(options) }
+      const { tags, subject, subjectId } = options
+      const given = { tags, subject, subjectId, ...this.#attributionOf(options) }
       this.#appends.push(AppendLog.commandOf(log, this.#writer, value as Value, given, this.#ofReads))
     },
   }

@@ -192,11 +192,11 @@ class Undo {
   async #writeEach(batch: readonly Change[]): Promise<void> {
     const write = async (change: Change): Promise<void> => {
       const { name, restored, ifPosition } = change
-      const [kv, options] = [this.#kvOf(change), { ifPosition, signal: this.#signal, ...attributionIn(this.#options) }]
+      const [kv, signal, said] = [this.#kvOf(change), this.#signal, attributionIn(this.#options)]
       await (
         restored === undefined
-          ? kv.delete(name, options)
-          : kv.put(name, restored.value, { ...options, ...attributesOf(restored) })
+          ? kv.delete(name, { ifPosition, signal, ...said })
+          : kv.put(name, restored.value, { ifPosition, signal, ...said, ...attributesOf(restored) })
       ).catch((error: unknown) => {
         throw errorCode(error) === 'ERR_REJECTED_CHANGED' ? changedMeanwhile(change) : error
       })

@@ -82,8 +82,14 @@ const append = route({
   answer: written,
   handle({ log, namespace, query, headers, body }) {
     const [{ subject }, { timeoutMs }] = [subjectAndExpiryOf(query), query]
-    const options = { tags: tagsIn(query.tags), subject, timeoutMs, idempotencyKey: headers['idempotency-key'] }
-    return answerTo(log.log(namespace, scopeOf(query)).append(body, { ...options, ...attributionOf(query) }), query)
+    const options = {
+      tags: tagsIn(query.tags),
+      subject,
+      timeoutMs,
+      idempotencyKey: headers['idempotency-key'],
+      ...attributionOf(query),
+    }
+    return answerTo(log.log(namespace, scopeOf(query)).append(body, options), query)
   },
 })
 

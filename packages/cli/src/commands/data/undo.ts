@@ -59,8 +59,20 @@ async function undo(context: Context, namespace: string, flags: Flags): Promise<
     (await Promise.all(flags.client.map((text) => clientNamed(context, text, true)))).map((id) => toHex(id))
   const plan = await withLog(context, (log) => {
     const [signal, onProgress] = [context.stopSignal(), progressOf(output)]
-    const options = { since, until, partition, clients, later, skipMissing, dryRun, onPlan, onProgress, signal }
-    return log.undo(namespace, { ...options, ...attributionOf(flags) }).catch((error: unknown) => {
+    const options = {
+      since,
+      until,
+      partition,
+      clients,
+      later,
+      skipMissing,
+      dryRun,
+      onPlan,
+      onProgress,
+      signal,
+      ...attributionOf(flags),
+    }
+    return log.undo(namespace, options).catch((error: unknown) => {
       throw signal.aborted
         ? new CipherlogError('ERR_CANCELED', 'Interrupted. The same command continues the undo.')
         : error
