@@ -34,6 +34,7 @@ import { answerOwnThefts } from './operations/thefts.ts'
 import { checkViews } from './operations/views.ts'
 import { writeEverywhere } from './operations/writes.ts'
 import type { Scene } from './scene.ts'
+import { checkAllNumbers } from './operations/permanent-logs.ts'
 
 interface Choices {
   readonly endsFast?: boolean | undefined
@@ -214,6 +215,7 @@ async function checkReads(scene: Scene): Promise<void> {
   for (const namespace of counters)
     for (const cell of cells) await checkContributions(scene, 'veteran', { namespace, cell })
   await checkTenants(scene, log)
+  await checkAllNumbers(scene, log)
   await checkMachines(scene)
   await checkPoll(scene, log)
   await checkTickets(scene, log)

@@ -62,6 +62,13 @@ export interface FileVersion extends Target, Pick<Write, 'subject' | 'expiresAt'
 }
 
 export const filesNamespace = 'scans'
+export const permanentNamespace = 'minutes'
+
+export interface PermanentLog {
+  /** The term. */
+  hours: number
+  readonly events: { readonly partition: string; readonly value: number; readonly hour: number; isErased: boolean }[]
+}
 
 export interface Contribution {
   readonly namespace: string
@@ -126,6 +133,8 @@ interface Stored {
   readonly consumed: Map<string, Set<string>>
   /** All uploads, the oldest first, once the namespace of files exists. */
   files?: FileVersion[]
+  /** Present once the permanent log exists. */
+  permanent?: PermanentLog
   /** The calls that have added rows, once the statistics exist. No erasure and no retention changes them. */
   addedRows?: AddedRows[]
   /** The last hour in which an upload was killed. */
@@ -279,6 +288,8 @@ export class Model {
       if (typeof what === 'string' || !('name' in what)) command.isNameErased = true
     }
     for (const file of this.stored.files?.filter(covers) ?? []) file.isErased = true
+    for (const event of this.stored.permanent?.events ?? [])
+      event.isErased ||= covers({ namespace: permanentNamespace, partition: event.partition, name: '' } as Command)
     if (what === subjectOfSet) this.stored.sharedSet = undefined
   }
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { declarationsSince } from '@cipherlog/registry'
-import { filesNamespace } from '../model.ts'
+import { filesNamespace, permanentNamespace } from '../model.ts'
 import type { KeptBackup, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { followRestore } from './access.ts'
@@ -120,6 +120,7 @@ export async function restore(
     ([namespace, hours]) => isKnown && hours > (backup.model.stored.retention.get(namespace) ?? Infinity),
   )
   const { isDeclared } = model.stored
+  const term = model.stored.permanent?.hours
   model.restore(backup.model)
   // The next generation may use the positions of a generation that was given up.
   if (backup.history.restores < history.restores) kept.readers.clear()
@@ -134,6 +135,14 @@ export async function restore(
   }
   if (isKnown && registry.rulesVersion >= declarationsSince) model.stored.isDeclared = isDeclared
   assert.equal(registry.declarationOf('events')?.expiry ?? false, model.stored.isDeclared, 'the restored declaration')
+  if (model.stored.permanent !== undefined) {
+    const hours = registry.namespace(permanentNamespace)!.permanentMs! / 3_600_000
+    assert.ok(
+      hours >= (isKnown ? term! : model.stored.permanent.hours),
+      'a restore shortens the term of a permanent log',
+    )
+    model.stored.permanent.hours = hours
+  }
   if (survives === 'nothing') await repeatAnnounced(scene, kept.backups.at(-1)!, text)
   await checkRights(scene)
   // A backup from before the kit does not know it, so the manual says to make the kit again.

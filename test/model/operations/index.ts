@@ -21,6 +21,7 @@ import { nodes } from './nodes.ts'
 import type { Operation } from './operation.ts'
 import { owners } from './owners.ts'
 import { partitions } from './partitions.ts'
+import { permanentLogs } from './permanent-logs.ts'
 import { polls } from './polls.ts'
 import { racing } from './racing.ts'
 import { reads } from './reads.ts'
@@ -60,6 +61,7 @@ const ofApplications = [
   indexes,
   views,
   tenants,
+  permanentLogs,
   machines,
   replicated,
   agent,

@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Done } from '@cipherlog/client'
 import { partitionErasuresSince } from '@cipherlog/registry'
-import { filesNamespace, isInPartition, type WholePartition } from '../model.ts'
+import { filesNamespace, isInPartition, permanentNamespace, type WholePartition } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { untilHistoryIsWhole } from './bases.ts'
@@ -46,7 +46,10 @@ export async function erasePartition(
 ): Taken {
   const { cluster, model } = scene
   const { partition } = step
-  const namespaces = step.namespaces.filter((name) => name !== filesNamespace || model.stored.files !== undefined)
+  const namespaces = step.namespaces.filter(
+    (name) =>
+      (name !== filesNamespace || model.stored.files) && (name !== permanentNamespace || model.stored.permanent),
+  )
   const log = await scene.handle(step.by ?? 'admin')
   if ((await rulesOf(scene)) < partitionErasuresSince) {
     // The rules may be rising beside a call of the SDK.
@@ -60,7 +63,9 @@ export async function erasePartition(
     )
     assert.ok(records >= owed.length, 'a dry run counts too few records')
   }
-  const all = (await log.countPartition(partition, { namespaces: 'all' })).map(({ namespace }) => namespace)
+  const except = model.stored.permanent && [permanentNamespace]
+  const counts = await log.countPartition(partition, { namespaces: 'all', except })
+  const all = [...counts.map(({ namespace }) => namespace), permanentNamespace]
   assert.deepEqual(
     namespaces.filter((namespace) => !all.includes(namespace)),
     [],
