@@ -304,6 +304,7 @@ class SimulationWorld {
     const writers = [...this.#clients]
     const { manyLogs } = this.#workload
     if (manyLogs) this.#expectations.observe = () => this.#rescues.sample(this.#fleet.replicas)
+    const startSuccessors = manyLogs ? await this.#prepareSuccessors() : undefined
     const groups = manyLogs ? await this.#prepareGroups() : undefined
     const storm = this.#scheduler.now + this.#stormMs
     this.#busy = true
@@ -313,6 +314,7 @@ class SimulationWorld {
     operator.start((each) => each.operate(writers[victimAt], this.#blueprint.clients[victimAt]!.client))
     const afterFaults = groups && this.#giveManyLogs(groups)
     this.#tellers?.start()
+    startSuccessors?.()
     this.#client('clerk', 0).start((client) => new Clerk(this.#operatorWorld(), client).work())
     this.#administer()
     this.#upgrade()
@@ -408,6 +410,14 @@ class SimulationWorld {
     this.counts.add('all hosts slept')
   }
 
+  async #prepareSuccessors(): Promise<() => void> {
+    const client = this.#client('successors', undefined)
+    const successors = new Successors(this.#workload, client)
+    client.start(() => successors.prepare())
+    await this.#expectations.expect(() => client.finished, 'successors of a client', setUpMsMax)
+    return () => client.start(() => successors.work())
+  }
+
   /** In four runs of five, two groups serve before the faults begin. In the others the faults hit the hand-over. */
   async #prepareGroups(): Promise<ManyLogs> {
     const client = this.#client('many logs', undefined)
@@ -425,7 +435,6 @@ class SimulationWorld {
     const sleeper = this.#client('laptop', undefined)
     const laptop = new Laptop(this.#workload, this.#fleet, sleeper)
     sleeper.start(() => laptop.work())
-    this.#client('successors', undefined).start((each) => new Successors(this.#workload, each).work())
     const former = new FormerMember(this.#workload, this.#fleet)
     this.#client('directories', undefined).start((each) => former.keepDirectories(each))
     return async (hasSlept) => {

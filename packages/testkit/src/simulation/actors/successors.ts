@@ -1,26 +1,21 @@
 /**
- * A service whose secret is replaced twice. Its old and its new instance get each job at once, and a new one also repeats earlier jobs.
- * Exactly one write may be applied under each idempotency key.
+ * A service with three secrets, each the successor of the one before. Two instances get each job at once, and the third repeats an
+ * earlier job. Exactly one write may be applied under each idempotency key.
  */
 import { errorCode, invariant } from '@cipherlog/core'
-import type { Cipherlog, Identity } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { successorsSince } from '@cipherlog/registry'
 import { namespaces } from '../world/blueprint.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload.ts'
 
-const pauseMs = 500
-const [secretsMax, jobsPerSecret] = [3, 2]
-
-interface Instance {
-  readonly identity: Identity
-  readonly log: Cipherlog
-}
+const pauseMs = 300
+const secretCount = 3
 
 export class Successors {
   readonly #world: WorkloadWorld
   readonly #client: SimulatedClient
-  readonly #instances: Instance[] = []
+  readonly #instances: Cipherlog[] = []
   /** The value that was applied for each job. */
   readonly #applied = new Map<number, string>()
 
@@ -29,36 +24,35 @@ export class Successors {
     this.#client = client
   }
 
-  async work(): Promise<void> {
-    const instances = this.#instances
-    for (let job = 0; this.#world.busy(); job++) {
-      if (job % jobsPerSecret === 0 && instances.length < secretsMax && !(await this.#addInstance())) return
-      await Promise.all(instances.slice(-2).map((instance) => this.#run(instance, job)))
-      // Its group may have been split, merged or moved since.
-      if (job > 0) await this.#run(instances.at(-1)!, job >> 1)
-      await this.#client.sleep(pauseMs * instances.length)
+  /** Runs before the faults, and before the first split. Each secret does one job before its successor exists. */
+  async prepare(): Promise<void> {
+    const log = await this.#client.log()
+    if (log.view.current.registry.rulesVersion < successorsSince) return
+    const operator = new Operator(log, { signers: [this.#world.blueprint.operator] })
+    const grants = [{ namespaces: '*', operations: ['envelope', 'put', 'append'] }]
+    for (let secret = 0; secret < secretCount; secret++) {
+      const replaces = this.#instances.at(-1)?.identity!.client
+      const identity = await this.#client.persist(() => operator.addClient({ grants, replaces }))
+      this.#instances.push(await this.#client.persist(() => this.#client.connect({ identity })))
+      await this.#run(secret, secret)
     }
   }
 
-  /** @returns false if the run has ended first, or its rules know no successors. */
-  async #addInstance(): Promise<boolean> {
-    const identity = await this.#whileBusy(async () => {
-      const log = await this.#client.log()
-      if (log.view.current.registry.rulesVersion < successorsSince) return undefined
-      const grants = [{ namespaces: '*', operations: ['envelope', 'put', 'append'] }]
-      const replaces = this.#instances.at(-1)?.identity.client
-      return new Operator(log, { signers: [this.#world.blueprint.operator] }).addClient({ grants, replaces })
-    })
-    const log = identity && (await this.#whileBusy(() => this.#client.connect({ identity })))
-    if (log !== undefined) this.#instances.push({ identity: identity!, log })
-    return log !== undefined
+  async work(): Promise<void> {
+    if (this.#instances.length === 0) return
+    for (let job = secretCount; this.#world.busy(); job++) {
+      // The group of the earlier job may have been split, merged or moved since.
+      await Promise.all([this.#run(job, job), this.#run(job + 1, job), this.#run(job + 2, job - secretCount)])
+      await this.#client.sleep(pauseMs)
+    }
+    await Promise.all(this.#instances.map((_, job) => this.#run(job + 1, job)))
   }
 
   /** Each instance puts its own name, so in a namespace that spans groups a claim decides. */
-  async #run(instance: Instance, job: number): Promise<void> {
+  async #run(secret: number, job: number): Promise<void> {
     const { history, counts } = this.#world
-    const { log } = instance
-    const value = `${canaryText} job ${job} of secret ${this.#instances.indexOf(instance)}`
+    const log = this.#instances[secret % secretCount]!
+    const value = `${canaryText} job ${job} of secret ${secret % secretCount}`
     const options = { idempotencyKey: `${canaryText} job ${job}` }
     if (this.#applied.get(job) === value) return
     history.writing(value, value)
@@ -79,14 +73,14 @@ export class Successors {
   }
 
   async #whileBusy<T>(attempt: () => Promise<T>): Promise<T | undefined> {
-    while (this.#world.busy()) {
+    do {
       try {
         return await attempt()
       } catch (error) {
-        if (errorCode(error)?.startsWith('ERR_REGISTRY_') !== true) this.#client.expected(error)
+        this.#client.expected(error)
         await this.#client.sleep(pauseMs)
       }
-    }
+    } while (this.#world.busy())
     return undefined
   }
 }
