@@ -134,6 +134,37 @@ export const tenantsLeave: Scenario = {
   ],
 }
 
+const inMinutes = (op: string, partition: string): Step => ({ op, by: 'veteran', partition })
+
+/** The events of a permanent log meet every way of removal, groups, a lost extension and a rescue. */
+export const permanentEvents: Scenario = {
+  nodes: 1,
+  steps: [
+    ...['acme', 'zenith'].map((partition) => inMinutes('permanentAppend', partition)),
+    ...['subject', 'confirmation', 'retention', 'term', 'limit', 'keyset', 'destruction'].map((attempt) => ({
+      op: 'permanentAttempt',
+      attempt,
+    })),
+    { op: 'eraseSubject', by: 'admin', subject: 'ada' },
+    { op: 'permanentSplit' },
+    { op: 'tenantTransaction', by: 'veteran', namespace: 'events', partition: 'acme' },
+    { op: 'wait', hours: 2 },
+    inMinutes('permanentAppend', 'zenith'),
+    { op: 'backup' },
+    ...['acme', 'zenith'].map((partition) => inMinutes('permanentErase', partition)),
+    { op: 'mergeGroups', group: 0 },
+    { op: 'permanentExtend' },
+    inMinutes('permanentAppend', 'zenith'),
+    { op: 'restore' },
+    { op: 'wait', hours: 2 },
+    inMinutes('permanentErase', 'zenith'),
+    inMinutes('permanentAppend', 'acme'),
+    { op: 'rescue', node: 0, survivors: 'one', at: 0 },
+    inMinutes('permanentErase', 'acme'),
+    { op: 'countAppends', by: 'fresh', namespace: 'events', partition: 'acme' },
+  ],
+}
+
 const ownersChange: Step[] = [
   { op: 'putOwned', namespace: 'people', name: 'bob', owner: 'ada', isPermanent: true },
   { op: 'changeOwner', value: 0, owner: 'bob', call: 'update' },

@@ -6,12 +6,13 @@ import type { Scenario, Step } from '../model/scenario.ts'
 import type { Result } from '../model/worker.ts'
 import {
   appendsAfterTransactions,
+  changedIdentities,
   changingOwners,
   erasureOnFollower,
   followedChanges,
   groupsOnThreeNodes,
-  changedIdentities,
   lostCopies,
+  permanentEvents,
   stoppedConsumers,
   tenantsLeave,
 } from '../model/written-scenarios.ts'
@@ -174,6 +175,7 @@ describe('the model', () => {
       changingOwners,
       tookEachStep,
     ],
+    ['no event of a permanent log goes early, and its numbers equal a plain count', permanentEvents, tookEachStep],
     ['erased tenants stay erased through new keys and a restore', tenantsLeave, tookEachStep],
     [
       'a restored group finishes the erasures that its predecessors have begun',

@@ -9,6 +9,7 @@
  * When code moves, move its mutant: a patch that does not fit exactly once fails.
  */
 import { discardedMutants } from './discarded-mutants.ts'
+import { appendMutants } from './append-mutants.ts'
 import { groupsMutants } from './groups-mutants.ts'
 import { omissionMutants } from './omission-mutants.ts'
 import { placementMutants } from './placement-mutants.ts'
@@ -505,6 +506,7 @@ export const mutants: readonly Mutant[] = [
   ...coreMutants,
   ...systemMutants,
   ...groupsMutants,
+  ...appendMutants,
   ...transactionMutants,
   ...discardedMutants,
   ...omissionMutants,

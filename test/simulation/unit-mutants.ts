@@ -2,6 +2,7 @@
  * Known bugs of transactions, trust and checkpoints: each takes one rule out. They show only with a dishonest party, at a limit or at an exact
  * moment, so a unit test or a scenario of the model test catches them.
  */
+import { appendUnitMutants } from './append-mutants.ts'
 import type { Patch } from './mutants.ts'
 
 export interface UnitMutant {
@@ -474,6 +475,7 @@ const discardedMutants: readonly UnitMutant[] = [
 
 export const unitMutants: readonly UnitMutant[] = [
   ...sdkMutants,
+  ...appendUnitMutants,
   ...nodeMutants,
   ...trustMutants,
   ...interimMutants,
