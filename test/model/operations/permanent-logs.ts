@@ -7,7 +7,7 @@ import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import { keyEnvelope, rewrap, rewrapClaim } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { numberedAppendsSince, permanentLogsSince } from '@cipherlog/registry'
-import { permanentNamespace as namespace } from '../model.ts'
+import { permanentNamespace as namespace, type PermanentLog } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { rulesOf, splitWithin } from './cluster.ts'
 import { erased } from './erasing.ts'
@@ -117,7 +117,7 @@ async function checkPermanentLog({ model }: Scene, log: Cipherlog): Promise<void
   if (permanent === undefined) return
   for (const partition of tenants) {
     const handle = log.log(namespace, { partition })
-    const events = permanent.events.filter((each) => each.partition === partition)
+    const events: PermanentLog['events'] = permanent.events.filter((each) => each.partition === partition)
     assert.equal((await handle.count()).count, events.length, 'the count of a permanent log')
     assert.deepEqual(
       (await numbered(handle)).map(({ number, value }) => [number, value]),
