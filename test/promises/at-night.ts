@@ -110,6 +110,8 @@ export const atNight: readonly string[] = [
   'test/promises/proxies.test.ts',
   'test/promises/released-answers.test.ts',
   'test/promises/released-groups.test.ts',
+  'test/promises/released-raise.test.ts',
+  'test/promises/released-rules.test.ts',
   'test/promises/restored-groups.test.ts',
   'test/promises/undo.test.ts',
   'test/promises/watches.test.ts',

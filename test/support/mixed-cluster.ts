@@ -15,7 +15,7 @@ import { expect } from 'vitest'
 import { cipherlog } from '../released/command.ts'
 import { replaceGenesis, shortLogSettings } from '../released/genesis.ts'
 import { newestRelease } from '../released/releases.ts'
-import { unpackSoftware } from '../released/software.ts'
+import { unpackSoftware, type ReleasedSoftware } from '../released/software.ts'
 import { Load } from './load.ts'
 import { allPublished, caughtUp, expectCleanAudits, statusOf, waitForLeader } from './observe.ts'
 import { passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
@@ -32,15 +32,24 @@ export const orders: readonly (readonly number[])[] = everyone.flatMap((first) =
 const snapshotEveryLeaves = 300
 
 export class MixedCluster {
-  readonly #folder: string
+  /** For files of the test. It has the program of the release. */
+  readonly folder: string
+  readonly released: ReleasedSoftware
   readonly #cluster: ProcessCluster
   /** Nodes that run the present version, or are about to. */
   readonly #upgraded: Set<number>
   readonly #load: Load
   #hasGroups = false
 
-  private constructor(folder: string, cluster: ProcessCluster, upgraded: Set<number>, load: Load) {
-    this.#folder = folder
+  private constructor(
+    folder: string,
+    released: ReleasedSoftware,
+    cluster: ProcessCluster,
+    upgraded: Set<number>,
+    load: Load,
+  ) {
+    this.folder = folder
+    this.released = released
     this.#cluster = cluster
     this.#upgraded = upgraded
     this.#load = load
@@ -78,7 +87,7 @@ export class MixedCluster {
         sdkOf,
       })
       await load.progress()
-      return new MixedCluster(folder, cluster, upgraded, load)
+      return new MixedCluster(folder, software, cluster, upgraded, load)
     } catch (error) {
       await cluster?.close()
       await rm(folder, { recursive: true, force: true })
@@ -89,6 +98,10 @@ export class MixedCluster {
   /** An operator's connection, with the present SDK. */
   get log(): present.Cipherlog {
     return this.#cluster.log
+  }
+
+  get processes(): ProcessCluster {
+    return this.#cluster
   }
 
   get directory(): string {
@@ -180,8 +193,18 @@ export class MixedCluster {
    * @param afterLoad - runs when the clients of the release have ended, before the nodes stop.
    */
   async finish(afterLoad?: () => Promise<void>): Promise<void> {
-    await this.#load.finish()
+    await this.finishLoad()
     await afterLoad?.()
+    await this.expectAudits()
+  }
+
+  /** Ends the clients, of which some use the release. Each acknowledged write must be in the log once. */
+  finishLoad(): Promise<void> {
+    return this.#load.finish()
+  }
+
+  /** Stops the nodes. */
+  async expectAudits(): Promise<void> {
     if (!this.#hasGroups) {
       await allPublished(this.#cluster)
       return expect(new Set(await expectCleanAudits(this.#cluster)).size).toBe(1)
@@ -201,6 +224,6 @@ export class MixedCluster {
   async close(): Promise<void> {
     await this.#load.close()
     await this.#cluster.close()
-    await rm(this.#folder, { recursive: true, force: true })
+    await rm(this.folder, { recursive: true, force: true })
   }
 }

@@ -150,12 +150,17 @@ export class Folder {
     await this.cli('up', '--detach')
   }
 
-  /** Raises the rules if they are older than those that the SDK writes under, and checks that they are new enough. */
-  async reachRules5(): Promise<void> {
+  /**
+   * Raises the rules if they are older than those of this run, and checks that they are new enough.
+   * @param readAgain - repeats the reads that the program has made before a raise to the newest rules.
+   */
+  async reachRules(readAgain?: (log: Cipherlog) => Promise<void>): Promise<void> {
+    const wanted = Number(process.env['RELEASED_RULES'])
     const rulesVersion = async (): Promise<number> => (await this.cli('cluster', 'rules'))['rulesVersion']
     const before = await rulesVersion()
-    if (before < 5) await this.cli('cluster', 'rules', '5', '--yes')
-    same('the rules', before < 5 ? await rulesVersion() : before, Math.max(before, 5))
+    if (before < wanted) await this.cli('cluster', 'rules', String(wanted), '--yes')
+    same('the rules', before < wanted ? await rulesVersion() : before, Math.max(before, wanted))
+    if (wanted > 5 && readAgain !== undefined) await this.use(readAgain)
   }
 
   /** Stops the nodes, and audits the trail of the first. */

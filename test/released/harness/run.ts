@@ -16,6 +16,8 @@ export interface CheckOptions {
   /** The range of ports, if other checks run at the same time. */
   readonly ports?: string
   readonly signal?: AbortSignal
+  /** The programs raise their clusters to these rules before they write. Default: 5. */
+  readonly rulesVersion?: number
 }
 
 /** Runs the lanes of the program one after the other, each in its own process and on its own copy, and adds their counts. */
@@ -29,7 +31,11 @@ export async function checkData(release: Release, options: CheckOptions = {}): P
   return total
 }
 
-async function runLane(release: Release, lane: string, { ports, signal }: CheckOptions): Promise<Counts> {
+async function runLane(
+  release: Release,
+  lane: string,
+  { ports, signal, rulesVersion = 5 }: CheckOptions,
+): Promise<Counts> {
   const work = await mkdtemp(join(tmpdir(), 'cipherlog-released-'))
   const [data, expectedFile] = [join(work, 'data'), join(release.directory, 'expected.json')]
   try {
@@ -45,6 +51,7 @@ async function runLane(release: Release, lane: string, { ports, signal }: CheckO
       PATH: commands + delimiter + process.env['PATH'],
       XDG_CACHE_HOME: join(work, 'cache'),
       NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${import.meta.resolve('./clock.js')}`,
+      RELEASED_RULES: String(rulesVersion),
       // A cluster comes back an hour after its end, so that its idempotency keys still hold.
       RELEASED_CLOCK_SHIFT_MS: String(endedAt === undefined ? 0 : endedAt + hourMs - Date.now()),
     }

@@ -123,7 +123,7 @@ for (const backup of ['single', 'followed']) {
 }
 await part('a cluster that has yet to copy its history', () => serve(unstarted).then(() => unstarted.stopAndAudit()))
 if (await part('a cluster that has copied its history', () => serve(me))) {
-  await part('rules', () => me.reachRules5())
+  await part('rules', () => me.reachRules())
   await part('view', () => me.use(queryView))
   await part('replicated machine', () => me.use(replicate))
   await part('standbys', () => me.use(takeOver))

@@ -163,7 +163,7 @@ async function restore(): Promise<void> {
 await movePorts(data)
 if (await part('start', () => me.up())) {
   await part('stored data', () => me.use(readBack))
-  await part('rules', () => me.reachRules5())
+  await part('rules', () => me.reachRules(readBack))
   await part('writes', () => me.use(write))
   for (const [name, check] of Object.entries({ polls, secret, agent, browser, bridge })) await part(name, check)
   await part('audit', () => me.stopAndAudit())

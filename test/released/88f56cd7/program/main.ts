@@ -140,7 +140,7 @@ await part('a command that starts the node', async () =>
 )
 await part('a local node', async () => {
   await using shop = await openShop(me.path, 'service')
-  await part('rules', () => me.reachRules5())
+  await part('rules', () => me.reachRules())
   await part('schema', () => useSchema(shop))
   await part('tenants', () => readTenants(shop))
   await part('view', () => queryView(shop))

@@ -145,7 +145,7 @@ async function recover(backup: string, permissions: readonly string[], ...words:
     await readBack(log)
     same('the names', await permissionsOf(log), permissions)
   })
-  await recovered.reachRules5()
+  await recovered.reachRules()
   await recovered.cli('down')
 }
 
@@ -153,6 +153,7 @@ await movePorts(data)
 await cp(join(files, 'followed'), join(files, 'continued'), { recursive: true })
 if (await part('start', () => me.up())) {
   await part('rules', async () => has('the rules', await me.cli('cluster', 'rules'), { rulesVersion: 6 }))
+  await part('newer rules', () => me.reachRules())
   await part('stored data', () => me.use(readBack))
   await part('view', () => me.use(queryView))
   await part('replicated machine', () => me.use(replicate))

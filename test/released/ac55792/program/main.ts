@@ -89,7 +89,7 @@ async function writeAsOthers(): Promise<void> {
 async function continueRestored(folder: Folder, contents: Pick<Expected, 'values' | 'counters'>): Promise<void> {
   await folder.up()
   await as(folder, (log) => readValues(log, contents))
-  await folder.reachRules5()
+  await folder.reachRules()
   await as(folder, async (log) => same('it takes writes', await codeOf(log.kv('orders').put('new', 1)), 'no error'))
   await folder.cli('down')
 }
@@ -106,7 +106,7 @@ await part('offline: receipts, and the copy of a trail', async () => {
 if (await part('start', () => me.up())) {
   await part('stored data', () => as(me, readAll))
   await part('a second reader', () => as(me.client('second'), readShared))
-  await part('rules', () => me.reachRules5())
+  await part('rules', () => me.reachRules(readAll))
   await part('writes', () => as(me, write))
   await part('other clients', writeAsOthers)
   await part('the command itself', async () =>

@@ -198,7 +198,7 @@ await part('the plan', async () =>
 )
 await part('a local node', async () => {
   await using shop = await openShop(me.path)
-  await part('rules', () => me.reachRules5())
+  await part('rules', () => me.reachRules())
   await part('check of the data', async () =>
     has('the report', await me.use((log) => checkData(log, schema)), { problems: [] }),
   )

@@ -196,13 +196,14 @@ async function recover(): Promise<void> {
   await movePorts(recovered.path)
   await recovered.up()
   await recovered.use(readBack)
-  await recovered.reachRules5()
+  await recovered.reachRules()
   await recovered.cli('down')
 }
 
 await movePorts(data)
 if (await part('start', () => me.up())) {
   await part('rules', async () => has('the rules', await me.cli('cluster', 'rules'), { rulesVersion: 5 }))
+  await part('newer rules', () => me.reachRules())
   await part('stored data', () => me.use(readBack))
   await part('kit', async () =>
     has('the check', await me.outcome(['kit', 'check', join(files, 'me.kit')], kitPassphrase), { code: 0 }),
