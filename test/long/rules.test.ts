@@ -28,7 +28,7 @@ test('`cluster rules 7` asks for confirmation, and changes nothing without it', 
   expect((await log.view.refresh()).registry.rulesVersion).toBe(5)
   const raised = await raise('y')
   expect(raised).toMatchObject({ code: 0, out: expect.stringMatching(/^The log follows rules 7 from leaf/) as string })
-  expect(raised.err).toContain('that do not know them stop')
+  expect(raised.err).toContain('older ones then stop')
   expect((await log.view.refresh()).registry.rulesVersion).toBe(7)
   expect(JSON.parse((await raise(undefined, '--json')).out)).toEqual({ rulesVersion: 7, raised: false })
   await log.kv('orders').put('after', 2)

@@ -1,5 +1,5 @@
 /** No stream believes one replica unless it is told to, and each continues from the cursors of the newest release. */
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
@@ -20,10 +20,11 @@ const [namespace, offsets] = ['audit', 'offsets']
 const values = [1, 2, 3]
 let cluster: ProcessCluster
 let last: string
+let releasedCursor: string
 let names = 0
 
 beforeAll(async () => {
-  cluster = await startInProcess()
+  cluster = await startInProcess({ rulesVersion: 7 })
   const { operator, log } = cluster
   const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers: [log.keyring] })
   await operator.createNamespace({ name: namespace, machine: 'log', suite: suites.hpkeXwing, keyset })
@@ -34,9 +35,32 @@ beforeAll(async () => {
     await written.receipt({ published: true })
     last = written.position
   }
-})
+  releasedCursor = await stopReleasedStreams()
+  await operator.submit({ type: 'setRules', rulesVersion: 8 })
+}, 300_000)
 afterAll(() => cluster?.close())
 afterEach(() => vi.restoreAllMocks())
+
+/** Stops a watch and two consumers of the newest release after the first record. @returns the cursor of the watch. */
+async function stopReleasedStreams(): Promise<string> {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'cipherlog-default-streams-'))
+  const { client } = await unpackSoftware(newestRelease, folder.path)
+  const { trustPolicy, keyring } = cluster.log
+  await using released = await client.Cipherlog.connect({
+    endpoints: cluster.profile.endpoints,
+    trustPolicy,
+    keyring: new client.Keyring(keyring.entries),
+  })
+  const watched = released.watch({ namespace, proven: false })
+  const { resume } = (await watched.next()).value as WatchEntry
+  await watched.return(undefined)
+  // The second one is the consumer of that release's bridge.
+  for (const name of ['old', `bridge ${namespace} old`]) {
+    const options = { namespace, offsets, proven: false, finishOnAbort: true, skipUnreadable: true }
+    for await (const { value } of released.consume(name, options)) if (value === 2) break
+  }
+  return resume
+}
 
 function connect(): Promise<Cipherlog> {
   const { trustPolicy, keyring } = cluster.log
@@ -141,28 +165,10 @@ test('proven: false believes the replica that it reads', async () => {
   expect(seen).toEqual(Array.from({ length: 9 }, () => 'ERR_ERASED'))
 })
 
-test('every stream continues exactly where an unproven one of the newest release has stopped', async () => {
-  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-default-streams-'))
-  onTestFinished(() => rm(folder, { recursive: true }))
-  const { client } = await unpackSoftware(newestRelease, folder)
-  const { trustPolicy, keyring } = cluster.log
-  const released = await client.Cipherlog.connect({
-    endpoints: cluster.profile.endpoints,
-    trustPolicy,
-    keyring: new client.Keyring(keyring.entries),
-  })
-  onTestFinished(() => released.close())
-  const watched = released.watch({ namespace, proven: false })
-  const { resume: after } = (await watched.next()).value as WatchEntry
-  await watched.return(undefined)
-  // The second one is the consumer of that release's bridge.
-  for (const name of ['old', `bridge ${namespace} old`]) {
-    const options = { namespace, offsets, proven: false, finishOnAbort: true, skipUnreadable: true }
-    for await (const { value } of released.consume(name, options)) if (value === 2) break
-  }
+test('every stream continues exactly where an unproven one of the newest release has stopped, before the rules were raised', async () => {
   for (const [name, stream] of Object.entries<Stream>(streams)) {
     const seen: unknown[] = []
-    await stream(seen, { name: 'old', after })
+    await stream(seen, { name: 'old', after: releasedCursor })
     expect(seen, name).toEqual([2, 3])
   }
 })

@@ -114,7 +114,7 @@ test('a single survivor brings back every write, erasure and revocation, and who
   await cp(cluster.nodes[1]!.dataDirectory, at('disk'), { recursive: true })
   await rm(join(cluster.directory, 'nodes'), { recursive: true })
 
-  expect(await ok('backup', at('saved'), '--node', at('disk'))).toMatch(/root log .*disk[^]*follows rules 7/)
+  expect(await ok('backup', at('saved'), '--node', at('disk'))).toMatch(/root log .*disk[^]*follows rules 8/)
   await ok('restore', at('saved'), '--nodes', '1', '--yes')
   await ok('up', '--detach')
   const restored = await open(memory)
