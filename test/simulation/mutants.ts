@@ -13,6 +13,7 @@ import { appendMutants } from './append-mutants.ts'
 import { groupsMutants } from './groups-mutants.ts'
 import { omissionMutants } from './omission-mutants.ts'
 import { placementMutants } from './placement-mutants.ts'
+import { successorMutants } from './successor-mutants.ts'
 import { systemMutants } from './system-mutants.ts'
 import { transactionMutants } from './transaction-mutants.ts'
 import { zerosMutants } from './zeros-mutants.ts'
@@ -509,6 +510,7 @@ export const mutants: readonly Mutant[] = [
   ...appendMutants,
   ...transactionMutants,
   ...discardedMutants,
+  ...successorMutants,
   ...omissionMutants,
   ...wearMutants,
   ...zerosMutants,

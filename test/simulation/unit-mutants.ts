@@ -473,6 +473,39 @@ const discardedMutants: readonly UnitMutant[] = [
   ),
 ]
 
+const identities = ['test/promises/model.test.ts', 'counts once under each secret'] as const
+
+/** Rules about authors and successors. The simulator catches those of successor-mutants.ts. */
+const identityMutants: readonly UnitMutant[] = [
+  sdk(
+    'update-inherits-the-author',
+    ['values/kv', '...kept, ...attributionIn(options),', '...kept, ...attributionIn({ ...read, ...options }),'],
+    ...identities,
+  ),
+  sdk('transaction-forgets-its-author', ['transactions/attempt', '...this.#attribution, ', ''], ...identities),
+  sdk(
+    'successor-names-no-predecessor',
+    ['operator/theft/replacement', '{ replaces: id }', '{ replaces: undefined }'],
+    ...identities,
+  ),
+  ledger(
+    'successor-looks-for-its-own-keys',
+    [
+      'state/idempotency-keys',
+      'keyUse(generation, owner, namespace, key), storedKeyUse',
+      'keyUse(generation, client, namespace, key), storedKeyUse',
+    ],
+    'state/successors',
+    'share their idempotency keys',
+  ),
+  sdk(
+    'author-outruns-the-rules',
+    ['write/seal-context', ' && isRecord && ', ' && !isRecord && content !== undefined && '],
+    'model/attribution',
+    'older rules',
+  ),
+]
+
 export const unitMutants: readonly UnitMutant[] = [
   ...sdkMutants,
   ...appendUnitMutants,
@@ -482,4 +515,5 @@ export const unitMutants: readonly UnitMutant[] = [
   ...restoreMutants,
   ...recoveryMutants,
   ...discardedMutants,
+  ...identityMutants,
 ]

@@ -91,6 +91,8 @@ const rows: Readonly<Record<string, Row>> = {
       '--partition north',
       '--without-partition',
       '--subject eve',
+      '--by staff-7',
+      '--reason left',
       '--if-position 3.0',
       '--idempotency-key k',
       '--receipt ~r',
@@ -107,7 +109,17 @@ const rows: Readonly<Record<string, Row>> = {
   },
   'clients replace': {
     always: 'eve --stolen',
-    parts: ['--reason lost', '--out ~s', '--since 1d', '--keep bob', '--yes', '--new-passphrase-file ~p', request],
+    parts: [
+      '--reason lost',
+      '--out ~s',
+      '--since 1d',
+      '--keep bob',
+      '--yes',
+      '--new-passphrase-file ~p',
+      '--finish',
+      request,
+    ],
+    refused: [/--finish/],
   },
   'clients grant': { always: 'eve --grant staff', parts: ['--add', '--read', '--keep-keys', '--yes', request] },
   'keys rotate': {
