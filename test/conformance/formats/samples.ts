@@ -16,6 +16,7 @@ import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherl
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
 import { claimSamples } from './claim-samples.ts'
 import { indexSamples } from './index-samples.ts'
+import { namespaceSamples } from './namespace-samples.ts'
 import { disclosureSamples } from './disclosure-samples.ts'
 import { confirmationSamples } from './confirmation-samples.ts'
 import { groupSamples } from './group-samples.ts'
@@ -368,30 +369,11 @@ export const samples: readonly Sample[] = [
     },
     'application',
   ),
-  sample(
-    format.namespaceDefinition,
-    {
-      name: 'audit',
-      machine: 'log',
-      suite: format.suites.hpkeXwing,
-      keyset: keysetId,
-      readPolicy: format.readPolicies.granted,
-      permanentMs: 316_224_000_000,
-    },
-    'permanent',
-  ),
   sample(format.applicationMachine, application),
   caseOf(format.keyOperation, world.cosignerSetOperation),
   caseOf(format.keyOperation, { type: 'setRules', rulesVersion: 2, circuits: [world.genesisValue.circuits[0]!] }),
   caseOf(format.keyOperation, { type: 'setRetention', namespace: 'orders', retention: { keepMs: 86_400_000 } }),
-  caseOf(format.keyOperation, {
-    type: 'declare',
-    namespace: 'orders',
-    subjects: true,
-    partitions: false,
-    expiry: true,
-  }),
-  caseOf(format.keyOperation, { type: 'extendPermanence', namespace: 'audit', permanentMs: 790_560_000_000 }),
+  ...namespaceSamples(keysetId),
   sample(format.keyEvent, world.addClient.value),
   sample(format.signedKeyEvent, world.addClient.signed),
   sample(format.keyVersionClaim, [cluster, keysetId, 1, sha256(encode(format.keyVersion, xwingVersion))]),
