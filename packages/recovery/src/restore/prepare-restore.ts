@@ -78,7 +78,10 @@ export async function prepareRestore(
       `No copy has the later leaf ${position} intact, so what it has erased or revoked may return. Name another node, a newer backup or a list with --erasures.`,
     )
   // A rescue has applied the entries of its nodes, unless it ends earlier.
-  const replayed = rebuilt.rescued?.plan.logs.map(({ origin, time }) => ({ origin, logTime: time + 1 })) ?? []
+  // The time 0 marks a log that was skipped, because it had ended before the base.
+  const replayed = (rebuilt.rescued?.plan.logs ?? [])
+    .filter(({ time }) => time > 0)
+    .map(({ origin, time }) => ({ origin, logTime: time + 1 }))
   const given = [...(options.erasures ?? []), ...options.sources.map(({ folder }) => folder)]
   const unsearched = new Set<string>()
   const search = (folders: readonly string[]) =>
