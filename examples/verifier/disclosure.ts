@@ -60,6 +60,7 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
     expiresAt: expiry?.after ? Math.min(logTime + expiry.after.ms, format.timeMax) : expiry?.at?.time,
     binding: head.valueFormat === 2 ? 'committed' : 'writer',
     restsOn: signed ? 'signature' : 'quorum',
+    writer: { label: writer?.label },
     writerKey: writer?.key,
     restores: chain.starts.map(({ generation, startedAt }) => ({ generation, startedAt })),
     operatorChanges: [...changes.values()].map(({ operators }) => ({ event: operators.version, ...operators.quorum })),
@@ -98,7 +99,7 @@ export function verifyWriterKey(
   client: Buffer,
   proof: format.ClientKeyProof,
   newer: PolicyChain | undefined,
-): { key: Buffer; changes: Change[] } {
+): { key: Buffer; label: string | undefined; changes: Change[] } {
   let { operators } = stages[0]!
   const changes: Change[] = []
   for (const signed of proof.operatorChanges) {
@@ -118,5 +119,5 @@ export function verifyWriterKey(
     key = next
   }
   check(!newer || beginsWith(newer.operatorChanges, changes), 'The newer policy chain has other operators.')
-  return { key, changes }
+  return { key, label: addClient.label, changes }
 }

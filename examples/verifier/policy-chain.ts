@@ -136,7 +136,7 @@ export class PolicyChain {
     const { cosigners, circuits, mode } = genesis
     const operators = { version: 0, quorum: genesis.operators, recovery: genesis.recovery?.keys }
     const [isDevelopment, quorums] = [mode === 1, [operators.quorum, operators.recovery ?? []].flat()]
-    check(genesis.rulesVersion <= 5 || genesis.rulesVersion === 7, 'The genesis has unknown rules.')
+    check(genesis.rulesVersion <= 8 && genesis.rulesVersion !== 6, 'The genesis has unknown rules.')
     check(
       quorums.every(({ threshold, keys }) => threshold <= keys.length),
       'A threshold exceeds its keys.',

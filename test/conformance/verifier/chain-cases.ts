@@ -88,6 +88,7 @@ export const chainCases: Cases = {
     ),
     'genesis-without-a-recovery-set': withGenesis({ recovery: undefined }),
     'rules-7': withGenesis({ rulesVersion: 7 }),
+    'rules-8': withGenesis({ rulesVersion: 8 }),
     'rescue-under-rules-7': { links: (tree) => [rescueOf(tree, undefined, undefined, 7)], note: 'rescue' },
   },
   'policy-chains ERR_VERIFY_GENESIS_POSSESSION': {
