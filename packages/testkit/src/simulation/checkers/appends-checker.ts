@@ -3,7 +3,7 @@
  * which a restored log begins, must equal that count. A partition of the permanent log is erased exactly if its term is over.
  */
 import { decode, invariant, toHex } from '@cipherlog/core'
-import { commandBundle, leafKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
+import { commandBundle, leafKinds, leafRecord, signedCommandBundle, splitOrigin, verdicts } from '@cipherlog/format'
 import { storedAppendCounter } from '@cipherlog/format/state'
 import type { State } from '@cipherlog/machine'
 import { numberedAppendsSince, rangeContains, routingKeyOf, type KeyRange } from '@cipherlog/registry'
@@ -28,7 +28,7 @@ export function leavesOf(trail: Pick<TrailStore, 'size' | 'readEntry' | 'readSig
 }
 
 /** A successor has a higher generation than its predecessors. */
-export const generationOf = (origin: string): number => Number(origin.split('/').at(-1))
+export const generationOf = (origin: string): number => splitOrigin(origin).generation
 
 export class AppendsChecker {
   readonly #appended = new Map<string, Appended>()
