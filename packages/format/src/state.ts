@@ -100,6 +100,8 @@ export const storedEnvelope = record(
     rewrapped: [6, digest],
     /** Set for a rewrap: the signing key of the reader who made it. */
     madeBy: [7, publicKey],
+    /** Rules 8: the log time of its command, by which a merge finds the first wraps of an envelope. */
+    logTime: [8, timeMs],
   },
 )
 export type StoredEnvelope = TypeOf<typeof storedEnvelope>

@@ -160,6 +160,7 @@ export {
   permanentLogsSince,
   attributionsSince,
   successorsSince,
+  firstWrapsSince,
   retentionSince,
   snapshotsByBytesSince,
   unknownRules,

@@ -59,9 +59,7 @@ export async function mergeStates(
   for (const prefix of [envelopes, subjects, statePrefixes.aborted, ...ofEndedLogs]) {
     for await (const [key, value] of right.state.iterate(prefix)) {
       const own = state.get(key)
-      // An envelope that either group has erased stays erased.
-      const isErased = prefix === envelopes && decodeStored(storedEnvelope, value).erased !== undefined
-      if (own === undefined || isErased) state.put(key, value)
+      if (own === undefined || (prefix === envelopes && prevails(value, own))) state.put(key, value)
     }
   }
   const [own, others] = [state, right.state].map((each) => each.get(stateKeys.newestErasure))
@@ -72,6 +70,17 @@ export async function mergeStates(
   await mergeVersionUses(state, right.state)
   await dropStrayRewraps(state)
   return cells.length
+}
+
+/**
+ * Whether the right group's record of an envelope replaces the left one's. An erased envelope stays erased. Otherwise the first wraps
+ * stay, because replicas cannot check wraps: a writer could later send useless ones to the other group, and so destroy its values.
+ */
+function prevails(ofRight: Uint8Array, ofLeft: Uint8Array): boolean {
+  const [right, left] = [decodeStored(storedEnvelope, ofRight), decodeStored(storedEnvelope, ofLeft)]
+  if (right.erased !== undefined) return true
+  // An envelope without a time is from before rules 8.
+  return (left.erased ?? left.rewrapped) === undefined && (right.logTime ?? 0) < (left.logTime ?? 0)
 }
 
 const erasureIn = (bytes: Uint8Array): StoredErasure => decodeStored(storedErasure, bytes)

@@ -34,6 +34,7 @@ import {
 import {
   erasureEndsBatchSince,
   erasuresSince,
+  firstWrapsSince,
   hasRule,
   isCheck,
   isClaim,
@@ -527,7 +528,8 @@ function applyCommand(
   if (head.op === envelopeOperation) {
     const rewrap = rewrapIn(head)
     if (rewrap !== undefined) return applyRewrap(state, context.registry, rewrap, { head, bodies, leaf: of.leaf })
-    const verdict = applyEnvelope(state, head, bodies, of.leaf)
+    const logTime = rulesVersion >= firstWrapsSince ? of.logTime : undefined
+    const verdict = applyEnvelope(state, head, bodies, { leaf: of.leaf, logTime })
     if (verdict === verdicts.applied && knowsErasures) indexSubject(state, head)
     if (verdict === verdicts.applied) context.envelopeHints.note(head.args!)
     return verdict

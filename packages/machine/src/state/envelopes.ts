@@ -52,7 +52,12 @@ export function isSubjectRecord(key: Uint8Array, value: Uint8Array): boolean {
 }
 
 /** Stores an envelope. A second one of the same id is rejected, so that wraps cannot be replaced. */
-export function applyEnvelope(state: Transaction, head: CommandHead, bodies: CommandBodies, leaf: number): Verdict {
+export function applyEnvelope(
+  state: Transaction,
+  head: CommandHead,
+  bodies: CommandBodies,
+  at: Pick<StoredEnvelope, 'leaf' | 'logTime'>,
+): Verdict {
   const id = labelledHash(labels.envelopeId, head.args!)
   if (storedEnvelopeOf(state, id) !== undefined) return verdicts.envelope
   state.put(
@@ -61,7 +66,7 @@ export function applyEnvelope(state: Transaction, head: CommandHead, bodies: Com
       envelope: decode(keyEnvelope, head.args!),
       // A replay from a trail has no wraps. They decide no verdict.
       wraps: bodies.wraps ?? new Uint8Array(0),
-      leaf,
+      ...at,
     }),
   )
   return verdicts.applied

@@ -137,6 +137,9 @@ export const attributionsSince = 8
 /** First rules under which a client can replace another, and keeps its idempotency keys. */
 export const successorsSince = 8
 
+/** First rules under which a merge keeps the wraps that an envelope had first. */
+export const firstWrapsSince = 8
+
 /** The circuits that rules with range proofs accept in every cluster. They have no keys, so no log lists them. */
 export const rangeCircuits: readonly string[] = ['range-32', 'range-16']
 

@@ -50,7 +50,7 @@ for (const [shell, program] of Object.entries(programs)) {
   describeUnless(needs(shell, spawnSync(shell, ['-c', 'true']).status === 0))(`completion in ${shell}`, () => {
     test.each([
       ['cipherlog nam', ['namespaces']],
-      ['cipherlog namespaces ', ['create', 'help', 'keep', 'list']],
+      ['cipherlog namespaces ', ['create', 'extend', 'help', 'keep', 'list']],
       ['cipherlog --dir keys --json cluster groups sp', ['split']],
       ['cipherlog put orders list --if', ['--if-absent', '--if-position']],
       ['cipherlog keys list --passph', ['--passphrase-file']],
