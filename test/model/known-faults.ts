@@ -24,6 +24,42 @@ export const faultsOfTrust = {
 } satisfies Record<string, Scenario>
 
 export const knownFaults: Readonly<Record<string, Scenario>> = {
+  'a fast restore takes an erasure of a merged group for one that no trail has': {
+    nodes: 1,
+    byLibrary: true,
+    steps: [
+      { op: 'rescue', node: 0, survivors: 'most', at: 0, fast: true, snapshot: true },
+      { op: 'permanentAppend', by: 'veteran', partition: 'zenith' },
+      { op: 'permanentAppend', by: 'admin', partition: 'zenith' },
+      { op: 'backup', store: 'kept' },
+      { op: 'restore', older: 0, survives: 'nodes', counted: false, fast: false, snapshot: true },
+      { op: 'permanentAttempt', attempt: 'confirmation' },
+      { op: 'rescue', node: 1, survivors: 'most', from: 'nodes', at: 0, fast: true },
+      { op: 'permanentAppend', by: 'admin', partition: 'acme' },
+      { op: 'permanentAppend', by: 'admin', partition: 'acme', snapshot: true },
+      { op: 'permanentSplit' },
+      { op: 'rotateNames', overlaps: true },
+      { op: 'permanentAppend', by: 'admin', partition: 'acme' },
+      { op: 'append', by: 'fresh', namespace: 'events', subject: 'bob', snapshot: true },
+      { op: 'permanentErase', by: 'veteran', partition: 'zenith' },
+      { op: 'tenantTransaction', by: 'guest', namespace: 'recent', tags: { actor: 'ada' }, subject: 'ada' },
+      {
+        op: 'tenantTransaction',
+        by: 'veteran',
+        namespace: 'events',
+        tags: { actor: 'ada', action: 'login' },
+        subject: 'ada',
+      },
+      { op: 'permanentErase', by: 'fresh', partition: 'acme', snapshot: true },
+      { op: 'mergeGroups', group: 2 },
+      { op: 'countAppends', by: 'veteran', namespace: 'events', partition: 'zenith' },
+      { op: 'permanentErase', by: 'veteran', partition: 'zenith' },
+      { op: 'rescue', node: 1, survivors: 'one', from: 'nodes', at: 0, fast: true, snapshot: true },
+      { op: 'permanentAppend', by: 'veteran', partition: 'acme' },
+      { op: 'rescue', node: 1, survivors: 'one', from: 'nodes', at: 1, killedAfter: 92, fast: true },
+      { op: 'permanentAppend', by: 'veteran', partition: 'acme' },
+    ],
+  },
   'a stream waits for the quorum of a group that has ended': {
     nodes: 3,
     rules: 5,

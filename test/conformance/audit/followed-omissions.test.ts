@@ -1,7 +1,7 @@
 import { verdicts, verifyLeaf } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { rejectAndAbort } from '../../../machine/src/fixtures/discarded-bodies.fixture.ts'
-import { Omissions } from './omissions.ts'
+import { rejectAndAbort } from '../../../packages/machine/src/fixtures/discarded-bodies.fixture.ts'
+import { Omissions } from '../../../packages/recovery/src/follow/omissions.ts'
 
 test.for([
   { rules: 8, zeroed: ['rejected', 'aborted'], waits: false },
