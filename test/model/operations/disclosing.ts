@@ -88,14 +88,14 @@ async function checkDemands(log: Cipherlog, disclosure: Uint8Array, shown: Verif
   })
 }
 
-/** Anybody can strip the writer's key from a file. The verifier must then refuse the file, or say so on request. */
+/** Anybody can strip the writer's key from a file, and its label with it. The verifier must then refuse the file, or say so on request. */
 function checkFirstVersion(log: Cipherlog, file: Uint8Array, shown: VerifiedDisclosure): void {
   const disclosure = encode(disclosureV1, { ...decode(codec, file), version: 1 })
   const { writerKey: _, ...facts } = shown
   const demands = { trustPolicy: log.trustPolicy, trustWriter: true }
   assert.deepEqual(
     verifyDisclosure({ disclosure, ...demands, requireSignature: false }),
-    { ...facts, restsOn: 'quorum' },
+    { ...facts, writer: {}, restsOn: 'quorum' },
     'a disclosure of version 1',
   )
   assert.throws(() => verifyDisclosure({ disclosure, ...demands }), { code: 'ERR_POLICY_SIGNATURE' })

@@ -171,6 +171,8 @@ async function attemptRemoval(scene: Scene, attempt: (typeof attempts)[number]):
       return refused(operator.submit({ type: 'endKeyVersion', keyset, keyEpoch: 1, to: keyEnds.destroyed }))
     case 'subject':
     case 'confirmation': {
+      // The SDK refuses both, and its hand-built bundles go only to a cluster with one log.
+      if ((await log.view.refresh()).registry.groups !== undefined) return
       const { lowLevel, keyring, cluster } = log
       const [sealed] = await lowLevel.sealAppend(namespace, 0)
       const { head } = sealed!

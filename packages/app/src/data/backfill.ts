@@ -113,7 +113,7 @@ export function expireAll(
         if (read === undefined || read.expiresAt !== undefined) return undefined
         try {
           return await kv.put(name, read.value, {
-            subjectId: read.subjectId,
+            ...(read.withoutSubject ? { subject: null } : { subjectId: read.subjectId }),
             expiresIn,
             ...attributionOf(schema, namespace, 'declared expiry'),
             ifPosition: read.position,

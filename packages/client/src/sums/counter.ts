@@ -36,6 +36,7 @@ import {
 import { openSlice, rangeBits } from './open-slice.ts'
 import type { LazyProver, ProveStage } from './prover.ts'
 import type { RangeProver } from './range-prover.ts'
+import { nameOfImport } from './file-keys.ts'
 
 export interface CellsContext {
   readonly keyring: Keyring
@@ -79,7 +80,6 @@ const readOptionKinds: OptionKinds<Parameters<Counter['read']>[0]> = {
 }
 
 const sealOptionKinds: OptionKinds<Parameters<Counter['sealAdd']>[1]> = { cell: ['string'] }
-import { nameOfImport } from './file-keys.ts'
 
 /** A handle for a `counter` namespace, which holds encrypted sums of amounts that only its readers can open. */
 export class Counter {

@@ -281,7 +281,10 @@ export class Attempt {
     const writes = written.map((entry) => {
       const { kv, name, read, found, write } = entry
       const { op, content, options } = write!
-      const kept = op === 'put' ? this.#subjectAndExpiryOf(entry, write!) : subjectOfDeletion(found, options)
+      const kept =
+        op === 'put'
+          ? this.#subjectAndExpiryOf(entry, write!)
+          : { ...subjectOfDeletion(found, options), ...write!.attribution }
       const given = read === undefined ? kept : { ...kept, ifPosition: found?.position }
       return Kv.commandOf(kv, op, name, content, write!.isAfterDeletion ? { ...given, dropsAll: true } : given)
     })

@@ -3,7 +3,7 @@
  * cannot make a replaced name pass for an added one.
  */
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
-import { argumentsIn, expiryTime } from '@cipherlog/format'
+import { cleared, argumentsIn, expiryTime } from '@cipherlog/format'
 import { isPartitionOfFiles } from '../files/layout.ts'
 import type { Value } from '../model/content.ts'
 import { composed } from '../model/unicode-forms.ts'
@@ -21,6 +21,8 @@ export interface EarlierValue {
   readonly value: Value
   readonly position: string
   readonly subjectId?: string | undefined
+  /** It was written with `subject: null`. */
+  readonly withoutSubject?: boolean | undefined
   readonly expiresAt?: number | undefined
 }
 
@@ -131,11 +133,12 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
       counts.get(client)!.set(key, (counts.get(client)!.get(key) ?? 0) + 1)
     }
     const { args } = entry.stored.head
-    const expiry = args && argumentsIn(args)?.expiry
+    const { expiry, clears = 0 } = (args && argumentsIn(args)) ?? {}
+    const withoutSubject = (clears & cleared.subject) !== 0
     const value = isNamed && !isUndone && logTime < until ? entry.value : undefined
     if (!byKey.has(key)) byKey.set(key, [])
     const expiresAt = expiry && expiryTime(expiry, logTime)
-    byKey.get(key)!.push({ op, position, isUndone, transaction, problem, value, subjectId, expiresAt })
+    byKey.get(key)!.push({ op, position, isUndone, transaction, problem, value, subjectId, withoutSubject, expiresAt })
   }
   // Groups apply the parts of a transaction at different times, so the end of the period can lie between them.
   const parts = [...byKey.values()].flat().filter(({ transaction }) => transaction !== undefined)

@@ -6,8 +6,7 @@
  */
 import { CipherlogError, equalBytes, errorCode, PolicyError } from '@cipherlog/core'
 import { commandsPerBundleMax } from '@cipherlog/format'
-import { hasRule } from '@cipherlog/registry'
-import { attributionsSince } from '@cipherlog/registry'
+import { hasRule, attributionsSince } from '@cipherlog/registry'
 import { attributionIn } from '../model/attribution.ts'
 import { kvAt } from '../indexes/entries.ts'
 import { checkMayWrite } from '../keys/identity.ts'
@@ -263,8 +262,11 @@ function isSame(present: Read | undefined, wanted: EarlierValue | undefined): bo
   )
 }
 
-/** A value without a subject replaces none that has one, so the put need not clear it. */
-const attributesOf = ({ subjectId, expiresAt }: EarlierValue) => ({ subjectId, expiresAt: expiresAt ?? null })
+/** A value without a subject replaces none that has one. Null would keep a schema from ever giving it one, so only a choice is repeated. */
+const attributesOf = ({ subjectId, withoutSubject, expiresAt }: EarlierValue) => ({
+  ...(subjectId === undefined && withoutSubject === true ? { subject: null } : { subjectId }),
+  expiresAt: expiresAt ?? null,
+})
 
 const changedMeanwhile = (change: Change): CipherlogError =>
   new CipherlogError('ERR_REJECTED_CHANGED', `${describeName(change)} was written or erased meanwhile, or has expired.`)

@@ -83,7 +83,7 @@ import {
   type KvOptions,
   type PutOptions,
 } from './kv-options.ts'
-import { ifReadable, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { ifReadable, refuseLastingReason, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
 const updateAttemptsMax = 100
@@ -583,13 +583,16 @@ export class Kv<T = Value> {
   }
 
   /** @param isRead - the caller has read the value, and passes on its subject. */
-  #keepingSubject<O extends OrNone<SubjectOptions>>(name: string, given: O, isRead = false): WithSubject<O> {
+  #keepingSubject<O extends OrNone<ValueOptions>>(name: string, given: O, isRead = false): WithSubject<O> {
     if (givesSubject(given)) return given
     const declared = () => ({ subject: this.#safeguards.subjectOfName(this, checkedName(name)) })
-    if (isRead) return { ...given, ...declared() }
+    if (isRead && (given.ifPosition !== undefined || given.reason === undefined)) return { ...given, ...declared() }
     const parts = { reader: this.#reader, writer: this.#writer }
-    const findSubject = async (deadline: Deadline | undefined) =>
-      (await subjectOfValue(parts, this, name, deadline)) ?? subjectOfWrite(this.#writer, declared())
+    const findSubject = async (deadline: Deadline | undefined) => {
+      const found = (await subjectOfValue(parts, this, name, deadline)) ?? subjectOfWrite(this.#writer, declared())
+      if (found === undefined && given.reason !== undefined) await refuseLastingReason(parts, this, name, deadline)
+      return found
+    }
     return { ...given, findSubject }
   }
 

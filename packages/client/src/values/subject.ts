@@ -142,6 +142,26 @@ export function subjectOfValue(
   })
 }
 
+/**
+ * For a deletion that has a reason and has found no subject. A value without a subject is about nobody. Without a value to go by, the
+ * reason may be about a person, whose erasure would miss it.
+ * @throws PolicyError `ERR_POLICY_DECLARED` then, if the namespace declares subjects.
+ */
+export async function refuseLastingReason(
+  { reader, writer }: { readonly reader: Reader; readonly writer: Writer },
+  scope: NameScope,
+  name: string,
+  deadline: Deadline | undefined,
+): Promise<void> {
+  const { namespace } = scope
+  const declared = (await writer.view.fresh()).registry.declarationOf(namespace)?.subjects === true
+  if (!declared && writer.safeguards.declarations.get(namespace)?.subject === undefined) return
+  const newest = await ifReadable(writer, scope, deadline, () => reader.newestByQuorum(scope, name))
+  if (newest !== undefined && !isGone(newest.put)) return
+  const message = `The deletion was not sent, because no erasure would reach its reason: ${namespace} has subjects, and the name has no value from which this client can take one. Pass the subject, or leave out the reason.`
+  throw new PolicyError('ERR_POLICY_DECLARED', message, { details: { namespace, missing: ['subjects'] } })
+}
+
 /** Runs a read that a write depends on. Undefined if this client cannot make it. */
 export async function ifReadable<T>(
   writer: Writer,

@@ -141,3 +141,21 @@ test('a connection without a schema must state what the log declares, in each ki
   await expect(view.query('select 1 from audit')).rejects.toThrow('--all-partitions')
   expect(await view.query('select 1 from audit', [], { allPartitions: true })).toHaveLength(1)
 })
+
+test('a deletion whose reason no erasure would reach is refused', async () => {
+  const { first, connect, operator } = await started()
+  await first.kv('orders').put('of ada', 1, { subject: 'ada' })
+  await first.kv('orders').put('of nobody', 1)
+  await operator.submit({ type: 'declare', namespace: 'orders', subjects: true, partitions: false, expiry: false })
+  const log = await connect()
+  const [kv, why] = [log.kv('orders'), { by: 'staff-7', reason: 'Ada has left' }]
+  for (const name of ['of ada', 'of nobody']) await kv.delete(name, why)
+  for (const again of [
+    () => kv.delete('of ada', why),
+    () => log.transaction((tx) => tx.delete(kv, 'of ada'), why),
+    () => log.transaction(async (tx) => (await tx.get(kv, 'of ada')) ?? tx.delete(kv, 'of ada'), why),
+  ])
+    await expect(again()).rejects.toMatchObject(lacks('subjects'))
+  await kv.delete('of ada', { ...why, subject: 'ada' })
+  await kv.delete('of ada', { by: 'staff-7' })
+})
