@@ -124,4 +124,4 @@ export function bindSchema<S extends Schema>(log: Cipherlog, binding: Binding): 
 
 /** A handle that may lack a partition, also if the connection is bound to a schema that demands one. */
 export const plainKv = (log: Cipherlog, namespace: string, partition?: string): Kv =>
-  Cipherlog.prototype.kv.call(log, namespace, { partition }) as Kv
+  Cipherlog.prototype.kv.call(log, namespace, { partition, withoutPartition: partition === undefined }) as Kv

@@ -43,13 +43,14 @@ async function expectDone(line: string | string[], input?: string) {
   return out
 }
 
-test('each command that writes must state what the schema declares, and names the option', async () => {
+test('each command must state what the schema declares, and names the option', async () => {
   const file = join(cluster.directory, 'customers.csv')
   await writeFile(file, 'id,email\nada,ada@example.org\n')
   const cases = [
     ['put customers bob 1 --without-expiry', '--without-subject'],
     ['put customers bob 1 --subject bob', '--without-expiry'],
     ['put carts lamp 1', '--without-partition'],
+    ['history carts stool', '--without-partition'],
     ['delete carts lamp', '--without-partition'],
     ['erase carts lamp --yes', '--without-partition'],
     ['append visits 1 --partition acme', '--without-subject'],

@@ -80,7 +80,7 @@ export class FileStore {
   async get(name: string, options: FileGetOptions): Promise<StoredFile | undefined> {
     checkOptions('get', options, getOptionKinds)
     const read = await this.#layout.manifests.get(name, options)
-    if (read === undefined) return undefined
+    if (read === undefined) return void (await Kv.requireStated(this.#scope))
     if (!isManifest(read.value)) throw malformed(read)
     return this.#fileOf(name, read, read.value)
   }

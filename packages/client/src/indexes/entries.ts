@@ -36,7 +36,7 @@ export interface Target {
 type Condition = Pick<ValueOptions, 'ifPosition'>
 
 export const kvAt = <T>({ reader, writer }: IndexContext, { namespace, partition }: NameScope): Kv<T> =>
-  new Kv<T>(namespace, reader, writer, { partition })
+  new Kv<T>(namespace, reader, writer, { partition, withoutPartition: partition === undefined })
 
 export function putEntry(
   context: IndexContext,

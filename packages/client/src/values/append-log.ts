@@ -35,6 +35,7 @@ import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/wat
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { OrNone } from '../write/update-options.ts'
+import { requirePartition } from '../write/log-declarations.ts'
 import type { Write } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
@@ -205,7 +206,10 @@ export class AppendLog<T = Value> {
   async read(options: AppendReadOptions = {}): Promise<LogPage<T>> {
     checkOptions('read', options, pageOptionKinds)
     const { log, readMsMax } = this.#context
-    return (await readAppends(log, this.#scopeOf(options), options, readMsMax)) as LogPage<T>
+    const page = await readAppends(log, this.#scopeOf(options), options, readMsMax)
+    if (page.entries.length === 0 && options.cursor === undefined)
+      requirePartition(this.#context.writer, this.namespace, this.#statesPartition)
+    return page as LogPage<T>
   }
 
   /** Yields the handle's records in order, first the existing ones and then new ones, as `Cipherlog.watch` does. */

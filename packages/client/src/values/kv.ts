@@ -43,7 +43,7 @@ import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
 import type { CaughtUp } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
-import { requireStated } from '../write/log-declarations.ts'
+import { requirePartition, requireStated } from '../write/log-declarations.ts'
 import type { Attributes, CheckOfStored, Declarations, Safeguards } from '../write/safeguards.ts'
 import {
   clearsOf,
@@ -218,6 +218,7 @@ export class Kv<T = Value> {
         ? this.#reader.read(this, name, { linearizable, replicas, confirmed, isEarly })
         : valueAt(this.#reader.context, this, name, at),
     )
+    if (read === undefined) requirePartition(this.#writer, this.namespace, this.#statesPartition)
     if (at === undefined) this.#safeguards.noteRead(this, stored, read)
     return read as Read<T> | undefined
   }
@@ -382,8 +383,17 @@ export class Kv<T = Value> {
     checkedName(name)
     const { context } = this.#reader
     return readEachWithDeadline<Version>(context.replicas, options, ({ last, limit }) =>
-      versionsOf(context, this, name, { until: last?.position ?? options.until, limit, skip: last?.position }),
+      this.#versions(name, { until: last?.position ?? options.until, limit, skip: last?.position }),
     ) as AsyncGenerator<Version<T>>
+  }
+
+  async *#versions(name: string, range: Parameters<typeof versionsOf>[3]): AsyncGenerator<Version> {
+    let isEmpty = range.skip === undefined
+    for await (const version of versionsOf(this.#reader.context, this, name, range)) {
+      isEmpty = false
+      yield version
+    }
+    if (isEmpty) requirePartition(this.#writer, this.namespace, this.#statesPartition)
   }
 
   /**

@@ -4,6 +4,7 @@
  */
 import { PolicyError } from '@cipherlog/core'
 import type { DeclaredFlags } from '@cipherlog/registry'
+import type { Writer } from './writer.ts'
 
 const remedies = {
   partitions: 'Name the partition, or pass withoutPartition (--without-partition).',
@@ -23,7 +24,16 @@ export function requireStated(
   if (declared === undefined || unstated === undefined) return
   const missing = (['partitions', 'subjects', 'expiry'] as const).filter((each) => declared[each] && unstated[each])
   if (missing.length === 0) return
-  const cause = `Nothing was sent, because the schema of ${namespace} declares ${new Intl.ListFormat('en-GB').format(missing)}, and this connection does not know that schema.`
-  const message = [cause, ...missing.map((each) => remedies[each]), 'Or use the schema, with open() or --schema.']
+  const cause = `The schema of ${namespace} declares ${new Intl.ListFormat('en-GB').format(missing)}, which this call does not state. Nothing was changed.`
+  const message = [
+    cause,
+    ...missing.map((each) => remedies[each]),
+    'A program can open() the schema instead, and an import takes --schema.',
+  ]
   throw new PolicyError('ERR_POLICY_DECLARED', message.join(' '), { details: { namespace, missing } })
+}
+
+/** For a read that has found nothing: without a partition, that would pass for the tenant's answer. Throws as {@link requireStated}. */
+export function requirePartition({ view, safeguards }: Writer, namespace: string, isStated: boolean): void {
+  requireStated(namespace, view.current.registry.declarationOf(namespace), safeguards.unstatedOf(namespace, isStated))
 }

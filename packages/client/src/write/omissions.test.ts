@@ -121,6 +121,10 @@ test('a connection without a schema must state what the log declares, in each ki
   await expect(events.append(1)).rejects.toMatchObject(lacks('subjects'))
   await expect(log.transaction((tx) => tx.append(events, 1))).rejects.toMatchObject(lacks('subjects'))
   for (const call of [
+    () => bare.get('absent'),
+    () => bare.history('absent').next(),
+    () => log.log('audit').read(),
+    () => log.files('orders').get('a'),
     () => bare.delete('old'),
     () => bare.erase('old'),
     () => log.files('orders').delete('a'),
@@ -134,8 +138,10 @@ test('a connection without a schema must state what the log declares, in each ki
   await log.transaction((tx) => tx.put(ofAcme, 'a', 3))
   await events.append(1, { subject: null })
   await log.files('orders', { partition: 'acme' }).put('scan', bytes, { subject: 'ada', expiresIn: '1h' })
-  await log.kv('orders', { withoutPartition: true }).delete('old')
-  expect(await bare.get('old')).toBeUndefined()
+  expect((await bare.get('old'))?.value).toBe(1)
+  const outside = log.kv('orders', { withoutPartition: true })
+  await outside.delete('old')
+  expect(await outside.get('old')).toBeUndefined()
 
   await using view = await log.sql(['audit'])
   await expect(view.query('select 1 from audit')).rejects.toThrow('--all-partitions')

@@ -27,19 +27,19 @@ const get = route({
   method: 'GET',
   path: '/v1/files/{namespace}/{name}',
   summary: 'Stream a file, whose position is the ETag; a later failure breaks the connection',
-  query: z.strictObject({ partition, confirmed, timeoutMs }),
+  query: z.strictObject({ ...scope, confirmed, timeoutMs }),
   headers: ['range', 'if-range'],
   answer: fileAnswer,
   async handle({
     log,
     namespace,
     name,
-    query: { partition, confirmed, timeoutMs },
+    query: { partition, withoutPartition, confirmed, timeoutMs },
     headers: asked,
     isHead,
     untilLeft,
   }) {
-    const file = await log.files(namespace, { partition }).get(name, { confirmed, timeoutMs })
+    const file = await log.files(namespace, { partition, withoutPartition }).get(name, { confirmed, timeoutMs })
     if (file === undefined)
       throw new CipherlogError('ERR_NOT_FOUND', `No file is stored under ${JSON.stringify(name)} in ${namespace}.`)
     const { size } = file

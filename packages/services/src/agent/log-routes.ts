@@ -102,7 +102,7 @@ const readRecords = route({
   path: '/v1/logs/{namespace}',
   summary: 'Read a page of the records of a partition, or of those that have none',
   query: z.strictObject({
-    partition,
+    ...scope,
     tags: tagsQuery,
     since: moment('Start at'),
     until: moment('Stop before'),
@@ -112,9 +112,11 @@ const readRecords = route({
     ...callQuery,
   }),
   answer: z.strictObject({ entries: z.array(entry), next: z.string().optional().describe('Absent on the last page.') }),
-  async handle({ log, namespace, query: { partition, tags, since, until, ...others } }) {
+  async handle({ log, namespace, query: { partition, withoutPartition, tags, since, until, ...others } }) {
     const options = { ...others, tags: tagsIn(tags), ...parsePeriod(since, until, Date.now()) }
-    const { entries, cursor } = await pages.take(() => log.log(namespace, { partition }).read(options))
+    const { entries, cursor } = await pages.take(() =>
+      log.log(namespace, { partition, withoutPartition }).read(options),
+    )
     return { json: present({ entries: entries.map(entryOf), next: cursor }) }
   },
 })

@@ -35,10 +35,9 @@ import {
 } from './route.ts'
 
 export const partition = z.string().optional().describe('The partition, such as a tenant.')
-/** The partition of a write. */
 export const scope = {
   partition,
-  withoutPartition: flag.describe('With `true`, the write has no partition, although the schema declares partitions.'),
+  withoutPartition: flag.describe('With `true`, the call has no partition, although the schema declares partitions.'),
 }
 export const scopeOf = ({ partition, withoutPartition }: KvOptions): KvOptions => ({ partition, withoutPartition })
 export const tags = z.record(z.string(), z.string()).optional().describe('Up to four tags of an appended record.')
@@ -152,10 +151,10 @@ const get = route({
   method: 'GET',
   path: '/v1/kv/{namespace}/{name}',
   summary: 'Read the newest value of a name',
-  query: z.strictObject({ partition, confirmed, early, ...callQuery }),
+  query: z.strictObject({ ...scope, confirmed, early, ...callQuery }),
   answer: anyValue,
-  async handle({ log, namespace, name, query: { partition, ...options } }) {
-    const read = await log.kv(namespace, { partition }).get(name, options)
+  async handle({ log, namespace, name, query: { partition, withoutPartition, ...options } }) {
+    const read = await log.kv(namespace, { partition, withoutPartition }).get(name, options)
     if (read !== undefined) return { value: read.value, position: read.position }
     throw new CipherlogError('ERR_NOT_FOUND', `Nothing is stored under ${JSON.stringify(name)} in ${namespace}.`)
   },
@@ -231,7 +230,7 @@ const history = route({
   method: 'GET',
   path: '/v1/history/{namespace}/{name}',
   summary: 'Read a page of the values and deletions of a name, the newest first',
-  query: z.strictObject({ partition, ...paging, ...callQuery }),
+  query: z.strictObject({ ...scope, ...paging, ...callQuery }),
   answer: z.strictObject({
     entries: z.array(
       z.strictObject({
@@ -244,11 +243,11 @@ const history = route({
     ),
     next: page.shape.next,
   }),
-  handle({ log, namespace, name, query: { partition, limit = 256, after, timeoutMs } }) {
+  handle({ log, namespace, name, query: { partition, withoutPartition, limit = 256, after, timeoutMs } }) {
     async function* versions() {
       // The range includes the version at `until`, which the previous page has had.
       const range = { until: after && positionIn(after), limit: limit + 1, timeoutMs }
-      for await (const version of log.kv(namespace, { partition }).history(name, range))
+      for await (const version of log.kv(namespace, { partition, withoutPartition }).history(name, range))
         if (version.position !== range.until) yield { ...version, cursor: version.position }
     }
     return pageOf(versions, limit, (version) => {
@@ -319,6 +318,7 @@ const transactionBody = z.strictObject({
   conditions: z
     .array(
       z.strictObject({
+        ...target,
         ...named,
         position: position.nullable().describe('A position or an ETag. Null: the name has no value.'),
       }),

@@ -55,7 +55,7 @@ export function addFiles(program: CliCommand): void {
     .option('--if-position <position>', 'write only if the newest file is the one at this position')
   withAttribution(withRemovals(putFile)).handle(put)
 
-  ofName('get')
+  withoutPartition(ofName('get'))
     .description('verify and decrypt a file')
     .option('--out <file>', 'write a new file, which appears only if it is whole; default: standard output')
     .option('--confirmed', 'a quorum of replicas must sign that the file is the newest, or that there is none')

@@ -20,7 +20,7 @@ import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { requireMachine } from '../../session/lookups.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { attributionLabels } from './attribution.ts'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withoutPartition, withPartition, type PartitionOptions } from './partition.ts'
 
 interface ListOptions extends PartitionOptions {
   readonly prefix?: string
@@ -126,7 +126,7 @@ export function addLists(program: CliCommand): void {
       if (options.strict && hasPartitions) throw new CommandEnded(exitCodes.refused)
     })
 
-  withPartition(program.command('history'))
+  withoutPartition(withPartition(program.command('history')))
     .summary('print the versions of a name, or the amounts of a sum')
     .description('print all versions of a name (kv), or all contributions to a cell (counter), newest first')
     .argument('<namespace>', 'the namespace')

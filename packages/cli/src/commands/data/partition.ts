@@ -22,7 +22,6 @@ export function withPartition(command: CliCommand): CliCommand {
   return command.option('--partition <name>', 'the partition, such as a tenant')
 }
 
-/** For a command that changes records. */
 export function withoutPartition(command: CliCommand): CliCommand {
   return command.option('--without-partition', 'use no partition, although the schema declares partitions')
 }

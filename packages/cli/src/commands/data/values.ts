@@ -164,7 +164,7 @@ export function addValues(program: CliCommand): void {
       )
     })
 
-  withPartition(program.command('get'))
+  withoutPartition(withPartition(program.command('get')))
     .summary('print the newest value of a name (kv)')
     .description('verify, decrypt and print the newest value of a name (kv). The exit code is 1 if it has none')
     .argument('<namespace>', 'the namespace')
