@@ -124,6 +124,7 @@ test('the erasure of a partition explains only the earlier bodies of that partit
   expect(unexplained(undefined, applied)).toEqual([0, 1, 2, 3, 4, 6])
 })
 
+const wholeRange = { range: { from: new Uint8Array(0) }, rootGeneration: 0 }
 const subject = Uint8Array.of(9)
 const fixed = encode(keyEnvelope, {
   cluster: new Uint8Array(32),
@@ -303,7 +304,7 @@ test.each(['a command', 'a restore'])(
   (by) => {
     const bodies = new ErasedBodies()
     // Group 1 is split into 2 and 3, and 3 into 4 and 5.
-    for (const [i, predecessor] of [0, 1, 1, 3, 3].entries()) bodies.seeGroup(i + 1, [predecessor])
+    for (const [i, predecessor] of [0, 1, 1, 3, 3].entries()) bodies.seeGroup(i + 1, [predecessor], wholeRange)
     for (const generation of [0, 1, 2, 3, 4]) {
       const args = encode(keyEnvelope, { ...decode(keyEnvelope, fixed), commit: new Uint8Array(32).fill(generation) })
       const heads = [
@@ -327,7 +328,7 @@ test.each([
   'a root log that begins at time 10 explains only earlier bodies of groups (written at %i)',
   (writtenAt, unexplained) => {
     const bodies = new ErasedBodies()
-    bodies.seeGroup(3, [2])
+    bodies.seeGroup(3, [2], wholeRange)
     see(bodies, 3, { ...bundleOf(inPartition), generation: 3 }, [applied], [0], writtenAt)
     bodies.seeListed(900, { names: [], subjects: [], partitions: [['orders', id]] }, 10)
     expect([...bodies.unexplained(true)]).toHaveLength(unexplained)

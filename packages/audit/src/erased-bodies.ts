@@ -8,7 +8,7 @@
  * The erasure may be in the trail of a successor group or of a later generation. So all trails of an audit share one
  * instance, and missing bodies are judged at the end.
  */
-import { decode, toHex } from '@cipherlog/core'
+import { decode, fromHex, toHex } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
@@ -39,8 +39,11 @@ import {
   decodeKeyEvent,
   isDiscarded,
   judgeBody,
+  rangeContains,
   rejectedBodiesSince,
   RetentionPeriods,
+  routingKeyOf,
+  type KeyRange,
 } from '@cipherlog/registry'
 import { lossRemedy, AcceptedLosses } from './losses/accepted-losses.ts'
 import type { Remarks } from './report.ts'
@@ -66,6 +69,12 @@ interface MissingBody extends Position {
 
 export type UnexplainedBody = Pick<MissingBody, keyof Position | 'origin' | 'namespace' | 'key'>
 
+interface GroupScope {
+  readonly range: KeyRange
+  /** The generation of the root log under which the group has served. */
+  readonly rootGeneration: number
+}
+
 /** JSON has no Infinity. */
 const never = Number.MAX_VALUE
 
@@ -89,6 +98,10 @@ export class ErasedBodies {
   readonly #erasures: TableMap<Position[]>
   /** By the generation of a group: the generations of all logs whose data it has inherited. */
   readonly #ancestors = new Map<number, ReadonlySet<number>>()
+  /** By the generation of a group. */
+  readonly #groups = new Map<number, GroupScope>()
+  /** The generation of the root log that has handed its data over to groups. */
+  #handedOverIn = Infinity
   readonly retention = new RetentionPeriods()
   /** By key: the indexes of the missing values whose replacement has not been read yet. */
   readonly #unreplaced: TableMap<number[]>
@@ -112,6 +125,7 @@ export class ErasedBodies {
   #rulesVersion = 0
   /** The namespaces with an application's own machine. */
   readonly #own = new Set<string>()
+  readonly #permanent = new Set<string>()
 
   readonly losses: AcceptedLosses
 
@@ -127,7 +141,9 @@ export class ErasedBodies {
   }
 
   /** Records the groups that a group succeeds, by their generations. They must have been recorded before it. */
-  seeGroup(generation: number, predecessors: readonly number[]): void {
+  seeGroup(generation: number, predecessors: readonly number[], scope: GroupScope): void {
+    this.#groups.set(generation, scope)
+    this.#handedOverIn = Math.min(this.#handedOverIn, ...predecessors.filter((each) => !this.#groups.has(each)))
     const ancestors = predecessors.flatMap((each) => [each, ...(this.#ancestors.get(each) ?? [])])
     this.#ancestors.set(generation, new Set(ancestors))
   }
@@ -159,8 +175,10 @@ export class ErasedBodies {
     }
     if (kind === leafKinds.keyEvent) {
       const { operation } = decodeKeyEvent(signed).event
-      const isOwn = operation.type === 'createNamespace' && operation.application !== undefined
-      if (isOwn && leaf.decided[0] !== verdicts.quarantined) this.#own.add(operation.name)
+      if (operation.type === 'createNamespace' && leaf.decided[0] !== verdicts.quarantined) {
+        if (operation.application !== undefined) this.#own.add(operation.name)
+        if (operation.permanentMs !== undefined) this.#permanent.add(operation.name)
+      }
       return this.retention.seeEvent(operation, logTime)
     }
     for (const prepare of abortedIn(entry)) this.#endPrepare(prepare, 'aborted')
@@ -170,8 +188,10 @@ export class ErasedBodies {
       this.#generation = decode(settleLeaf, decode(unsignedLeaf, signed)[0]).generation
     else return
     const { names, subjects, partitions } = erasuresOf(leaf)
-    for (const { namespace, key, command = 0 } of partitions)
-      this.#seeErasure(partitionName(namespace, key), index, command)
+    for (const { namespace, key, command = 0 } of partitions) {
+      const name = partitionName(namespace, key)
+      this.#seeErasure(bundle === undefined ? settledName(name) : name, index, command)
+    }
     for (const { namespace, key, command = 0 } of names) this.#seeErasure(keyName(namespace, key), index, command)
     for (const { keyset, subject, command = 0 } of subjects) {
       this.#seeErasure(subjectName(keyset!, subject), index, command)
@@ -323,9 +343,9 @@ export class ErasedBodies {
   #judge(missing: MissingBody, hasGroups: boolean): BodyVerdict {
     const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
     const isErased =
-      [missing.key, missing.partition].some(
-        (name) => this.#isListed(missing, name, undefined) || this.#isErasedAfter(missing, name),
-      ) ||
+      this.#isListed(missing, missing.key, undefined) ||
+      this.#isErasedAfter(missing, missing.key) ||
+      this.#isPartitionErased(missing) ||
       (added !== undefined &&
         [added, missing].some(
           (since) => this.#isListed(since, undefined, added.subject) || this.#isErasedAfter(since, added.subject),
@@ -346,6 +366,27 @@ export class ErasedBodies {
     })
   }
 
+  /**
+   * No rule checks a partition that a restore or a rescue lists. The replay checks its term, but only in a state that has the
+   * partition, so no other list excuses an event of a permanent log.
+   */
+  #isPartitionErased(missing: MissingBody): boolean {
+    const { namespace, partition, generation } = missing
+    if (partition === undefined) return false
+    const counts = (lister: number, isSettled: boolean): boolean => {
+      if (!this.#permanent.has(namespace)) return true
+      const range = this.#groups.get(lister)?.range
+      if (range !== undefined) return rangeContains(range, routingKeyOf(namespace, partitionIdIn(partition)))
+      // The start of a root log passes its list to the successors of all groups that it ends. Its `settle` leaves reach no group.
+      return isSettled ? lister < this.#handedOverIn : (this.#groups.get(generation)?.rootGeneration ?? -1) < lister
+    }
+    return (
+      this.#isErasedAfter(missing, partition) ||
+      this.#isErasedAfter(missing, settledName(partition), (lister) => counts(lister, true)) ||
+      this.#isListed(missing, partition, undefined, (lister) => counts(lister, false))
+    )
+  }
+
   /** Such zeros are the normal form of a leaf, so no report counts them. */
   #isDiscarded({ verdict, namespace, origin, leaf }: MissingBody): boolean {
     if (verdict === verdicts.prepared) return this.#prepares.get(`${origin}#${leaf}`) === 'aborted'
@@ -358,12 +399,13 @@ export class ErasedBodies {
     return isOpen && this.liveOrigins.has(origin) && this.#rulesVersion >= rejectedBodiesSince
   }
 
-  #isErasedAfter(position: Position, name: string | undefined): boolean {
+  #isErasedAfter(position: Position, name: string | undefined, counts = anyLog): boolean {
     const erasures = name === undefined ? [] : (this.#erasures.get(name) ?? [])
-    return erasures.some((erasure) =>
-      erasure.generation === position.generation
-        ? isBefore(position, erasure)
-        : this.#precedes(position.generation, erasure.generation),
+    return erasures.some(
+      (erasure) =>
+        (erasure.generation === position.generation
+          ? isBefore(position, erasure)
+          : this.#precedes(position.generation, erasure.generation)) && counts(erasure.generation),
     )
   }
 
@@ -377,20 +419,26 @@ export class ErasedBodies {
     { generation, writtenAt = 0 }: Position & { readonly writtenAt?: number },
     key: string | undefined,
     subject: string | undefined,
+    counts = anyLog,
   ): boolean {
     return this.#listed.some(
       (listed) =>
         this.#precedes(generation, listed.generation) &&
         writtenAt <= listed.startedAt &&
         ((key !== undefined && listed.names.has(key)) ||
-          (subject !== undefined && listed.subjects.has(subject.slice(subject.indexOf('/') + 1)))),
+          (subject !== undefined && listed.subjects.has(subject.slice(subject.indexOf('/') + 1)))) &&
+        counts(listed.generation),
     )
   }
 }
 
 const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
 const partitionName = (namespace: string, id: Uint8Array): string => `${keyName(namespace, id)}*`
+const partitionIdIn = (name: string): Uint8Array => fromHex(name.slice(name.lastIndexOf(' ') + 1, -1))
+const settledName = (partition: string): string => `${partition} settled`
 const subjectName = (keyset: Uint8Array, subject: Uint8Array): string => `${toHex(keyset)}/${toHex(subject)}`
+
+const anyLog = (_generation: number): boolean => true
 
 const isBefore = (a: Position, b: Position): boolean =>
   (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0

@@ -31,10 +31,11 @@ export class LedgerReads {
     this.#logTime = logTime
   }
 
-  /** Whether this log serves a partition of a permanent log whose newest event is within the term. */
+  /** Whether the state has a partition of a permanent log whose newest event is within the term. */
   isWithinTerm(namespace: string, partition: Uint8Array): boolean {
-    const { range } = this.#context.log
-    if (range === undefined || !rangeContains(range, routingKeyOf(namespace, partition))) return false
+    // A rescue can also erase in a group that has ended.
+    const { kept } = this.#context.log
+    if (kept === undefined || !rangeContains(kept, routingKeyOf(namespace, partition))) return false
     return this.#logTime() < permanentUntil(this.#context, { namespace, key: partition })
   }
 

@@ -1,15 +1,19 @@
 /** Restores of a cluster with a permanent log: listed erasures within the term, and lost extensions. */
 import { auditTrail, rebuildState, trailFiles } from '@cipherlog/audit'
 import { encode } from '@cipherlog/core'
-import { leafKinds, unsignedLeaf, type KeyOperation } from '@cipherlog/format'
+import { leafKinds, successorStart, unsignedLeaf, verifyLeaf, type KeyOperation } from '@cipherlog/format'
 import { settleLeaf } from '@cipherlog/format/rescue'
+import { restoredSuccessor } from '@cipherlog/machine'
+import { routingKeyOf } from '@cipherlog/registry'
+import { withoutBodies } from '@cipherlog/storage'
 import { FixtureCluster, keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { memoryTables } from '../../../packages/audit/src/store/tables.ts'
 import { ReplayStore } from '../../../packages/audit/src/store/replay-store.ts'
+import { ErasedBodies } from '../../../packages/audit/src/erased-bodies.ts'
 import { Replay } from '../../../packages/audit/src/replay-leaf.ts'
-import { groups, wordOf } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import { groups, split, wordOf } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import {
   auditKeyset,
@@ -37,9 +41,10 @@ async function withEvent() {
   const writer = new Writer(cluster)
   const { envelope, append } = commandsIn(writer, 'audit')
   await root.apply(writer.open())
+  const eventLeaf = root.ledger.treeSize
   await root.apply(writer.bundle([envelope, append('acme')]))
   await root.mark()
-  return { cluster, root, wrapsOf: () => Promise.resolve(envelope.bodies.wraps) }
+  return { cluster, root, eventLeaf, wrapsOf: () => Promise.resolve(envelope.bodies.wraps) }
 }
 
 async function restoredAfter(ageMs: number, hasGroups: boolean) {
@@ -97,8 +102,7 @@ test.each([false, true])('an audit fails if a restore has erased within the term
 
 test('a replay notes the leaf of a rescue that erases within the term', async () => {
   const { cluster, root } = await withEvent()
-  const signed = encode(unsignedLeaf, [encode(settleLeaf, { generation: 0, partitions })])
-  await root.apply({ kind: leafKinds.settle, signed, body: new Uint8Array(0), isOfRescue: true })
+  await settle(root)
   const leaf = root.leaves.length - 1
   const tables = new ReplayStore(memoryTables).begin('root')
   const replay = new Replay({ cluster: cluster.id, quarantines: [], held: leaf }, { machines: [], verifier }, tables)
@@ -106,6 +110,123 @@ test('a replay notes the leaf of a rescue that erases within the term', async ()
     await replay.step({ index, record, signed, body })
   expect(replay.earlyErasures).toEqual([{ leaf, namespace: 'audit', partitions: 1 }])
 })
+
+function loseEvent({ leaves }: LedgerDriver, leaf: number): void {
+  const { record: entry, signed, trailBody } = leaves[leaf]!
+  const { bundle, decided } = verifyLeaf({ entry, signed }, 'proven')
+  leaves[leaf] = { ...leaves[leaf]!, trailBody: withoutBodies({ bundle: bundle!, decided }, trailBody, [1]) }
+}
+
+/** The first half has the event. */
+async function withHalves() {
+  const { cluster, root, eventLeaf } = await withEvent()
+  await root.apply(keyEvent(cluster.event(groups)))
+  await root.mark()
+  const first = await root.successor()
+  return { cluster, root, eventLeaf, first, halves: await split(root, first, 1, routingKeyOf('p')) }
+}
+
+function settle(log: LedgerDriver) {
+  const { generation } = log.ledger
+  const signed = encode(unsignedLeaf, [encode(settleLeaf, { generation, partitions })])
+  return log.apply({ kind: leafKinds.settle, signed, body: new Uint8Array(0), isOfRescue: true })
+}
+
+/** Restores one half with the partitions in its list, and loses the event. @returns an audit of that cluster. */
+async function withRestoredHalf(half: number) {
+  const { cluster, root, eventLeaf, first, halves } = await withHalves()
+  const [lost, group] = [halves[half]!, idOf('restored')]
+  const start = encode(successorStart, {
+    version: 2,
+    cluster: cluster.id,
+    group,
+    generation: root.ledger.directory!.nextGeneration,
+    height: 3,
+    ...lost.ledger.range!,
+    order: 0,
+    predecessors: [{ origin: lost.ledger.origin, end: endOf(lost) }],
+    registryHead: root.ledger.registry.head,
+    startedAt: lost.ledger.logTime,
+  })
+  const erasures = { names: [], subjects: [], partitions }
+  await root.apply(keyEvent(cluster.event({ type: 'restoreGroup', start, members: [idOf('r1')], erasures })))
+  await root.mark()
+  const next = await lost.restoredGroup(root, restoredSuccessor(root.ledger.registry, group)!)
+  loseEvent(root, eventLeaf)
+  const trails = await Promise.all([...[first, ...halves].map((log) => published(log)), published(next, ['r1'])])
+  const options = { trustPolicy: policyOf(cluster.id), verifier, groups: trails.map(trailFiles) }
+  const trail = trailFiles(await published(root))
+  return {
+    audit: (acceptedLosses: string[] = []) => auditTrail(trail, { ...options, acceptedLosses }),
+    position: `${next.ledger.origin}#0.0`,
+  }
+}
+
+test.each([
+  [0, 'ERR_AUDIT_PERMANENT'],
+  [1, 'ERR_AUDIT_BODY'],
+])('an audit fails if the restore of half %i lists the partition of a missing event', async (half, code) => {
+  const { problems } = await (await withRestoredHalf(half)).audit()
+  expect(problems.map((problem) => problem.code)).toEqual([code])
+})
+
+/** The number of missing bodies that nothing excuses. The groups are in the order of their generations. */
+function unexplained(
+  root: LedgerDriver,
+  [first, ...halves]: readonly LedgerDriver[],
+  more?: (bodies: ErasedBodies) => void,
+): number {
+  const bodies = new ErasedBodies()
+  const all = first === undefined ? [] : [first, ...halves]
+  for (const { ledger } of all) {
+    const before = ledger === first!.ledger ? root : first!
+    bodies.seeGroup(ledger.generation, [before.ledger.generation], { range: ledger.role.kept!, rootGeneration: 0 })
+  }
+  for (const { leaves } of [root, ...all]) {
+    for (const [index, { record: entry, signed, trailBody: body }] of leaves.entries())
+      bodies.see(index, verifyLeaf({ entry, signed, body }, 'proven'))
+  }
+  more?.(bodies)
+  return [...bodies.unexplained(first !== undefined)].length
+}
+
+test.each([
+  ['the root log after its hand-over', 0, false],
+  ['the group that has ended', 1, true],
+  ['the half with the partition', 2, true],
+  ['the other half', 3, false],
+])('the rescue of %s excuses a missing event only if it checks the term', async (_, at, isChecked) => {
+  const { root, eventLeaf, first, halves } = await withHalves()
+  const log = [root, first, ...halves][at]!
+  await settle(log)
+  loseEvent(root, eventLeaf)
+  expect(log.ledger.reads.isWithinTerm(...partitions[0]!)).toBe(isChecked)
+  expect(unexplained(root, [first, ...halves])).toBe(isChecked ? 0 : 1)
+})
+
+test('the rescue of the only log excuses a missing event', async () => {
+  const { root, eventLeaf } = await withEvent()
+  await settle(root)
+  loseEvent(root, eventLeaf)
+  expect(unexplained(root, [])).toBe(0)
+})
+
+test.each([
+  [0, 0],
+  [900, 1],
+])(
+  "a restore's list excuses no event of a group that began with it (root generation %i)",
+  async (rootGeneration, count) => {
+    const { root, eventLeaf } = await withEvent()
+    loseEvent(root, eventLeaf)
+    // Log time stands still after a start that is ahead, so it cannot tell the later events from the earlier ones.
+    const restore = (bodies: ErasedBodies): void => {
+      bodies.seeGroup(0, [], { range: { from: new Uint8Array(0) }, rootGeneration })
+      bodies.seeListed(900, { names: [], subjects: [], partitions }, root.now)
+    }
+    expect(unexplained(root, [], restore)).toBe(count)
+  },
+)
 
 test('a restore repeats the last lost extension, after the retention that it needs', async () => {
   const { registry } = (await withEvent()).root.ledger

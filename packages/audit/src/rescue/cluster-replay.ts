@@ -225,6 +225,7 @@ export class ClusterReplay {
       this.values.bodies.seeGroup(
         generation,
         before.map((each) => each.name.generation),
+        { range: start, rootGeneration: root.name.generation },
       )
       if (erasures !== undefined) this.values.bodies.seeListed(generation, erasures)
       const replacement =
