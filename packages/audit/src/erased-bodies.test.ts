@@ -36,7 +36,14 @@ function see(
   logTime: number,
 ): void {
   const states = bundle.heads.map((_, command) => (zeroed.includes(command) ? 'zeros' : 'intact'))
-  const leaf: Partial<VerifiedLeaf> = { kind: leafKinds.commandBundle, bundle, decided, bodies: states, logTime }
+  const leaf: Partial<VerifiedLeaf> = {
+    kind: leafKinds.commandBundle,
+    entry: new Uint8Array(0),
+    bundle,
+    decided,
+    bodies: states,
+    logTime,
+  }
   bodies.see(index, leaf as VerifiedLeaf)
 }
 
