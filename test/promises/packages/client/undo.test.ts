@@ -89,6 +89,16 @@ test('names get their values, subjects and expiries back, in all partitions and 
   expect([await orders.get('ruined'), await acme.get('plain')]).toEqual([undefined, undefined])
 })
 
+test('a value that had no subject on purpose comes back so, and one that merely lacked it does not', async () => {
+  const { orders, mistake } = await started()
+  await orders.put('chosen', 1, { subject: null })
+  await orders.put('lacking', 1)
+  const undo = await mistake(() => Promise.all(['chosen', 'lacking'].map((name) => orders.put(name, 0))))
+  await undo()
+  expect(await orders.get('chosen')).toMatchObject({ value: 1, withoutSubject: true })
+  expect(await orders.get('lacking')).not.toHaveProperty('withoutSubject')
+})
+
 test('no erased or expired value comes back', async () => {
   const { log, orders, clock, state, mistake } = await started()
   await orders.put('expired', 1, { expiresIn: '1m' })
