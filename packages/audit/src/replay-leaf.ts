@@ -89,7 +89,7 @@ export interface ReplayTools {
   readonly signatures?: VerifyBeside | undefined
   /** No body is read. */
   readonly headsOnly?: boolean | undefined
-  /** Whether the caller knows that the restore at this position has erased events of a permanent log within their term. */
+  /** Whether the caller knows that the restore at this position has cut the term of a permanent log short. */
   readonly acceptsEarlyErasure?: ((position: string) => boolean) | undefined
   /** Gets the state at each batch record, and where a replay continues. It must not change it. */
   readonly onBatch?: ((batch: ReplayedBatch) => Promise<void> | undefined) | undefined

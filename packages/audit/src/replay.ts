@@ -10,6 +10,7 @@ import type { TrustedTree } from './checkpoints.ts'
 import type { CheckedFiles } from './files-check.ts'
 import { LeafProblem } from './leaf-problem.ts'
 import { Replay, type ReplayStart, type ReplayTools } from './replay-leaf.ts'
+import type { Remarks } from './report.ts'
 import type { TableMap } from './store/tables.ts'
 import { recordRow, readTile } from './tile-files.ts'
 import { readLeaves } from './trail-leaves.ts'
@@ -138,14 +139,19 @@ export async function replay(
 
 function reportEarlyErasures({ earlyErasures, ledger }: Replay, { remarks }: TrailReader, tools: ReplayTools): void {
   for (const { leaf, namespace, partitions } of earlyErasures) {
-    const position = `${ledger!.origin}#${leaf}.0`
     const what = `A restore has erased ${counted(partitions, 'partition')} of the permanent log ${namespace} before the end of the term.`
-    if (tools.acceptsEarlyErasure?.(position) === true) remarks.finding('erased early', `leaf ${leaf}`, what)
-    else {
-      const remedy = `Ask the operators who signed it. To audit the rest, add \`--accept-loss ${position}\`, or the option \`acceptedLosses\`.`
-      remarks.problem('ERR_AUDIT_PERMANENT', `leaf ${leaf}`, `${what} ${remedy}`)
-    }
+    reportBrokenTerm(remarks, tools, { where: `leaf ${leaf}`, position: `${ledger!.origin}#${leaf}.0`, what })
   }
+}
+
+export function reportBrokenTerm(
+  remarks: Remarks,
+  tools: ReplayTools,
+  { where, position, what }: { readonly where: string; readonly position: string; readonly what: string },
+): void {
+  if (tools.acceptsEarlyErasure?.(position) === true) return remarks.finding('erased early', where, what)
+  const remedy = `Ask the operators who signed it. To audit the rest, add \`--accept-loss ${position}\`, or the option \`acceptedLosses\`.`
+  remarks.problem('ERR_AUDIT_PERMANENT', where, `${what} ${remedy}`)
 }
 
 function begin(start: ReplayStart, tools: ReplayTools, { store, name }: CheckedFiles): Replay {

@@ -21,7 +21,7 @@ export type FindingCode =
   | 'rescued'
   /** Sealed values were erased. Their heads and verdicts were checked, and their contents were not. */
   | 'erased'
-  /** A restore has erased events of a permanent log within their term. The user has accepted that, or a backup was checked. */
+  /** A restore has cut the term of a permanent log short. The user has accepted that, or a backup was checked. */
   | 'erased early'
   /** A value is lost, and the user of the audit has accepted its position. */
   | 'accepted loss'

@@ -132,10 +132,18 @@ function settle(log: LedgerDriver) {
   return log.apply({ kind: leafKinds.settle, signed, body: new Uint8Array(0), isOfRescue: true })
 }
 
-/** Restores one half with the partitions in its list, and loses the event. @returns an audit of that cluster. */
-async function withRestoredHalf(half: number) {
+/** Restores one half with the partitions in its list, and loses the event. */
+async function withRestoredHalf(half: number, { startAheadMs = 0, lostAheadMs = 0 } = {}) {
   const { cluster, root, eventLeaf, first, halves } = await withHalves()
   const [lost, group] = [halves[half]!, idOf('restored')]
+  if (lostAheadMs > 0) {
+    const event = cluster.event({ type: 'announceBackup' })
+    await root.apply(keyEvent(event))
+    await root.mark()
+    lost.now = root.now + lostAheadMs
+    await lost.apply(registryProposal(wordOf(root), [event]))
+    await lost.mark()
+  }
   const start = encode(successorStart, {
     version: 2,
     cluster: cluster.id,
@@ -146,7 +154,7 @@ async function withRestoredHalf(half: number) {
     order: 0,
     predecessors: [{ origin: lost.ledger.origin, end: endOf(lost) }],
     registryHead: root.ledger.registry.head,
-    startedAt: lost.ledger.logTime,
+    startedAt: Math.max(root.now, halves[1]!.now) + startAheadMs,
   })
   const erasures = { names: [], subjects: [], partitions }
   await root.apply(keyEvent(cluster.event({ type: 'restoreGroup', start, members: [idOf('r1')], erasures })))
@@ -168,6 +176,23 @@ test.each([
 ])('an audit fails if the restore of half %i lists the partition of a missing event', async (half, code) => {
   const { problems } = await (await withRestoredHalf(half)).audit()
   expect(problems.map((problem) => problem.code)).toEqual([code])
+})
+
+test.each([{ startAheadMs: 2 * termMs }, { lostAheadMs: 2 * termMs }])(
+  'an audit fails if a restored group is far ahead of the root log (%o)',
+  async (ahead) => {
+    const { audit, position } = await withRestoredHalf(0, ahead)
+    const isAhead = ({ message }: { message: string }) => message.includes('minutes ahead of the root log')
+    const { problems } = await audit()
+    expect(problems.filter(isAhead).map(({ code }) => code)).toEqual(['ERR_AUDIT_PERMANENT'])
+    const { valid, complete, findings } = await audit([position])
+    expect([valid, complete, findings.filter(isAhead).map(({ code }) => code)]).toEqual([true, true, ['erased early']])
+  },
+)
+
+test('an audit accepts the start that a restore chooses on a machine whose clock is ahead', async () => {
+  const { problems } = await (await withRestoredHalf(1, { startAheadMs: groups.registryAgeMsMax })).audit()
+  expect(problems.map(({ code }) => code)).not.toContain('ERR_AUDIT_PERMANENT')
 })
 
 /** The number of missing bodies that nothing excuses. The groups are in the order of their generations. */

@@ -189,6 +189,7 @@ test('a restored group holds nothing that was erased since, even if that needs s
       tables: memoryTables,
       trustPolicy: policy,
       registry: root.ledger.registry,
+      rootTime: root.now,
       peerId: idOf('r1'),
       isBackup: false,
       findErasures,
@@ -201,6 +202,10 @@ test('a restored group holds nothing that was erased since, even if that needs s
     const anew = await rebuildGroup(entries[1]!, entries, target)
     expect(anew.operations.map(({ type }) => type)).toEqual(['listErasures', 'listErasures', 'restoreGroup'])
     const { ledger, closed } = anew.group.started
+    const latest = root.now + root.ledger.registry.groups!.registryAgeMsMax
+    expect(ledger.logTime, "this machine's clock is years ahead of the root log").toBe(latest)
+    const behind = await rebuildGroup(entries[1]!, entries, { ...target, rootTime: 0 })
+    expect(behind.group.started.ledger.logTime, 'the lost group ran ahead').toBe(behind.logTime)
     const has = ['a', 'b', 'c'].map((name) => ledger.reads.value('orders', nameOf(name).name.key) !== undefined)
     expect(has).toEqual([false, true, false])
     // The node had no part in the lost group, in whose trail the values are proven.

@@ -61,6 +61,8 @@ export async function rebuildGroup(
     readonly trustPolicy: TrustPolicy
     /** The present one, because that of the copy may not list the node yet. */
     readonly registry: Registry
+    /** The newest time of the root log that a quorum has signed. */
+    readonly rootTime: number
     readonly peerId: Uint8Array
     /** False: the copy is that of a node, whose logs end at different moments. */
     readonly isBackup: boolean
@@ -94,6 +96,8 @@ export async function rebuildGroup(
   const { registry } = root
   const { from, to, height } = lost
   const group = systemRandom.bytes(16)
+  // No group serves longer without the root log, so the lost writes are earlier. This machine's clock may be years ahead.
+  const latest = options.rootTime + options.registry.groups!.registryAgeMsMax
   const start = encode(successorStart, {
     version: 2,
     cluster: registry.cluster,
@@ -105,7 +109,7 @@ export async function rebuildGroup(
     generation: Math.max(...entries.flatMap(({ generation, order }) => [generation, (order?.generation ?? 0) + 1])) + 1,
     predecessors: [{ origin: originOfGroup(registry, lost), end: found.end }],
     registryHead: registry.head,
-    startedAt: Math.max(Date.now(), found.logTime),
+    startedAt: Math.max(Math.min(Date.now(), latest), found.logTime),
   })
   const logs = new Set([toHex(lost.group)])
   // The directory lists a group after its predecessors.

@@ -176,6 +176,7 @@ interface LostGroup {
   readonly entries: readonly GroupEntry[]
   /** The present registry. */
   readonly registry: Registry
+  readonly rootTime: number
 }
 
 async function findLost(log: Cipherlog, name: string): Promise<LostGroup> {
@@ -186,7 +187,9 @@ async function findLost(log: Cipherlog, name: string): Promise<LostGroup> {
     )
   }
   const { entries } = await log.view.logs.renew()
-  return { entries, registry: log.view.current.registry, lost: entries.find((entry) => toHex(entry.group) === group)! }
+  const { registry, batchRecord, checkpoint } = log.view.current
+  const rootTime = Math.max(batchRecord.logTime, checkpoint.cosignedAtSeconds * 1000)
+  return { entries, registry, rootTime, lost: entries.find((entry) => toHex(entry.group) === group)! }
 }
 
 /** A group may lack a leader only because this node was stopped for the command. */
@@ -229,7 +232,7 @@ interface Target extends LostGroup {
 /** Rebuilds the group, asks for confirmation, and writes it into the data of a stopped node. */
 async function rebuildOnNode(
   session: GroupRestoreSession,
-  { lost, entries, registry, trustPolicy, configFile, data, backup }: Target,
+  { lost, entries, registry, rootTime, trustPolicy, configFile, data, backup }: Target,
   { erasures = [] }: GroupSources,
 ): Promise<RestorableGroup> {
   const { directory, output } = session
@@ -240,6 +243,7 @@ async function rebuildOnNode(
       tables,
       trustPolicy,
       registry,
+      rootTime,
       peerId: data.peerId,
       isBackup: backup !== undefined,
       findErasures: (found) =>
