@@ -9,7 +9,7 @@ import { describe, expect, test } from 'vitest'
 import { rejectAndAbort } from '../../../packages/machine/src/fixtures/discarded-bodies.fixture.ts'
 import { LedgerDriver, ledgerOptions } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { ledgerWithRule } from '../../../packages/machine/src/fixtures/rules.fixture.ts'
-import { transacting } from '../../../packages/machine/src/fixtures/transactions.fixture.ts'
+import { absent, transacting } from '../../../packages/machine/src/fixtures/transactions.fixture.ts'
 import { machineOf } from '../../../packages/machine/src/machines/defined.ts'
 import { backup, policyOf, rescue, survivor } from './rescued-logs.ts'
 import { published } from './rich-trail.ts'
@@ -129,6 +129,25 @@ describe('a rescue', () => {
     await decide(descriptor, false)
     const { has, files, ledger } = await rescue(cluster, [await survivor(root, group)])
     expect([has('a'), copiesIn(files), ledger.registry.rulesVersion]).toEqual([false, 0, 8])
+  })
+
+  test('to a time before the raise names the zeros of an older rejection as a gap, and keeps the value that won', async () => {
+    const { cluster, root, group, alice } = await transacting({ rulesVersion: 7 })
+    await alice.write(alice.put('taken', absent), alice.put('taken', absent))
+    for (const log of [group, root]) await log.mark()
+    const [leaf, time] = [leafWith(group, verdicts.changed), Math.max(root.now, group.now)]
+    root.now = group.now = time + 5
+    await root.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 8 })))
+    await root.mark()
+    zero(group, leaf, 1)
+    const [sources, position] = [[await backup(root, group)], `${group.ledger.origin}#${leaf}.1`]
+    expect((await rescue(cluster, sources)).plan.gaps).toEqual([])
+
+    // Nodes and auditors of rules 7 require that body, and nothing in the restored logs shows the raise.
+    const { plan, has, ledger, audit: auditNext } = await rescue(cluster, sources, time, undefined, [position])
+    expect(plan).toMatchObject({ holes: [{ position }], lostValues: [] })
+    expect([has('taken'), ledger.registry.rulesVersion]).toEqual([true, 7])
+    expect((await auditNext()).problems.map(({ code }) => code)).toEqual(['ERR_AUDIT_BODY'])
   })
 
   test('to a time before an abort loses nothing by the zeros that the abort has left', async () => {

@@ -75,6 +75,7 @@ export async function rescue(
   sources: RescueSource[],
   until?: number,
   change = (own: GroupStart['rescue']) => own,
+  acceptedLosses: readonly string[] = [],
 ) {
   const trustPolicy = policyOf(cluster)
   const [disks, wraps] = [new Map<string, MemoryDisk>(), new Map<string, Uint8Array>()]
@@ -97,6 +98,7 @@ export async function rescue(
     groups,
     wrapsOf: async (id) => wraps.get(toHex(id)),
     rescue: plan.rescue,
+    acceptedLosses,
   })
   expect(rebuilt.report).toMatchObject({ problems: [], complete: true })
   const old = (await Ledger.open(rebuilt.state!, ledgerOptions))!
@@ -117,7 +119,7 @@ export async function rescue(
   // The groups of the new generation have no trails here.
   const audit = (more = {}) =>
     auditTrail(next, { trustPolicy, verifier, olderGenerations: [root!], groups, allowMissingGroups: true, ...more })
-  const report = await audit()
+  const report = await audit({ acceptedLosses })
   if (change(plan.rescue) === plan.rescue) expect(report.problems).toEqual([])
   const serving = await Promise.all(rebuilt.groups.map(async ({ state }) => (await Ledger.open(state, ledgerOptions))!))
   const has = (name: string): boolean =>
