@@ -3,10 +3,12 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { nextChain } from '../../../packages/cli/src/import/import-state.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
@@ -16,10 +18,14 @@ const passphrase = 'only for this test'
 const repeated = { code: 'ERR_REJECTED_REPEATED', details: { byOtherSecret: true } }
 
 /** `~name` is a file of this test. */
-async function attempt(line: string, directory = 'owner') {
+async function attempt(line: string, directory = 'owner', input = '') {
   const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase })
   const words = line.split(' ').map((word) => (word.startsWith('~') ? at(word.slice(1)) : word))
-  return { code: await run(['--dir', at(directory), ...words], io), out: io.out().trim(), err: io.err() }
+  return {
+    code: await run(['--dir', at(directory), ...words], { ...io, stdin: Readable.from([input]) }),
+    out: io.out().trim(),
+    err: io.err(),
+  }
 }
 
 async function cipherlog(...args: Parameters<typeof attempt>) {
@@ -41,6 +47,8 @@ function declare(more: readonly string[] = []): string {
     orders: { machine: 'kv', indexes: { customer: { fields: ['customer'] } } },
     notes: { machine: 'log' },
     doses: { machine: 'counter' },
+    costs: { machine: 'counter' },
+    events: { machine: 'log' },
   }
   writeFileSync(at(`schema-${more.length}.mjs`), `export default ${JSON.stringify({ namespaces, clients })}`)
   return `~schema-${more.length}.mjs`
@@ -128,4 +136,83 @@ test("a counter's file counts once after a change of key, and a successor does n
   expect(await doses()).toBe('321')
   await cipherlog(`${importing('300')} --idempotency-key second`, 'site-2')
   expect(await doses()).toBe('621')
+})
+
+const file = (name: string, ...lines: string[]): string => {
+  writeFileSync(at(name), `${lines.join('\n')}\n`)
+  return `~${name}`
+}
+
+test("a counter's import refuses other content under its key, whichever secret runs it", async () => {
+  const importing = (rows: string, options: string, directory?: string) =>
+    attempt(`import costs ${file('costs.csv', 'id,n', ...rows.split(' '))} --amount-field n ${options}`, directory)
+  const refused = { code: 3, err: expect.stringContaining('already used for other records') as string }
+  const sums = async () => [await cipherlog('read costs --cell x'), await cipherlog('read costs --cell y')]
+  const [summed, single] = ['--sum-by id --idempotency-key a', '--cell-field id --idempotency-key b']
+  for (const options of [summed, single]) {
+    for (let i = 0; i < 2; i++) expect(await importing('x,1 y,2', options)).toMatchObject({ code: 0 })
+    for (const rows of ['x,1 y,3', 'y,2 x,1', 'x,1']) expect(await importing(rows, options)).toMatchObject(refused)
+  }
+  expect(await importing('x,1 y,3', `${single} --from-record 2`)).toMatchObject(refused)
+  const piped = (text: string) => attempt(`import costs - --format csv --amount-field n ${single}`, 'owner', text)
+  expect(await piped('id,n\nx,1\ny,3\n')).toMatchObject(refused)
+  expect(await piped('id,n\nx,1\ny,2\n')).toMatchObject({ code: 0 })
+  expect(await sums()).toEqual(['2', '4'])
+
+  await cipherlog('clients add meter --grant costs:add --out ~meter-1')
+  // The refund is refused, and the corrected file continues.
+  const key = '--cell-field id --idempotency-key c'
+  expect((await importing('x,10 y,-20', key, 'meter-1')).err).toContain('up to record 1')
+  expect(await importing('x,10 y,20', key, 'meter-1')).toMatchObject({ code: 0 })
+  expect(await importing('x,10 y,-20', key, 'meter-1')).toMatchObject(refused)
+  await cipherlog('clients revoke meter --reason replaced --yes')
+  await cipherlog('clients add meter --replaces meter --grant costs:add --out ~meter-2')
+  expect(await importing('x,10 y,30', key, 'meter-2')).toMatchObject(refused)
+  expect(await importing('x,10 y,20', key, 'meter-2')).toMatchObject({ code: 0 })
+  expect(await sums()).toEqual(['12', '24'])
+
+  // Release 0.6.0 has added the first record of an import under this key, and has claimed nothing.
+  const plan = JSON.stringify([null, null, 'n', 'id', 0, false, null])
+  const row = '{"id":"x","n":100}'
+  const begun = file('begun.jsonl', JSON.stringify({ id: 'x', n: 100, key: `d ${[plan, row].reduce(nextChain, '')}` }))
+  const options = '--amount-field n --cell-field id'
+  await cipherlog(`import costs ${begun} ${options} --key-field key`)
+  await cipherlog(`import costs ${file('whole.jsonl', row, '{"id":"y","n":200}')} ${options} --idempotency-key d`)
+  expect(await sums()).toEqual(['112', '224'])
+})
+
+test('an import skips what another secret has written, and fails at its end if that was stolen', async () => {
+  const rows = (count: number) => Array.from({ length: count }, (_, id) => JSON.stringify({ id }))
+  const commands = (count: number) => [
+    `import events ${file('a.jsonl', ...rows(count))} --key-field id --json`,
+    `import events ~a.jsonl --idempotency-key all --json`,
+    `append events --lines ${file('b.jsonl', ...rows(count).map((row) => row.replace(':', ':1000')))} --key-field id --json`,
+  ]
+  const renew = async (reason: string, next: string) => {
+    await cipherlog(`clients revoke feed --reason ${reason} --yes`)
+    await cipherlog(`clients add feed --replaces feed --grant events --out ~${next}`)
+  }
+  await cipherlog('clients add feed --grant events --out ~feed-1')
+  for (const command of commands(2)) await cipherlog(command, 'feed-1')
+  await renew('replaced', 'feed-2')
+  for (const command of commands(3)) {
+    const { code, out, err } = await attempt(command, 'feed-2')
+    expect([code, JSON.parse(out)]).toMatchObject([0, { records: 1, duplicates: 2 }])
+    expect(out + err).toContain('2 records that another secret')
+  }
+  await renew('stolen', 'feed-3')
+  for (const command of commands(5)) {
+    const { code, out, err } = await attempt(command, 'feed-3')
+    expect(code).toBe(3)
+    expect(out + err).toMatch(/keys of 1 record, .* at \d+\.\d+\. All other.*"records": ?2,\s*"positions"/s)
+  }
+})
+
+test('an import that was refused before its first record leaves nothing to resume', async () => {
+  const schema = { namespaces: { visits: { machine: 'kv', expiresIn: '1d' } } }
+  const module = file('visits.mjs', `export default ${JSON.stringify(schema)}`)
+  await cipherlog(`apply ${module}`)
+  const command = `import visits ${file('visits.csv', 'id,n', 'a,b')} --name-field id`
+  expect((await attempt(command)).err).toContain('ERR_POLICY_DECLARED')
+  await cipherlog(`${command} --schema ${module}`)
 })

@@ -7,7 +7,7 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
-import { addAbortSignal, type Readable } from 'node:stream'
+import { addAbortSignal, Readable } from 'node:stream'
 import type { Cipherlog, Done } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream } from '@cipherlog/common/files'
@@ -15,6 +15,7 @@ import { CipherlogError, counted, errorCode, PolicyError } from '@cipherlog/core
 import type { Context } from '../session/context.ts'
 import { progressBar } from '../terminal/progress-bar.ts'
 import { withLog } from '../session/session.ts'
+import { FailedWrites } from './failed-writes.ts'
 import { importRecords, type ImportOutcome, type ImportRecord } from './import-records.ts'
 import { emptyChain, ImportStateFile, lastRestoreOf, type ImportState } from './import-state.ts'
 import { hashed } from './text-pieces.ts'
@@ -40,7 +41,7 @@ export interface Import<R extends SourceRecord> {
   readonly first?: number | undefined
   /** Names this import in the idempotency keys of records that have none. By default each import has a name of its own. */
   readonly id?: string | undefined
-  /** Without `id`, the import of a file is named after its bytes, and a repetition is refused. */
+  /** Without `id`, the import of a file is named after its bytes, and a repetition is refused. With it, other content is. */
   readonly countsOnce?: boolean | undefined
   /** The options that give types to fields, or check them. An import resumes only with the same ones. */
   readonly types?: string | undefined
@@ -74,7 +75,11 @@ export async function runImport<R extends SourceRecord>(
   const { output, stdin, directory } = context
   const fromStdin = source === '-'
   const name = fromStdin ? 'Standard input' : source
-  const open = async (): Promise<Readable> => (fromStdin ? (stdin as Readable) : openStream(source))
+  const bindsName = countsOnce === true && id !== undefined
+  // The content must be known before the first amount is added.
+  const held = fromStdin && bindsName ? await (stdin as Readable).toArray() : undefined
+  const open = async (): Promise<Readable> =>
+    held ? Readable.from(held) : fromStdin ? (stdin as Readable) : openStream(source)
 
   // Lines and records count differently, so progress in one says nothing about the other.
   const names = [namespace, resolve(source), ...(unit === 'line' ? [] : [unit])]
@@ -89,12 +94,14 @@ export async function runImport<R extends SourceRecord>(
   }
   const before = given === undefined ? earlier : undefined
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
-  const file = fromStdin ? undefined : await open()
+  const file = fromStdin && !held ? undefined : await open()
   const hash = file && countsOnce === true && (id ?? earlier) === undefined ? createHash('sha256') : undefined
   const checked =
     file &&
     (await checkRecords(read(hash ? hashed(file, hash) : file, name), name, unit, before).finally(() => file.destroy()))
   const { count, later = new Map<number, string>(), gone = 0 } = checked ?? {}
+  const content = bindsName ? checked?.content : undefined
+  const failures = new FailedWrites(earlier?.suspect)
 
   let state: ImportState = {
     file: resolve(source),
@@ -106,7 +113,10 @@ export async function runImport<R extends SourceRecord>(
     chain: before?.chain ?? emptyChain,
     later: [...later.keys()],
     laterDigests: [...later.values()],
+    content,
   }
+  const save = (): Promise<void> | undefined =>
+    stateFile?.save({ ...state, ...(failures.suspect.size > 0 && { suspect: [...failures.suspect] }) })
   const first = given ?? (before?.line ?? 0) + 1
   const began = performance.now()
   let [done, savedAt, isNoted] = [0, began, false]
@@ -117,7 +127,7 @@ export async function runImport<R extends SourceRecord>(
       const skipped = group.findLast(({ number }) => number < first)
       if (skipped !== undefined) state = { ...state, line: skipped.number, chain: skipped.chain }
       // The import's name has to outlive a process that is killed.
-      if (!isNoted) await stateFile?.save(state)
+      if (!isNoted) await save()
       isNoted = true
       yield group.filter(({ number }) => number >= first && !later.has(number))
     }
@@ -149,13 +159,15 @@ export async function runImport<R extends SourceRecord>(
         '--idempotency-key needs a name key, without which a repeated import would write twice. Get that key from an operator, or leave the option out.',
       )
     }
+    const continues = (given ?? 1) > 1 || (before?.id === id && (before?.content ?? content) === content)
+    const end = content === undefined ? undefined : await beginNamed(log, namespace, { name: id!, content, continues })
     const imported = await importRecords(records(), {
       signal,
       togetherMax,
       write: (record) =>
         write(log, record, {
           idempotencyKey: record.key ?? (isNamed ? keyOf(state.id, record) : undefined),
-        }),
+        }).catch((error: unknown) => failures.skip(error)),
       onWritten: async ({ number, chain, text }, afterFailure) => {
         state = afterFailure
           ? { ...state, later: [...state.later, number], laterDigests: [...state.laterDigests!, digestOf(text)] }
@@ -164,16 +176,25 @@ export async function runImport<R extends SourceRecord>(
         output.progress(count === undefined ? `${++done} records` : progressBar(++done, count, now - began))
         if (now < savedAt + saveEveryMs) return
         savedAt = now
-        await stateFile?.save(state)
+        await save()
       },
     })
     const complete = imported.failed === undefined && !imported.interrupted
-    await (complete ? stateFile?.remove() : stateFile?.save(state))
+    if (complete) await end?.()
+    // A killed run may have sent more than this one has.
+    if (!failures.isUncertain && earlier?.content === undefined) state = { ...state, content: undefined }
+    const hasNoTrace = (earlier ?? content) === undefined && imported.written + imported.duplicates === 0
+    await (complete || (hasNoTrace && !failures.isUncertain) ? stateFile?.remove() : save())
     return imported
   }
   const outcome = await withLog(context, writeAll, { proofThreads })
   output.progress(undefined)
-  if (outcome.failed !== undefined || outcome.interrupted) throw stopped(outcome, state, name, unit, fromStdin)
+  failures.warn(output)
+  if (outcome.failed !== undefined || outcome.interrupted) {
+    if (failures.suspect.size > 0) output.warn(failures.toCheck())
+    throw stopped(outcome, state, name, unit, fromStdin)
+  }
+  failures.requireNoSuspect(outcome.written)
   if (hash !== undefined && outcome.written === 0 && outcome.duplicates > 0) {
     throw new CipherlogError(
       'ERR_REJECTED_REPEATED',
@@ -183,13 +204,22 @@ export async function runImport<R extends SourceRecord>(
   return outcome
 }
 
+async function beginNamed(
+  log: Cipherlog,
+  namespace: string,
+  named: { name: string; content: string; continues: boolean },
+): Promise<() => Promise<void>> {
+  const { Counter } = await import('@cipherlog/client/counter')
+  return Counter.beginImport(log.counter(namespace), named)
+}
+
 const keyOf = (id: string, { chain }: SourceRecord): string => `${id} ${chain}`
 
 /** Without a name key, records cannot have idempotency keys. */
 const takesKeys = ({ keyring, cluster }: Cipherlog): boolean => keyring.nameKey(cluster) !== undefined
 
 /**
- * @returns the number of records that are not written yet, and those that were written after a failed one.
+ * @returns the number of records that are not written yet, those that were written after a failed one, and the hash over all.
  * @throws UsageError on the first one that cannot be sealed.
  */
 async function checkRecords(
@@ -197,11 +227,13 @@ async function checkRecords(
   name: string,
   unit: string,
   before: ImportState | undefined,
-): Promise<{ readonly count: number } & ReturnType<WrittenLater['finish']>> {
+): Promise<{ readonly count: number; readonly content: string | undefined } & ReturnType<WrittenLater['finish']>> {
   const written = new WrittenLater(before)
   let [count, seen] = [0, before === undefined || before.line === 0]
+  let content: string | undefined
   for await (const group of records) {
     for (const record of group) {
+      content = record.chain
       if (record.number === before?.line) seen = record.chain === before.chain
       if (record.number <= (before?.line ?? 0)) continue
       count++
@@ -209,7 +241,7 @@ async function checkRecords(
     }
   }
   const { later, gone } = written.finish()
-  if (seen) return { count: count - later.size, later, gone }
+  if (seen) return { count: count - later.size, content, later, gone }
   throw new UsageError(
     `${name} has changed since its import stopped after ${unit} ${before!.line}, or the options differ; give --from-${unit} to say where to begin.`,
   )

@@ -26,6 +26,10 @@ const schema = z.strictObject({
   restore: z.string().optional(),
   /** The options that gave types to the fields of these records, if any did. */
   types: z.string().optional(),
+  /** The hash over all records of a named import into a counter, while some behind `line` may be on the log unnoticed. */
+  content: z.string().optional(),
+  /** Positions of the records that a possibly stolen secret has written under the keys of this import. */
+  suspect: z.array(z.string()).optional(),
 })
 
 export type ImportState = z.infer<typeof schema>

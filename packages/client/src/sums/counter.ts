@@ -36,7 +36,7 @@ import {
 import { openSlice, rangeBits } from './open-slice.ts'
 import type { LazyProver, ProveStage } from './prover.ts'
 import type { RangeProver } from './range-prover.ts'
-import { nameOfImport } from './file-keys.ts'
+import { beginImport, nameOfImport, type NamedImport } from './file-keys.ts'
 
 export interface CellsContext {
   readonly keyring: Keyring
@@ -135,6 +135,11 @@ export class Counter {
     keysUnder: (name: string) => AsyncIterable<readonly string[]>,
   ): Promise<string> {
     return nameOfImport(to.#context.writer, to.namespace, digest, keysUnder)
+  }
+
+  /** As {@link beginImport}. @internal */
+  static beginImport(to: Counter, named: NamedImport): Promise<() => Promise<void>> {
+    return beginImport(to.#context.writer, to.namespace, named)
   }
 
   /** Encrypts and proves an amount without sending it. */

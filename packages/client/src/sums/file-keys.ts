@@ -4,14 +4,17 @@
  *
  * Invariant: a file gets keys only if this process can derive every key that its client's line may have given it in the last eight days.
  */
-import { emptyBytes, equalBytes, errorCode, PolicyError, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, emptyBytes, equalBytes, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { privateContentHash } from '@cipherlog/crypto/seal'
-import { idempotencyKeyMs } from '@cipherlog/registry'
+import { commandArguments } from '@cipherlog/format'
+import { claimsSince, idempotencyKeyMs } from '@cipherlog/registry'
 import type { Deadline } from '../model/deadline.ts'
 import { latestTimeOf } from '../verify/key-ages.ts'
+import { requireRules } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
 import { knownCommand } from '../write/first-command.ts'
 import { argumentsWith } from '../write/idempotency-key.ts'
+import { claimedFor, claimFor } from '../write/key-claims.ts'
 import type { Writer } from '../write/writer.ts'
 import type { Contribution } from './cell-names.ts'
 
@@ -91,3 +94,41 @@ export async function nameOfImport(
 }
 
 const lookupsMax = 32
+
+/** An import into a counter under a name that its user has chosen. */
+export interface NamedImport {
+  readonly name: string
+  /** A hash of all its records. */
+  readonly content: string
+  /** It continues an unfinished import behind the records that were added, so the rest may have been corrected. */
+  readonly continues: boolean
+}
+
+/**
+ * Binds the name of an import to its content. The keys of its records cannot do that, because other content gives them other keys.
+ * @returns the function to call when all records are added. After that, nothing continues the import.
+ * @throws CipherlogError `ERR_REJECTED_REPEATED` if the name belongs to other content.
+ */
+export async function beginImport(
+  writer: Writer,
+  namespace: string,
+  { name, content, continues }: NamedImport,
+): Promise<() => Promise<void>> {
+  const place = { namespace, machine: 'counter', op: 'add' } as const
+  await requireRules(writer.view, claimsSince, 'imports into a counter with --idempotency-key')
+  await writer.contexts.of(place, undefined)
+  const blinded = async (text: string): Promise<Uint8Array> => {
+    const { args } = await argumentsWith(`${name}\0${text}`, { ...place, content: emptyBytes }, writer)
+    return decode(commandArguments, args).idempotencyKey!.key
+  }
+  const [begun, ended, own] = await Promise.all([blinded('begun'), blinded('ended'), blinded(content)])
+  const completed = await claimedFor(writer, place, ended)
+  const first = completed ?? (await claimFor(writer, place, begun, own))
+  if (!equalBytes(first ?? emptyBytes, own) && (completed !== undefined || !continues)) {
+    throw new CipherlogError(
+      'ERR_REJECTED_REPEATED',
+      'This --idempotency-key was already used for other records, for another order of them, or with other options. Nothing was added now, and the earlier amounts stay. To correct them, import the differences under a new key. To finish an interrupted import, repeat it with its own input, or give the --from-record that its error has named.',
+    )
+  }
+  return async () => void (completed ?? (await claimFor(writer, place, ended, own)))
+}

@@ -21,6 +21,7 @@ import type { Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
 import { earlier, type FirstCommand } from './done.ts'
+import { knownCommand } from './first-command.ts'
 import type { KeyedArguments } from './idempotency-key.ts'
 import { headCommand } from './seal-context.ts'
 import type { WriteTarget } from './write.ts'
@@ -81,12 +82,11 @@ async function needsClaim({ view, contexts }: Writer, { target, deadline }: Clai
 
 /** @returns the turn that the write has got, or the equal command that has used the key. */
 async function claimTurn(writer: Writer, write: ClaimingWrite, from: number): Promise<number | FirstCommand> {
-  const { done, client, names, contexts } = writer
+  const { done, client, contexts } = writer
   const { target, keyed, deadline } = write
   const { namespace, key: storedKey = emptyBytes } = target
   const { key } = decode(commandArguments, keyed.args).idempotencyKey!
-  // It looks like a blinded name, so claims spread over the groups. It stays the same under later name keys.
-  const home = concatBytes(Uint8Array.of(names.versionsOf(namespace).first), key)
+  const home = homeOf(writer, namespace, key)
   for (let turn = from; ; turn++) {
     const claim = argumentsOfClaim(keyOfTurn(key, turn, 'claimed'), { claimed: storedKey })
     const claimed = await sendClaim(writer, write, home, claim)
@@ -106,10 +106,41 @@ async function claimTurn(writer: Writer, write: ClaimingWrite, from: number): Pr
   }
 }
 
+/** It looks like a blinded name, so claims spread over the groups. It stays the same under later name keys. */
+const homeOf = ({ names }: Writer, namespace: string, key: Uint8Array): Uint8Array =>
+  concatBytes(Uint8Array.of(names.versionsOf(namespace).first), key)
+
+/**
+ * Uses up a blinded key for a value, which servers see. Every secret of the client's line can compare it.
+ * @returns the value of the first claim under that key.
+ */
+export async function claimFor(
+  writer: Writer,
+  target: WriteTarget,
+  key: Uint8Array,
+  value: Uint8Array,
+): Promise<Uint8Array | undefined> {
+  const { namespace } = target
+  const args = argumentsOfClaim(key, { claimed: value })
+  const outcome = await sendClaim(writer, { target, deadline: undefined }, homeOf(writer, namespace, key), args)
+  if (outcome.verdict === verdicts.applied) return value
+  const holder = await earlier(writer.done, writer.client, { namespace, args }, outcome)
+  await holder.done.receipt()
+  return holder.args.claimed
+}
+
+/** The value that {@link claimFor} has given a key, if any. Nothing is sent. */
+export async function claimedFor(writer: Writer, place: WriteTarget, key: Uint8Array): Promise<Uint8Array | undefined> {
+  const target = { ...place, key: homeOf(writer, place.namespace, key) }
+  const keyed = { args: argumentsOfClaim(key, {}), contents: [key] }
+  const write = { client: writer.client, target, keyed, askFirst: true, isRefused: true, deadline: undefined }
+  return (await knownCommand(writer.done, write))?.args.claimed
+}
+
 /** Sends a claim to the log that serves `key`. Resolves to its outcome, whatever the verdict. */
 async function sendClaim(
   writer: Writer,
-  { target, deadline }: ClaimingWrite,
+  { target, deadline }: Pick<ClaimingWrite, 'target' | 'deadline'>,
   key: Uint8Array | undefined,
   args: Uint8Array,
 ): Promise<CommandOutcome> {
