@@ -389,7 +389,7 @@ export class Cipherlog {
    * requires the grant `transact`.
    * @param options.timeoutMs - the timeout of all attempts together. Default: `proposeMsMax` for the attempts, and as long
    *   for each run of the callback.
-   * @param options.by - applies to each write that does not give its own, as does `reason`.
+   * @param options.by - applies to each write that does not give its own, as does `reason`. A write that names another person takes neither.
    * @throws the callback's exception, if its reads show one moment. Nothing is written then.
    * @throws RangeError on more than 256 names, 4 MiB or 32 groups; CipherlogError `ERR_TRANSACTION_CONFLICT`, `ERR_TIMEOUT`,
    *   `ERR_UNAVAILABLE`; RejectedError; PolicyError. Nothing is written then either.

@@ -107,7 +107,8 @@ test('an attributed namespace takes no kind of write without by, and nothing is 
     await expect(Promise.try(write as () => unknown), String(write)).rejects.toMatchObject({
       code: 'ERR_POLICY_UNATTRIBUTED',
     })
-  for (const by of ['', 'é'.repeat(513)]) await expect(patients.put('a', {}, { by })).rejects.toThrow(RangeError)
+  for (const by of ['', ' ', '\t\u00a0\u200b', 'é'.repeat(513)])
+    await expect(patients.put('a', {}, { by })).rejects.toThrow(RangeError)
   expect((await app.read({ limit: 1000 })).entries).toHaveLength(length)
 })
 
@@ -166,6 +167,24 @@ test('history names a revoked writer', async () => {
   await operator.removeClient(client, 'stolen')
   expect(await allOf(app.kv('notes').history('theft'))).toMatchObject([
     { by: 'staff-7', writer: { label: 'lyon', revoked: { reason: 'stolen' } } },
+  ])
+  expect((await cipherlog('history', 'notes', 'theft')).out).toMatch(
+    / {2}[0-9a-f]{8} "lyon" \(revoked: "stolen"\) {2}1 /,
+  )
+})
+
+test("a transaction's reason does not go to a write of another person", async () => {
+  const notes = app.kv('notes')
+  for (const [shared, own] of [
+    ['ada', 'bob'],
+    ['ada', 'ada'],
+    [undefined, 'bob'],
+  ])
+    await app.transaction((tx) => tx.put(notes, 'shared', 1, { by: own }), { by: shared, reason: 'why' })
+  expect(await historyOf('notes', 'shared')).toEqual([
+    ['bob', undefined],
+    ['ada', 'why'],
+    ['bob', 'why'],
   ])
 })
 

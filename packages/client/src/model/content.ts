@@ -197,9 +197,11 @@ function isAttribution(item: unknown): item is Attribution {
   return fields.length > 0 && fields.every(isField)
 }
 
-/** The fields as they are stored; undefined if neither is given. Throws as {@link checkedName}. */
+/** The fields as they are stored; undefined if neither is given. Throws as {@link checkedName}, and for a blank `by`. */
 export function checkedAttribution({ by, reason }: Attribution): Attribution | undefined {
   if (by === undefined && reason === undefined) return undefined
+  if (typeof by === 'string' && /^[\s\p{Cc}\p{Default_Ignorable_Code_Point}]+$/u.test(by))
+    throw new RangeError('the option by is blank; name the person who makes the write')
   return attributionIn({
     by: by === undefined ? undefined : checkedName(by, 'the option by'),
     reason: reason === undefined ? undefined : checkedName(reason, 'the option reason'),

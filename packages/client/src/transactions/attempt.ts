@@ -364,7 +364,9 @@ export class Attempt {
   }
 
   #attributionOf(own: Attribution): Attribution {
-    return { ...this.#attribution, ...attributionIn(own) }
+    const { by = own.by } = this.#attribution
+    // One person's reason must not be put into the mouth of another.
+    return { ...((own.by ?? by) === by && this.#attribution), ...attributionIn(own) }
   }
 
   /** Those of the options, or else those of the old value, or else the declared ones. */

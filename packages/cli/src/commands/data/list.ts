@@ -259,10 +259,14 @@ function formatVersion(version: Version): string {
   return historyLine(version, said.length === 0 ? text : `${text}  (${said.join(', ')})`)
 }
 
-function historyLine({ logTime, position, client }: Version | Contribution, text: string): string {
-  return [new Date(logTime).toISOString(), shortPosition(position), toHex(client).slice(0, 8), onOneLine(text)].join(
-    '  ',
-  )
+function historyLine(entry: Version | Contribution, text: string): string {
+  const { label, revoked } = 'writer' in entry ? entry.writer : {}
+  const writer = [
+    toHex(entry.client).slice(0, 8),
+    ...(label === undefined ? [] : [JSON.stringify(label)]),
+    ...(revoked === undefined ? [] : [`(revoked: ${JSON.stringify(revoked.reason)})`]),
+  ].join(' ')
+  return [new Date(entry.logTime).toISOString(), shortPosition(entry.position), writer, text].map(onOneLine).join('  ')
 }
 
 /** A word as a POSIX shell reads it. */
