@@ -48,6 +48,7 @@ import { replay, type ReplayResult } from './replay.ts'
 import type { OlderGeneration, ReplayTools } from './replay-leaf.ts'
 import { Remarks, type AuditReport } from './report.ts'
 import { ReplayStore } from './store/replay-store.ts'
+import { reportRestores } from './timeline/restores.ts'
 import { memoryTables } from './store/tables.ts'
 import { TrailReader } from './trail-reader.ts'
 import type { TrailSource } from './trail-source.ts'
@@ -338,7 +339,9 @@ async function audit(
           transactions,
         })
         noteWraps(wrapDigests, replayed, groups)
-        if (replayed.lastLedger) options.observer?.seeEnd({ policy: trusted.policy, ledger: replayed.lastLedger })
+        const { lastLedger: ledger } = replayed
+        if (ledger) reportRestores(trusted.policy, ledger.registry, remarks)
+        if (ledger) options.observer?.seeEnd({ policy: trusted.policy, ledger })
       }
     } else {
       const message = files.sound

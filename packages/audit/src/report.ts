@@ -19,6 +19,8 @@ export type FindingCode =
   | 'beyond the checkpoint'
   /** The last leaves of a log were signed by operators in a rescue, and not by its replicas. */
   | 'rescued'
+  /** Operators have restored a cluster with a permanent log, or one of its groups, which may have lost events. */
+  | 'restored'
   /** Sealed values were erased. Their heads and verdicts were checked, and their contents were not. */
   | 'erased'
   /** A restore has cut the term of a permanent log short. The user has accepted that, or a backup was checked. */

@@ -81,7 +81,9 @@ async function restoredAfter(ageMs: number, hasGroups: boolean) {
 
 test.each([false, true])('an audit fails if a restore has erased within the term (groups: %s)', async (hasGroups) => {
   const atBound = await restoredAfter(termMs, hasGroups)
-  expect(await auditTrail(atBound.trail, atBound.options)).toMatchObject({ valid: true, complete: true })
+  const whole = await auditTrail(atBound.trail, atBound.options)
+  expect(whole).toMatchObject({ valid: true, complete: true })
+  expect(whole.findings.filter(({ code }) => code === 'restored')).toMatchObject([{ where: 'generation 1' }])
 
   const { trail, options, wrapsOf, position } = await restoredAfter(termMs - 1, hasGroups)
   const { valid, problems } = await auditTrail(trail, options)

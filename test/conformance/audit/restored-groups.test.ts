@@ -183,7 +183,7 @@ test('a restored group holds nothing that was erased since, even if that needs s
     })
     const { entries } = root.ledger.directory!
     const policy = { ...trustPolicy, cluster: cluster.id }
-    const findErasures = () => Promise.resolve({ found: [nameOf('a'), ...others, nameOf('c')], warnings: [] })
+    const findErasures = () => Promise.resolve({ found: [nameOf('a'), ...others, nameOf('c')], warnings: [], cut: [] })
     const target = {
       copy,
       tables: memoryTables,

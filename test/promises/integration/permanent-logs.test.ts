@@ -1,12 +1,14 @@
 /** A permanent log through the schema and the command, on a local node. The tests build on each other. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Cipherlog, Warning } from '@cipherlog/client'
+import { decodeKeyEvent } from '@cipherlog/registry'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { defineSchema, open, type Schema } from '../../../packages/app/src/index.ts'
 import { run } from '../../../packages/cli/src/program.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { parseChanges } from '../../../packages/recovery/src/restore/erasure-list.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'cipherlog-permanent-'))
 const local = join(folder, 'cluster')
@@ -122,6 +124,50 @@ test('the command asks before it sets or extends a term, and makes no keyset for
   expect((await command('namespaces', 'extend', 'minutes', '2y')).err).toContain('add --yes')
   expect((await command('namespaces', 'extend', 'minutes', '2y', '--yes')).code).toBe(0)
   expect((await command('namespaces', 'list')).out).toMatch(/minutes .* granted +everything, permanent for 2y/)
+})
+
+test('a restore names what it takes from permanent logs, and asks first', async () => {
+  const [backup, list] = [join(folder, 'b0'), join(folder, 'erasures.txt')]
+  const done = async (...words: string[]) => {
+    const result = await command(...words)
+    expect(result.code, result.err).toBe(0)
+    return result
+  }
+  await done('append', 'minutes', 'kept')
+  await done('backup', backup)
+  await done('namespaces', 'create', 'newer', '--machine', 'log', '--permanent', '25y', '--yes')
+  await done('namespaces', 'create', 'plain', '--machine', 'log')
+  for (const name of ['minutes', 'minutes', 'newer', 'plain']) await done('append', name, 'lost')
+  await done('count', 'minutes')
+  await done('erase', '--export', list)
+  const events = parseChanges(readFileSync(list, 'utf8')).events.map(({ signed }) => decodeKeyEvent(signed).event)
+  expect(events.flatMap(({ operation }) => ('name' in operation ? operation.name : []))).toEqual([
+    'audit',
+    'minutes',
+    'newer',
+  ])
+  await owner.close()
+  await done('down')
+
+  const named = /removes the permanent log newer, .* 1 event\.[^]*at least 2 events of the permanent log minutes\./
+  const dry = await done('restore', backup, '--dry-run', '--json')
+  expect(JSON.parse(dry.out)).toMatchObject({
+    permanentLosses: [
+      { namespace: 'newer', isRemoved: true, events: 1 },
+      { namespace: 'minutes', isRemoved: false, events: 2 },
+    ],
+  })
+  const refused = await command('restore', backup)
+  expect([refused.code, existsSync(join(local, 'nodes.0'))]).toEqual([2, false])
+  expect(refused.err).toMatch(named)
+  expect((await done('restore', backup, '--yes')).err).toMatch(named)
+
+  const after = join(folder, 'b1')
+  await done('backup', after)
+  expect((await done('audit', 'verify', after)).out).toMatch(/finding +restored, generation \d+: [^]*\nvalid/)
+  await done('down')
+  const again = await done('restore', after, '--dry-run', '--json')
+  expect(JSON.parse(again.out), 'those were lost by the earlier restore').toMatchObject({ permanentLosses: [] })
 })
 
 test('a temporary cluster needs no consent', async () => {

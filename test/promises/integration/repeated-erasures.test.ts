@@ -246,6 +246,24 @@ test.each([
   },
 )
 
+test('the restore of a group counts the lost events of a permanent log, and the audit names it', async () => {
+  const { cluster, cipherlog, withLog } = await start({ nodes: 3 })
+  await cipherlog('namespaces create minutes --machine log --permanent 1y --yes')
+  await cipherlog('cluster groups on --members-min 1 --yes')
+  await cipherlog('append minutes kept')
+  const group = await withLog(async (log) => toHex((await log.view.logs.servingGroups())[0]!.group))
+  for (const node of [1, 2]) await eventually(() => cipherlog(`cluster groups move ${group} --from ${node}`))
+  await cipherlog('backup @first')
+  for (const value of [1, 2]) await cipherlog(`append minutes ${value}`)
+  await cipherlog('backup @second')
+  await stopRunning(cluster.nodes[2]!)
+  const restore = `cluster groups restore ${group} --backup @first --to 1 --erasures @second`
+  await eventually(() => expect(cipherlog(restore)).rejects.toThrow('at least 2 events of the permanent log minutes'))
+  await cipherlog(`${restore} --yes`)
+  await eventually(() => cipherlog('backup @third'))
+  expect(await cipherlog('audit verify @third')).toMatch(/finding +restored, group \w+: Operators restored a group/)
+})
+
 test('`erase --list` repeats once what the restore of a group has left: an erasure in only some namespaces', async () => {
   const { cluster, cipherlog, withLog } = await start({ nodes: 3 })
   const lastGroup = () =>

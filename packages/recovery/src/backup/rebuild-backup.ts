@@ -44,7 +44,8 @@ export const firstObstacle = ({
   problems,
   findings,
 }: Pick<AuditReport, 'problems' | 'findings'>): AuditRemark | undefined =>
-  problems[0] ?? findings.find(({ code }) => code !== 'replayed before' && code !== 'group ended before quarantine')
+  problems[0] ??
+  findings.find(({ code }) => !['replayed before', 'group ended before quarantine', 'restored'].includes(code))
 
 /** `ERR_AUDIT_INVALID`: a restore cannot use the backup. */
 export class UnusableBackupError extends CipherlogError {

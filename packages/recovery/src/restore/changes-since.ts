@@ -262,7 +262,7 @@ async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefin
     const end = endOf(origin)
     if (end === Infinity) return { erasures: [], events: [], ends: [{ origin, size: 0, logTime: 0 }] }
     const logged = await loggedChanges(trail, end)
-    const { size, logIndex, unread, publishedSize, log = '' } = logged
+    const { size, logIndex, appends, unread, publishedSize, log = '' } = logged
     // Under a damaged origin, erasures from before the backup would look new, and remove later values.
     if (!origin.endsWith(log)) return undefined
     const erasures = logged.erasures.flatMap(({ leaf, logTime, kind, scopes, ...erased }): Erasure[] => {
@@ -279,7 +279,7 @@ async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefin
     return {
       erasures,
       events,
-      ends: [{ origin, size, logTime: logged.logTime, logIndex, trail: { unread, publishedSize }, ...groups }],
+      ends: [{ origin, size, logTime: logged.logTime, logIndex, appends, trail: { unread, publishedSize }, ...groups }],
     }
   } catch (error) {
     if (!isDamage(error)) throw error

@@ -34,7 +34,6 @@ import { carrySettings, type CarriedSettings } from './node-settings.ts'
 import type { PreparedRestore } from './prepare-restore.ts'
 import { recordRepeated } from './repeated-erasures.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
-import { lostEvents } from './revocations/lost-events.ts'
 import { repeatEvents } from './revocations/repeat.ts'
 import { recordBases } from './unchecked-bases.ts'
 
@@ -47,7 +46,7 @@ export async function commitRestore(
   scratch: string,
 ) {
   const { old, lost, keyring, generation } = prepared
-  const { registry, origin, treeSize } = old
+  const { registry } = old
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
   const staged = await stageNodes(profile, options, keys, prepared, scratch)
   await recordRepeated(
@@ -55,11 +54,7 @@ export async function commitRestore(
     generation,
     lost.repeats.map(({ erasure }) => erasure),
   )
-  const leftOut = (prepared.rescued?.plan.laterEvents ?? []).map((signed) => ({
-    signed,
-    position: { origin, leaf: treeSize },
-  }))
-  const outcome = await repeatEvents(lostEvents(registry, [...lost.events, ...leftOut]), staged, {
+  const outcome = await repeatEvents(prepared.keyEvents, staged, {
     registry,
     rules: prepared.rules,
     keyring,

@@ -35,6 +35,8 @@ export interface SearchedLog {
   readonly logTime: number
   /** Only for a trail: the index of the last entry that was searched. */
   readonly logIndex?: number
+  /** Only for a trail: the number of appends that were searched, by namespace. */
+  readonly appends?: ReadonlyMap<string, number>
   /** Only for a trail: its leaves that could not be verified, and the size of its checkpoint. */
   readonly trail?: { readonly unread: readonly LeafRange[]; readonly publishedSize: number }
   /** Only for the present trail of the root log: the groups that it has recorded, by their ids in hex. */

@@ -6,7 +6,7 @@ import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
 import { readFormerChanges } from './delete-former.ts'
-import { checkGroups, joinChanges, type Changes } from './erasure-list.ts'
+import { checkGroups, joinChanges, type Changes, type SearchedLog } from './erasure-list.ts'
 import { readRepeated } from './repeated-erasures.ts'
 
 /** A generation or a group begins with these, before anybody has written to it. */
@@ -34,6 +34,8 @@ export interface LostChanges extends Omit<Changes, 'erasures'> {
   readonly searchedUntil: number
   /** The number of leaves that the nodes of the cluster directory have beyond the restored logs. */
   readonly laterLeavesHere: number
+  /** The searched logs whose later leaves this restore leaves out, rather than an earlier one. */
+  readonly cut: readonly SearchedLog[]
 }
 
 /**
@@ -99,6 +101,7 @@ export async function lostChanges(
     later.set(log, Math.max(later.get(log) ?? 0, size - (endOf(log) || leavesOfStart)))
   return {
     laterLeavesHere: [...later.values()].reduce((sum, count) => sum + count, 0),
+    cut: ends.filter((end) => isOpen(end.origin)),
     ...planned,
     events,
     ends: joinChanges([...found, local]).ends,

@@ -29,6 +29,8 @@ import { ledgerOptions } from '../replay/ledger-options.ts'
 import { lostChanges, type LostChanges } from './lost-changes.ts'
 import { rebuildSources, type Rebuilt, type Work } from './rebuild-sources.ts'
 import { findUnpublishedErasure } from './unpublished-erasures.ts'
+import { lostEvents, type LostEvent } from './revocations/lost-events.ts'
+import { permanentLosses, type PermanentLoss } from './revocations/permanent-losses.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 
 /** The group start also names each tail, with its origin and its newest checkpoints. */
@@ -42,6 +44,9 @@ export interface PreparedRestore extends Rebuilt {
   readonly keyring: Keyring
   readonly signers: readonly OperatorSigner[]
   readonly lost: LostChanges
+  /** The later key events, also those that a rescue has left out. */
+  readonly keyEvents: readonly LostEvent[]
+  readonly permanentLosses: readonly PermanentLoss[]
   /** A folder that the user has named, whose write-ahead log has an erasure that the restore cannot repeat. */
   readonly unappliedIn: string | undefined
   readonly carriers: Carriers
@@ -100,6 +105,9 @@ export async function prepareRestore(
   const unknown = new Set(await unknownTo(options, rebuilt, old, found))
   if (crashed !== undefined || unsearched.size > 0) unknown.add('erasures')
   const lost = { ...found, searchedUntil, mayHaveReturned: [...unknown] }
+  const position = { origin: old.origin, leaf: old.treeSize }
+  const leftOut = (rebuilt.rescued?.plan.laterEvents ?? []).map((signed) => ({ signed, position }))
+  const keyEvents = lostEvents(registry, [...lost.events, ...leftOut])
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })
   const own = options.sources.flatMap(({ folder, machinesDir }): FileSource[] => [
     folderSource(folder),
@@ -119,6 +127,8 @@ export async function prepareRestore(
     keyring,
     signers,
     lost,
+    keyEvents,
+    permanentLosses: permanentLosses(registry, lost.cut, keyEvents),
     unappliedIn,
     carriers,
     rules: rulesAfterStart(registry.rulesVersion, { rescue, erasures: carriers.listed }),

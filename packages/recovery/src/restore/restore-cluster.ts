@@ -16,7 +16,7 @@ import { receiptGrowthOf } from './carriers.ts'
 import { commitRestore, type Committed } from './commit-restore.ts'
 import type { LostChanges, SearchOptions } from './lost-changes.ts'
 import { logEnds, prepareRestore, type LogEnd, type PreparedRestore } from './prepare-restore.ts'
-import { lostEvents } from './revocations/lost-events.ts'
+import type { PermanentLoss } from './revocations/permanent-losses.ts'
 
 /** The kind of the first phase's scratch folder. That phase changes nothing, so no other command heeds the folder. */
 const replayScratch = 'replaying'
@@ -55,6 +55,8 @@ export interface RestoreOptions extends SearchOptions {
    * @param accepted - the gaps that the backup was made with.
    */
   readonly onPlan: (plan: RescuePlan, accepted: readonly string[]) => void
+  /** Called if the restore would take something from a permanent log. Nothing has changed yet, so it may throw. */
+  readonly onPermanentLosses?: ((losses: readonly PermanentLoss[]) => Promise<void>) | undefined
   readonly warn: (sentence: string) => void
   readonly note: (sentence: string) => void
 }
@@ -63,7 +65,7 @@ export interface RestoreOptions extends SearchOptions {
 export interface Planned
   extends
     Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'laterLeavesHere'>,
-    Pick<PreparedRestore, 'unappliedIn'> {
+    Pick<PreparedRestore, 'unappliedIn' | 'permanentLosses'> {
   readonly generation: number
   /** Number of leaves in the root log. */
   readonly treeSize: number
@@ -114,6 +116,7 @@ export async function restoreCluster(profile: Profile, options: RestoreOptions):
     await rm(join(profile.directory, name), { recursive: true })
   }
   return whenPrepared(profile, options, async (prepared) => {
+    if (prepared.permanentLosses.length > 0) await options.onPermanentLosses?.(prepared.permanentLosses)
     // A signal leaves this folder, because it marks a restore that may have moved some nodes already.
     const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
     try {
@@ -127,12 +130,12 @@ export async function restoreCluster(profile: Profile, options: RestoreOptions):
 /** Runs only the first phase. @throws as {@link restoreCluster} */
 export function dryRun(profile: Profile, options: RestoreOptions): Promise<DryRun> {
   return whenPrepared(profile, options, async (prepared) => {
-    const { old, groups, lost } = prepared
+    const { old, groups, keyEvents } = prepared
     return {
       ...plannedOf(prepared),
       logs: await logEnds(prepared),
       newestLeafAt: Math.max(old.logTime, ...groups.map(({ logTime }) => logTime)),
-      laterEvents: lostEvents(old.registry, lost.events).length,
+      laterEvents: keyEvents.length,
     }
   })
 }
@@ -163,6 +166,7 @@ function plannedOf({
   seed,
   holes,
   unappliedIn,
+  permanentLosses,
   rules,
   rescued,
 }: PreparedRestore): Planned {
@@ -188,6 +192,7 @@ function plannedOf({
     seed,
     holes,
     unappliedIn,
+    permanentLosses,
     mayHaveReturned,
     searchedUntil,
     laterLeavesHere,

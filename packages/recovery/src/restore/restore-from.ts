@@ -22,6 +22,7 @@ import { withOlderSources } from './older-sources.ts'
 import { findUnknownLogs } from './changes-since.ts'
 import { restoredNodesMax } from './generation.ts'
 import { findAnswering } from './old-replicas.ts'
+import { describePermanentLoss, type PermanentLoss } from './revocations/permanent-losses.ts'
 
 export interface RestoreSession extends Display {
   /** Asks a person. Without one, the answer is no. */
@@ -37,7 +38,7 @@ export interface RestoreRequest extends Pick<
 > {
   /** Default: one for each of `hosts`, or else as many as the directory lists. */
   readonly nodes?: number | undefined
-  /** Accepts that erased data and revoked rights return if no source knows of them. */
+  /** Accepts that erased data and revoked rights return if no source knows of them, and that permanent logs lose events. */
   readonly yes?: boolean | undefined
   readonly erasures?: readonly string[] | undefined
   readonly identity?: string | undefined
@@ -144,6 +145,7 @@ async function fromSources(
               reviewPlan(session, found, acceptsGaps ? 'all' : accepted)
               plan = planSummary(found)
             },
+            onPermanentLosses: options.yes === true ? undefined : (losses) => requireAgreed(session, losses),
             onStep: (step) => output.progress(step),
           }),
         )
@@ -177,6 +179,14 @@ async function requireKnownErasures(
   const loss = `No node here can say what was ${what} after the backup, so that comes back.`
   const remedy = 'Name a list, a newer backup or an old node with --erasures, or accept this with --yes.'
   if (isDryRun) return output.warn(`${loss} ${remedy}`)
+  if (!(await confirm(`${loss} Restore anyway?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
+}
+
+/** @throws UsageError unless the operator agrees. */
+async function requireAgreed({ output, confirm }: RestoreSession, losses: readonly PermanentLoss[]): Promise<void> {
+  output.progress(undefined)
+  const loss = losses.map(describePermanentLoss).join(' ')
+  const remedy = 'Add a newer backup or the folder of an old node as a source, or accept the loss with --yes.'
   if (!(await confirm(`${loss} Restore anyway?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
 }
 

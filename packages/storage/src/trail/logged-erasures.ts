@@ -51,6 +51,8 @@ export interface LoggedChanges {
   readonly erasures: (LoggedErasures & ScopedErasures & { readonly logTime: number; readonly kind: number })[]
   /** Those that were applied. */
   readonly keyEvents: { readonly leaf: number; readonly signed: Uint8Array }[]
+  /** By namespace: the number of applied appends in the leaves that were read. */
+  readonly appends: ReadonlyMap<string, number>
   /** The number of leaves that the trail has or has published, and the latter alone. */
   readonly size: number
   readonly publishedSize: number
@@ -97,6 +99,7 @@ export async function loggedChanges(
   let last: VerifiedLeaf | undefined
   let log: string | undefined
   const groups = new Set<string>()
+  const appends = new Map<string, number>()
   // The leaf before the first one gives the time, if no later one does.
   const first = Math.max(0, Math.min(from, size) - 1)
   const tiles = new Set(['entries', 'hashes/0'].flatMap((row) => [...(rows.get(row)?.keys() ?? [])]))
@@ -126,13 +129,16 @@ export async function loggedChanges(
       if (entry[2] === leafKinds.checkpoints && leaf.decided[0] !== verdicts.quarantined)
         for (const { group } of decode(groupCheckpoints, decode(unsignedLeaf, leaf.signed)[0]).checkpoints)
           groups.add(toHex(group))
+      for (const [command, { op, namespace }] of leaf.bundle?.heads.entries() ?? [])
+        if (op === 'append' && leaf.decided[command] === verdicts.applied)
+          appends.set(namespace, (appends.get(namespace) ?? 0) + 1)
       const erased = scopedErasuresOf(leaf)
       if (erased !== undefined) found.erasures.push({ leaf: index, logTime: leaf.logTime, kind: leaf.kind, ...erased })
     }
   }
   if (next < size) unread.push({ from: next, to: size })
   const { logTime, logIndex } = last === undefined ? { logTime: 0, logIndex: 0 } : recordOf(last)
-  return { ...found, size, publishedSize, logTime, logIndex, unread, log, groups }
+  return { ...found, appends, size, publishedSize, logTime, logIndex, unread, log, groups }
 }
 
 const recordOf = ({ kind, entry }: VerifiedLeaf) =>

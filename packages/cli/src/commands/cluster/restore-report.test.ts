@@ -22,6 +22,7 @@ test.each<[Partial<Restored>, boolean]>([
     nodeWarnings: [],
     accessWarnings: [],
     filesLacking: [],
+    permanentLosses: [],
     staleIndexes: [],
     mayHaveReturned: [],
     ...found,

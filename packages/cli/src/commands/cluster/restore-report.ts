@@ -6,6 +6,7 @@ import { shown } from '@cipherlog/common/shown-path'
 import { counted } from '@cipherlog/core'
 import type { PlanSummary } from '@cipherlog/recovery/rescue/review-plan'
 import type { DryRun, Planned, Restored } from '@cipherlog/recovery/restore/restore-cluster'
+import { describePermanentLoss } from '@cipherlog/recovery/restore/revocations/permanent-losses'
 import { writesSince } from '@cipherlog/registry'
 import type { Context } from '../../session/context.ts'
 import { table } from '../../terminal/table.ts'
@@ -105,6 +106,7 @@ function warningsOf(planned: Planned, { hasSurvivors, goesBack }: Circumstances)
   const forgotten = `The old nodes in the cluster directory have later leaves (${laterLeavesHere}), which this restore leaves out. To keep the writes among them, restore with the folder of those nodes as a further source.`
   return [
     ...(laterLeavesHere === 0 || goesBack ? [] : [forgotten]),
+    ...planned.permanentLosses.map(describePermanentLoss),
     ...(what === '' ? [] : [unknown]),
     ...filesLacking.map(
       (user) =>

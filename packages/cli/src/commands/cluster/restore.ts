@@ -55,7 +55,7 @@ export function addRestore(program: CliCommand): void {
       '--allow-running',
       'restore although the old nodes still run on other hosts, as in a rehearsal or on Kubernetes',
     )
-    .option('--yes', 'restore although no source knows the later erasures and revocations, so that they are undone')
+    .option('--yes', 'accept that permanent logs lose events, and that unknown erasures and revocations are undone')
     .handle(async (context, paths: string[], request: RestoreRequest) => {
       noteTimes(context.output, { until: request.until })
       const profile = await readProfile(context.directory)

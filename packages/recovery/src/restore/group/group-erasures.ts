@@ -18,7 +18,7 @@ export interface GroupCopy extends Pick<Backup, 'trail' | 'groupTrails'> {
   /** The origin of its root log. */
   readonly root: string
   /** The end of the lost group's log in the copy. */
-  readonly end: Pick<SearchedLog, 'origin' | 'logTime' | 'logIndex'>
+  readonly end: Pick<SearchedLog, 'origin' | 'logTime' | 'logIndex'> & { readonly held: number }
 }
 
 export interface GroupErasures extends Evidence {
@@ -26,6 +26,8 @@ export interface GroupErasures extends Evidence {
   readonly warnings: readonly string[]
   /** The data directory of a source that the user has named, if its write-ahead log has such an erasure. */
   readonly unappliedIn?: string | undefined
+  /** The copies of the lost group's log, searched from the end of the restored one. */
+  readonly cut: readonly SearchedLog[]
 }
 
 /**
@@ -39,14 +41,18 @@ export async function erasuresOfGroup(
 ): Promise<GroupErasures> {
   // The root log lists only what other restores have repeated, and the copy has all its commands.
   const from: EndOf = (origin) => (isRootLog(origin) ? Infinity : 0)
-  const newer = await Promise.all(sources.newerBackups.map((backup) => changesInSource(backup, from)))
   const trails = copy.groupTrails.map(({ path }) => path)
   const own = joinChanges(await changesInTrails(copy.trail, trails, from)).erasures
-  const others = joinChanges([
-    await changesInLogs(local.directory, local.dataDir, from),
-    ...(await changesInNamed(sources.erasures, from, copy.root)),
-    ...newer.flatMap((each) => each ?? []),
-  ])
+  const inOthers = async (endOf: EndOf) => {
+    const newer = await Promise.all(sources.newerBackups.map((backup) => changesInSource(backup, endOf)))
+    return joinChanges([
+      await changesInLogs(local.directory, local.dataDir, endOf),
+      ...(await changesInNamed(sources.erasures, endOf, copy.root)),
+      ...newer.flatMap((each) => each ?? []),
+    ])
+  }
+  const others = await inOthers(from)
+  const { ends: cut } = await inOthers((origin) => (origin === copy.end.origin ? copy.end.held : Infinity))
   const ends = others.ends.filter(({ origin }) => origin === copy.end.origin)
   const warnings = new Set<string>()
   const search = (nodes: readonly string[]) =>
@@ -60,5 +66,5 @@ export async function erasuresOfGroup(
     )
   const ofGroups = others.erasures.filter(({ position }) => position === undefined || !isRootLog(position.origin))
   const repeated = await readRepeated(local.directory, copy.root)
-  return { found: [...own, ...ofGroups], repeated, warnings: [...warnings], unappliedIn }
+  return { found: [...own, ...ofGroups], repeated, warnings: [...warnings], unappliedIn, cut }
 }

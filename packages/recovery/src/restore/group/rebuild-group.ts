@@ -23,6 +23,7 @@ import { withinScope, type ScopedErasures } from '../erasure-scope.ts'
 import { ledgerOptions } from '../../replay/ledger-options.ts'
 import { machinesOf } from '../../backup/named-files.ts'
 import { firstObstacle, replayBackup } from '../../backup/rebuild-backup.ts'
+import { describePermanentLoss, permanentLosses } from '../revocations/permanent-losses.ts'
 import type { GroupCopy, GroupErasures } from './group-erasures.ts'
 
 /** The group follows the root log by one entry with all these lists, and perhaps with those of an attempt that has failed. */
@@ -149,7 +150,11 @@ export async function rebuildGroup(
     holes: (report.lostValues ?? []).filter((position) => logs.has(splitOrigin(parsePosition(position).origin).group)),
     partlyErased,
     unappliedIn: evidence.unappliedIn,
-    warnings: [...evidence.warnings, ...doubtWarnings(doubts)],
+    warnings: [
+      ...evidence.warnings,
+      ...doubtWarnings(doubts),
+      ...permanentLosses(options.registry, evidence.cut).map(describePermanentLoss),
+    ],
     erased: lists.reduce((sum, list) => sum + countListed(list), 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,

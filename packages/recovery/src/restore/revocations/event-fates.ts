@@ -31,7 +31,7 @@ export const eventFates: Readonly<Record<KeyOperation['type'], Fate>> = {
   groups: 'named',
   announceOperators: 'named',
 
-  // All their data is newer than the backup, and a call that needs them fails.
+  // All their data is newer than the backup, and a call that needs them fails. `fateOf` has the exception.
   createKeyset: 'harmless',
   createNamespace: 'harmless',
   // The group start replaces all cosigners.
@@ -42,3 +42,6 @@ export const eventFates: Readonly<Record<KeyOperation['type'], Fate>> = {
   restoreGroup: 'harmless',
   listErasures: 'harmless',
 }
+
+export const fateOf = (operation: KeyOperation): Fate =>
+  operation.type === 'createNamespace' && operation.permanentMs !== undefined ? 'named' : eventFates[operation.type]

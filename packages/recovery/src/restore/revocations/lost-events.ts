@@ -12,7 +12,7 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import type { ListedEvent } from '../erasure-list.ts'
-import { eventFates } from './event-fates.ts'
+import { fateOf } from './event-fates.ts'
 
 export type Operators = Pick<OperatorSet, 'quorum' | 'recovery'>
 
@@ -26,7 +26,7 @@ export interface LostEvent {
 
 /** @throws RefusedError `ERR_REGISTRY_UNDECODABLE` */
 export const mattersToRestore = ({ signed }: Pick<ListedEvent, 'signed'>): boolean =>
-  eventFates[decodeKeyEvent(signed).event.operation.type] !== 'harmless'
+  fateOf(decodeKeyEvent(signed).event.operation) !== 'harmless'
 
 /** @returns the events that the registry of a backup lacks, each once, in the order in which they were applied. */
 export function lostEvents(registry: Registry, found: readonly ListedEvent[]): LostEvent[] {
@@ -34,7 +34,7 @@ export function lostEvents(registry: Registry, found: readonly ListedEvent[]): L
   for (const { signed, position } of found) {
     const each = { ...decodeKeyEvent(signed), generation: splitOrigin(position.origin).generation }
     const { cluster, number, operation } = each.event
-    if (!equalBytes(cluster, registry.cluster) || eventFates[operation.type] === 'harmless') continue
+    if (!equalBytes(cluster, registry.cluster) || fateOf(operation) === 'harmless') continue
     if (equalBytes(registry.eventDigest(number) ?? new Uint8Array(0), each.digest)) continue
     opened.set(toHex(signed), each)
   }
