@@ -250,7 +250,7 @@ export {
 export { hasErasablePartitions, namespacesWithPartitions } from './model/partition-erasures.ts'
 export { erasesSubjectIn } from './model/subject-erasures.ts'
 export { countOperation, grantsOfCount, isCount, numbersAppends } from './model/append-counts.ts'
-export { checkMayDestroy, describeTerm, permanentMsMax } from './model/permanence.ts'
+export { checkMayDestroy, describeTerm, permanentLogOf, permanentMsMax } from './model/permanence.ts'
 export { claimOperation, grantsOfClaim, isClaim } from './model/idempotency-claims.ts'
 export { checkOperation, grantsOfCheck, isCheck, transactOperation } from './model/checks.ts'
 export {

@@ -34,7 +34,7 @@ export class UnreadableRecords {
       const message = `The export is not complete: it cannot show ${share}, such as ${this.example}. The cause is what was written, and not a missing key. Leave them out with --skip-unreadable, and check their writers.`
       return new CipherlogError('ERR_EXPORT_UNREADABLE', message, { details })
     }
-    const message = `The export is not complete: this client cannot open ${share}, such as ${this.example}. Use a client that has their keys and the grant read. If no client opens them, for example because their key is destroyed, leave them out with --skip-unreadable.`
+    const message = `The export is not complete: this client cannot open ${share}, such as ${this.example}. Use a client that has their keys and the grant read. If \`cipherlog keys list\` shows a retired version, run \`cipherlog keys retire\` with --undo. If no client opens them, for example because their key is destroyed, leave them out with --skip-unreadable.`
     return new CipherlogError('ERR_EXPORT_INCOMPLETE', message, { details })
   }
 }

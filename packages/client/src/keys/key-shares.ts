@@ -54,7 +54,7 @@ export async function secretOfVersion(
   if (state !== undefined) {
     throw new CipherlogError(
       'ERR_KEY_MISSING',
-      `Version ${keyEpoch} of keyset ${toHex(keyset)} is ${state}, so it can no longer decrypt${state === 'retired' ? '; an operator can undo that' : ''}.`,
+      `Version ${keyEpoch} of keyset ${toHex(keyset)} is ${state}, so it can no longer decrypt${state === 'retired' ? '; an operator can undo that with `cipherlog keys retire --undo`' : ''}.`,
       { details: { keyset, keyEpoch, state } },
     )
   }

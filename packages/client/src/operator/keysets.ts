@@ -15,6 +15,7 @@ import {
   readySignature,
   type KeysetEntry,
   type KeyVersionEntry,
+  permanentLogOf,
   type Registry,
   writesSince,
 } from '@cipherlog/registry'
@@ -25,7 +26,14 @@ import { warningOfRotation } from '../sums/slice-warnings.ts'
 import { logTimeOf } from './access/findings.ts'
 import type { EventSender } from './event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
-import { isDestroyable, isOnLog, needsChoice, requireDestroyable, unchosen } from './kit/only-copies.ts'
+import {
+  isDestroyable,
+  isOnLog,
+  needsChoice,
+  onlyCopyInPermanentLog,
+  requireDestroyable,
+  unchosen,
+} from './kit/only-copies.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import {
   asOnlyRotation,
@@ -231,10 +239,13 @@ function holdingOf(registry: Registry, entry: KeysetEntry, rotation: Rotation) {
   const { suite } = entry
   const wanted = nextMembers(registry, entry, rotation)
   const here = localReaders(rotation.readers, registry.cluster, wanted)
+  const permanent = permanentLogOf(registry.namespaces(), entry.id)
+  if (permanent !== undefined && rotation.recoverable === false)
+    throw onlyCopyInPermanentLog(permanent.name, 'Leave out --destroyable (`recoverable: false`).')
   if (rotation.recoverable === undefined && needsChoice(entry, wanted) && isRoutine(registry, rotation))
     throw unchosen(registry, entry)
   if (rotation.recoverable === false && rotation.members === undefined) requireDestroyable(suite, wanted, here)
-  const { recoverable = !isDestroyable(entry) } = rotation
+  const { recoverable = permanent !== undefined || !isDestroyable(entry) } = rotation
   // Rules 1 and 2 allow no list in a version. Several readers keep their secrets off the log only with a key for each.
   const hasOwnKeys =
     suite === suites.hpkeXwing &&

@@ -1,6 +1,6 @@
 /** What the SDK does with a permanent log. The ledger's own tests have the bounds of each rule. */
 import { fromHex } from '@cipherlog/core'
-import { readPolicies } from '@cipherlog/format'
+import { readPolicies, suites } from '@cipherlog/format'
 import { expect, onTestFinished, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
@@ -40,6 +40,21 @@ test('a permanent log is granted by default, and its definition follows an exten
   await operator.extendPermanence('minutes', longer.permanentMs)
   expect(await operator.ensureNamespace(longer)).toMatchObject({ created: false })
   await expect(operator.setRetention('minutes', 7_199_999)).rejects.toThrow('within their term of 2 hours')
+})
+
+test('no destroyable version gets into the keyset of a permanent log', async () => {
+  const { operator, keyset, keyring, log } = await withPermanentLog()
+  const refusal = { code: 'ERR_REGISTRY_KEY_STATE', message: expect.stringContaining('only in keyrings') as string }
+  const destroyable = { readers: [keyring], recoverable: false }
+  await expect(operator.rotateKey({ keyset, ...destroyable })).rejects.toMatchObject(refusal)
+  expect(log.view.current.registry.keyset(keyset)!.versions.size).toBe(1)
+
+  const other = await operator.createKeyset({ suite: suites.hpkeXwing, ...destroyable })
+  const create = () => operator.ensureNamespace({ ...definition, name: 'second', keyset: other.keyset })
+  await expect(create()).rejects.toMatchObject(refusal)
+  // The first version still takes writes during the grace period.
+  await operator.rotateKey({ keyset: other.keyset, readers: [keyring], recoverable: true })
+  await expect(create()).rejects.toMatchObject(refusal)
 })
 
 test('an append with a subject is not sent, and the erasure of a subject needs no grant there', async () => {

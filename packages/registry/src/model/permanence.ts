@@ -13,7 +13,7 @@ import { permanentLogsSince, requireRules } from './rules.ts'
 export const permanentMsMax = 100 * unitMs['y']!
 
 /** The permanent log that a keyset belongs to. */
-function permanentLogOf(
+export function permanentLogOf(
   namespaces: Iterable<NamespaceDefinition>,
   keyset: Uint8Array,
 ): NamespaceDefinition | undefined {

@@ -52,6 +52,14 @@ export function requireDestroyable(suite: Suite, members: readonly KeysetMember[
   )
 }
 
+/** No version of a permanent log can be destroyed, so a secret that is off the log would only be easier to lose. */
+export function onlyCopyInPermanentLog(namespace: string, remedy: string): RefusedError {
+  return new RefusedError(
+    'ERR_REGISTRY_KEY_STATE',
+    `The keys of the permanent log ${namespace} can never be destroyed, so none of them may exist only in keyrings. Nothing was changed. ${remedy}`,
+  )
+}
+
 const onlyCopy = (message: string): Warning => ({ code: 'only-copy', severity: 'warning', message })
 
 /** Warns of the secrets that a call has made, and of a keyring that is nearly full. */

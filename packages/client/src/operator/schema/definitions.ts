@@ -8,6 +8,7 @@ import { KeyOpensMoreError } from '../access/grant-warnings.ts'
 import type { LogView } from '../../verify/log-view.ts'
 import type { EventSender } from '../event-sender.ts'
 import { namespacesOf } from '../kit/coverage.ts'
+import { isOnLog, onlyCopyInPermanentLog } from '../kit/only-copies.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import { isAmong, localReaders } from '../reader-keys.ts'
 import { usualReadPolicy } from './compare.ts'
@@ -27,6 +28,7 @@ export async function createNamespace(
   const event = await events.submit(async () => {
     definition = await withDefaults(events, given)
     requireFreeName(events.registry, definition)
+    if (definition.permanentMs !== undefined) await requireRecoverable(events, definition)
     if (force !== true) await requireGrantedReaders(events, definition)
     return { type: 'createNamespace', ...definition }
   }, options)
@@ -51,6 +53,12 @@ export async function extendPermanence(
   checkArgument('the term, in milliseconds,', permanentMs, 'number')
   await requireRulesForNamespace(events.log.view, { permanentMs })
   return events.submit({ type: 'extendPermanence', namespace, permanentMs }, options)
+}
+
+async function requireRecoverable(events: EventSender, { name, keyset }: NamespaceDefinition): Promise<void> {
+  const { versions } = await events.keyset(keyset)
+  if (versions.values().every(({ version }) => isOnLog(version))) return
+  throw onlyCopyInPermanentLog(name, 'This keyset has such a version; leave it out, so that the log gets a new one.')
 }
 
 /** The readers of a keyset that serves no namespace yet were chosen for the first one. The creator has named the keyset itself. */
