@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { defineSchema, open, type Schema } from '../../../packages/app/src/index.ts'
 import { run } from '../../../packages/cli/src/program.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { secretOfVersion } from '../../../packages/client/src/keys/key-shares.ts'
 import { parseChanges } from '../../../packages/recovery/src/restore/erasure-list.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'cipherlog-permanent-'))
@@ -83,7 +84,10 @@ test('the command counts a partition, shows the number in a receipt, and cannot 
   expect(verified.out).toMatch(/count in audit: applied\npartition [0-9a-f]{32}\nnumber {4}2\n/)
   expect((await command('count', 'audit')).err, 'a count of no partition would say 0').toContain('partition')
   expect((await command('count', 'audit', '--without-partition')).out).toBe('0\n')
-  const erased = await command('erase', '--whole-partition', 'acme', '--namespaces', 'audit', '--yes')
+  const erase = (flag: string) => command('erase', '--whole-partition', 'acme', '--namespaces', 'audit', flag)
+  const [dry, erased] = [await erase('--dry-run'), await erase('--yes')]
+  for (const { err } of [dry, erased]) expect(err).toContain('until its newest event is 25 years old')
+  expect(erased.err).toContain('Erase a partition once its newest event is that old')
   expect([erased.code, erased.err]).toEqual([3, expect.stringContaining('ERR_REJECTED_PERMANENT')])
   expect(erased.err).not.toContain('partly erased')
   expect((await command('namespaces', 'keep', 'audit', '24y', '--yes')).err).toContain('within their term of 25 years')
@@ -105,6 +109,24 @@ test('a schema extends the term after its retention, and the older schema still 
   const onWarning = ({ code }: Warning) => void warnings.push(code)
   await (await open(schemaWith('25y'), { secret: secret.trim(), onWarning })).close()
   expect(warnings).toEqual(['schema-step-left'])
+
+  // A writer keeps its own content keys, so only the event of another client closes.
+  await using api = await open(longer, { secret: secret.trim(), onWarning })
+  await api.log('audit', { partition: 'other' }).append(1)
+})
+
+test('the errors about a retired version say how to undo that', async () => {
+  const exported = () => command('export', 'audit', '--partition', 'other')
+  const { registry } = await owner.view.refresh()
+  const { id, current } = registry.keyset(registry.namespace('audit')!.keyset)!
+  const retire = (flag: string) => command('keys', 'retire', 'audit', String(current.keyEpoch), flag)
+  await command('keys', 'rotate', 'audit', '--grace', '0s')
+  await retire('--yes')
+  expect((await exported()).err).toContain('`cipherlog keys retire` with --undo')
+  const opening = secretOfVersion(owner.keyring, (await owner.view.refresh()).registry, id, current.keyEpoch)
+  await expect(opening).rejects.toThrow('keys retire --undo')
+  await retire('--undo')
+  expect((await exported()).code).toBe(0)
 })
 
 test('the command asks before it sets or extends a term, and makes no keyset for a wrong one', async () => {
@@ -119,7 +141,8 @@ test('the command asks before it sets or extends a term, and makes no keyset for
   ])
     expect((await create(...wrong, '--yes')).code).not.toBe(0)
   expect(await keysets()).toBe(before)
-  expect((await create('log', '--permanent', '1y', '--yes')).code).toBe(0)
+  const created = await create('log', '--permanent', '1y', '--yes')
+  expect([created.code, created.err]).toEqual([0, expect.not.stringContaining('no effect')])
   expect((await create('log', '--permanent', '1y', '--if-not-exists')).code).toBe(0)
   expect((await command('namespaces', 'extend', 'minutes', '2y')).err).toContain('add --yes')
   expect((await command('namespaces', 'extend', 'minutes', '2y', '--yes')).code).toBe(0)

@@ -201,7 +201,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--new-passphrase-file'], without: ['--out'] },
     { warn: ['--yes'], without: ['--read'] },
   ],
-  'namespaces create': [{ warn: ['--yes'], without: ['--keyset'] }],
+  'namespaces create': [{ warn: ['--yes'], without: ['--keyset', '--permanent'] }],
   'keys retire': [{ warn: ['--yes'], with: ['--undo'] }],
   'operators change': [
     { warn: ['--keep-kit'], without: ['--remove'] },

@@ -7,7 +7,7 @@ import { readText } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseDuration } from '@cipherlog/common/units'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, spellDuration } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../session/confirm.ts'
 import { noteCluster } from '../../session/chosen-cluster.ts'
@@ -151,6 +151,11 @@ async function erasePartition(context: Context, partition: string, options: Eras
     throw new UsageError('Name the namespaces of the partition, as in --namespaces activity attachments.')
   await withLog(context, async (log) => {
     await showOtherNamespaces(output, log, namespaces)
+    for (const name of namespaces) {
+      const term = log.view.current.registry.namespace(name)?.permanentMs
+      const until = term && `until its newest event is ${spellDuration(term)} old`
+      if (until) output.warn(`${name} is a permanent log, so the partition cannot be erased there ${until}.`)
+    }
     let counts: PartitionCount[] | undefined
     try {
       counts = await log.countPartition(partition, { namespaces })
