@@ -216,3 +216,20 @@ test('an import that was refused before its first record leaves nothing to resum
   expect((await attempt(command)).err).toContain('ERR_POLICY_DECLARED')
   await cipherlog(`${command} --schema ${module}`)
 })
+
+test('after a restore from before a replacement, the warning names `apply`, which gives the successor its grants', async () => {
+  const schema = { namespaces: { memos: { machine: 'kv' } }, clients: { desk: { read: ['memos'], write: ['memos'] } } }
+  writeFileSync(at('desk.mjs'), `export default ${JSON.stringify(schema)}`)
+  await cipherlog('apply ~desk.mjs --secret desk --out ~desk-1')
+  await cipherlog('backup ~before')
+  await cipherlog('clients replace desk --out ~desk-2')
+  await cipherlog('clients replace desk --finish')
+  await cipherlog('down')
+  const { code, err } = await attempt('restore ~before --nodes 1')
+  expect([code, err]).toEqual([0, expect.stringMatching(/desk.*give them again with `cipherlog apply`/)])
+  await cipherlog('up --detach')
+  await cipherlog('apply ~desk.mjs')
+  const memos = (await connect('desk-2')).kv('memos')
+  await memos.put('a', 1)
+  expect([(await memos.get('a'))?.value, await active('desk')]).toEqual([1, 1])
+})

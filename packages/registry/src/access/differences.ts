@@ -143,7 +143,7 @@ function adviceOn({ client, reader, why, graceUntilMax }: Opener, names: readonl
     if (client.grants.length > 0) return advice
     // A restore brings later readers back like this, among them the successor of the operator's own client.
     const grant = `cipherlog clients grant ${toHex(client.id)} --grant PATTERN`
-    const action = `if it has lost its grants in a restore, give them again with \`${grant}\`; otherwise, ${advice.action}`
+    const action = `if it has lost its grants in a restore, give them again with \`cipherlog apply\` for a client of a schema, or with \`${grant}\`; otherwise, ${advice.action}`
     return { ...advice, action }
   }
   const action = `it is their only reader, so add another one first, or allow it with \`${command}\``
