@@ -68,6 +68,7 @@ const sentences = {
     'that nobody can open',
     'replaced the definitions of the indexes',
     'that the import wrote',
+    'that another secret of this client has written',
     'has another creation time',
     'is not UTF-8, and is sealed with U+FFFD',
   ],

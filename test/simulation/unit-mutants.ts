@@ -482,7 +482,11 @@ const identityMutants: readonly UnitMutant[] = [
     ['values/kv', '...kept, ...attributionIn(options),', '...kept, ...attributionIn({ ...read, ...options }),'],
     ...identities,
   ),
-  sdk('transaction-forgets-its-author', ['transactions/attempt', '...this.#attribution, ', ''], ...identities),
+  sdk(
+    'transaction-forgets-its-author',
+    ['transactions/attempt', '=== by && this.#attribution', '=== by && {}'],
+    ...identities,
+  ),
   sdk(
     'successor-names-no-predecessor',
     ['operator/theft/replacement', '{ replaces: id }', '{ replaces: undefined }'],

@@ -9,6 +9,7 @@ import { allOf, dialManyValues } from '../../../../packages/client/src/fixtures/
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import type { Identity } from '../../../../packages/client/src/keys/identity.ts'
+import { Counter } from '../../../../packages/client/src/sums/counter.ts'
 import { openSent } from '../../../../packages/client/src/write/session-recovery.ts'
 
 const repeated = { code: 'ERR_REJECTED_REPEATED' }
@@ -267,4 +268,18 @@ describe('with a successor', () => {
       message: expect.stringContaining('cluster rules 8'),
     })
   })
+})
+
+test('of imports that begin under one name at once, one content wins, also after its counter is split', async () => {
+  const { connect, split } = await started()
+  const begin = async (content: string, continues = false) =>
+    Counter.beginImport((await connect()).counter('usage'), { name: 'november', content, continues })
+  const results = await Promise.allSettled([begin('a'), begin('b')])
+  expect(results.filter(({ status }) => status === 'rejected')).toMatchObject([{ reason: repeated }])
+  await split(routingKeyOf('usage', Uint8Array.of(1, 128)))
+  await expect(begin('c')).rejects.toMatchObject(repeated)
+  const end = await begin('c', true)
+  await end()
+  await begin('c')
+  for (const content of 'ab') await expect(begin(content, true)).rejects.toMatchObject(repeated)
 })
