@@ -3,13 +3,14 @@
  * cannot make a replaced name pass for an added one.
  */
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
-import { cleared, argumentsIn, expiryTime } from '@cipherlog/format'
+import { argumentsIn, expiryTime } from '@cipherlog/format'
 import { isPartitionOfFiles } from '../files/layout.ts'
 import type { Value } from '../model/content.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { erased, type LogContext } from '../watch/log-entry.ts'
 import { pastValues, writesSince } from '../watch/proven/past-values.ts'
 import type { MissingValue } from '../watch/unreadable.ts'
+import { clearsSubject } from '../write/update-options.ts'
 import type { CheckedUndo } from './options.ts'
 
 export interface Name {
@@ -133,8 +134,8 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
       counts.get(client)!.set(key, (counts.get(client)!.get(key) ?? 0) + 1)
     }
     const { args } = entry.stored.head
-    const { expiry, clears = 0 } = (args && argumentsIn(args)) ?? {}
-    const withoutSubject = (clears & cleared.subject) !== 0
+    const expiry = args && argumentsIn(args)?.expiry
+    const withoutSubject = clearsSubject(entry.stored.head)
     const value = isNamed && !isUndone && logTime < until ? entry.value : undefined
     if (!byKey.has(key)) byKey.set(key, [])
     const expiresAt = expiry && expiryTime(expiry, logTime)

@@ -1,5 +1,5 @@
 /** A value that is read, changed and written again keeps its subject and its expiry, unless the caller gives others. */
-import { cleared } from '@cipherlog/format'
+import { argumentsIn, cleared, type CommandHead } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
 import { attributionKinds, type Attribution } from '../model/attribution.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
@@ -48,6 +48,10 @@ export function clearsOf({ subject, subjectId, expiresIn, expiresAt }: SubjectAn
   const ofSubject = subject === null && subjectId === undefined ? cleared.subject : 0
   return ofSubject | (expiresAt === null && expiresIn === undefined ? cleared.expiry : 0) || undefined
 }
+
+/** Whether a put was written with `subject: null`. */
+export const clearsSubject = ({ args }: CommandHead): boolean =>
+  (((args && argumentsIn(args)?.clears) ?? 0) & cleared.subject) !== 0
 
 /** The given subject and expiry. Each one that is not given comes from `fallback`, such as the value that a write replaces. */
 export function subjectAndExpiryAfter(fallback: SubjectAndExpiry = {}, given: SubjectAndExpiry = {}): SubjectAndExpiry {

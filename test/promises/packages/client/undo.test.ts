@@ -105,7 +105,7 @@ test('no erased or expired value comes back', async () => {
   await orders.put('old subject', 1, { subject: 'ada' })
   for (const name of ['new subject', 'brief']) await orders.put(name, 1)
   const undo = await mistake(async () => {
-    for (const name of ['expired', 'old subject']) await orders.put(name, 0)
+    for (const name of ['expired', 'old subject']) await orders.put(name, 0, { subject: null, expiresAt: null })
     await orders.put('new subject', 0, { subject: 'ada' })
     await orders.put('brief', 0, { expiresIn: '1m' })
   })

@@ -27,6 +27,7 @@ import { lost } from './accepted-losses.ts'
 import { isEnvelopeErased } from './gone-bodies.ts'
 import { PastHeads, untilPresent, type PastWrite } from './past-heads.ts'
 import { provenReading } from './proven-reading.ts'
+import { clearsSubject } from '../../write/update-options.ts'
 
 export interface ListAtOptions extends CallOptions {
   /** Lists the names of every partition too, each with its `partition`. */
@@ -55,6 +56,8 @@ export interface PastValue<T = Value> extends Attribution {
   readonly expiresAt?: number
   /** Present only if the value has a subject. */
   readonly subjectId?: string
+  /** True if the value was written with `subject: null`. */
+  readonly withoutSubject?: true
 }
 
 /** The caller's clock may be a little ahead of this one. */
@@ -113,6 +116,7 @@ export async function* pastValues(
         ...(partition && { partition }),
         ...(expiresAt && { expiresAt }),
         ...(subjectId && { subjectId }),
+        ...(clearsSubject(entry.stored.head) && { withoutSubject: true as const }),
       }
       yield {
         name: name!,
