@@ -64,6 +64,7 @@ const sentences = {
   ],
   'It reports on stored data, or on the source.': [
     'Nothing is stored in the partition',
+    'is a permanent log, so the partition cannot be erased',
     'because of erasure or retention',
     'that nobody can open',
     'replaced the definitions of the indexes',
