@@ -291,7 +291,8 @@ test.each([[['put', 'passes', 'ida', '1']], [['files', 'put', 'passes', 'ida', i
     expect(await omittedBy(...subject, ...expiry)).toBeUndefined()
     expect(await omittedBy(...subject)).toBe('expiry')
     expect(await omittedBy(...expiry)).toBe('subject')
-    expect(await omittedBy()).toBe('subject and the expiry')
+    // The log's verdict does not say which of the two.
+    expect(await omittedBy()).toBe(put[0] === 'put' ? 'subject or the expiry' : 'subject and the expiry')
     expect(await omittedBy('--without-subject', '--without-expiry')).toBeUndefined()
     if (put[0] !== 'put') return
     const once = [...expiry, '--idempotency-key', 'once']

@@ -75,8 +75,6 @@ const advice: Readonly<Record<string, string>> = {
   aborted: 'Its client has aborted the transaction.',
   unclaimed: 'It does not have the claim on its idempotency key; write again.',
   indexes: 'The indexes of its namespace have changed; write again, so that they are kept.',
-  omitted:
-    'The present value has a subject or an expiry, which the put omits. Pass them again, or remove them with subject: null and expiresAt: null (--without-subject, --without-expiry; withoutSubject, withoutExpiry).',
   permanent:
     'A permanent log keeps each event for its term, which `cipherlog namespaces list` shows. Erase a partition once its newest event is that old.',
   voted: 'This client has already voted, and its first ballot counts.',

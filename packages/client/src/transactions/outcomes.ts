@@ -7,6 +7,7 @@ import type { AtomicWrite } from '../values/atomic.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
 import type { Done } from '../write/done.ts'
+import { explainingOmission } from '../write/safeguards.ts'
 import type { SealedWrite } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 
@@ -67,7 +68,8 @@ export async function conflictOf(
     const write = commands[i]!
     if (!passing.includes(verdict) && !(await writer.needsResealing(sealed[i]!, outcome))) {
       const failed = { index: indexes[i]!, op: write.place.op, name: write.name }
-      throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`, undefined, failed)
+      const error = new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`, undefined, failed)
+      throw explainingOmission(error, write)
     }
     conflict ??= new Conflict(verdictName(verdict), write, { ...outcome, index: indexes[i]! })
   }

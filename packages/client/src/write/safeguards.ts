@@ -6,13 +6,14 @@
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */
 import { BoundedCache, emitWarning, PolicyError, type Clock, type Warning } from '@cipherlog/core'
-import { verdicts } from '@cipherlog/format'
+import { cleared, verdicts } from '@cipherlog/format'
 import type { DeclaredFlags } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
 import type { Attribution } from '../model/attribution.ts'
 import { checkedAttribution, checkedName, encodedAlone, isPartitionOfFiles, type Value } from '../model/content.ts'
 import { RejectedError } from '../model/errors.ts'
 import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
+import type { Write } from './write.ts'
 
 /** A record as it is about to be written. The name of an append is empty, and the value of a file is its `meta`. */
 export interface NewRecord {
@@ -279,6 +280,18 @@ export class Safeguards {
     if (expiresAt !== undefined && !givesExpiry(given) && declared?.expiresIn === undefined) omitted.push('expiry')
     return omitted
   }
+}
+
+/** Says what a put that the log has rejected as `omitted` has left unstated. Any other error is returned as it is. */
+export function explainingOmission(error: RejectedError, { place, args = {} }: Write): RejectedError {
+  if (error.verdict !== verdicts.omitted) return error
+  const { expiry, clears = 0 } = args
+  const unstated = [
+    ...(place.subject !== undefined || clears & cleared.subject ? [] : (['subject'] as const)),
+    ...(expiry !== undefined || clears & cleared.expiry ? [] : (['expiry'] as const)),
+  ]
+  const cause = `${error.message} It omits the ${unstated.join(' or the ')} of the value that it replaces in ${place.namespace}.`
+  return Object.assign(error, { message: [cause, ...unstated.map((each) => remedies[each])].join(' ') })
 }
 
 const remedies = {
