@@ -124,7 +124,7 @@ test('a single survivor brings back every write, erasure and revocation, and who
   expect(balances.reduce((sum, each) => sum + Number(each!.value), 0)).toBe(3000)
   expect(await restored.kv('east').get('secret')).toBeUndefined()
   expect(await ok('clients', 'list')).toMatch(/intern.*revoked/)
-  expect([restored.view.current.registry.rulesVersion, (await serving(restored)).length]).toEqual([7, 3])
+  expect([restored.view.current.registry.rulesVersion, (await serving(restored)).length]).toEqual([8, 3])
   await restored.kv('west').put('later', 1)
   const { entries } = await restored.read({ namespace: 'west', after: cursor, limit: 10_000 })
   expect(entries.map(({ name }) => name)).toEqual(expect.arrayContaining(['put 1', 'later']))
