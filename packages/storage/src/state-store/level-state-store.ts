@@ -21,7 +21,7 @@ import { copyLevel } from './copy-level.ts'
 import { StateDamagedError, StorageFailedError } from '../errors.ts'
 import { type Level, type LevelCheck, LevelDamage, openLevel, scrubLevel } from '../level/open-level.ts'
 import { JoinedBackend, joinedKey, takenAtOnce, wholeRanges } from './joined-backend.ts'
-import { keyOfBytes } from './keys.ts'
+import { keyOfBytes, offHeap } from './keys.ts'
 import { batchBytesMax, OpenIterators } from './open-iterators.ts'
 import { OverlayStateStore, type StateBackend } from './overlay-state-store.ts'
 import { type KeyRange, type StateStore, stateKeyBytesMax } from './state-store.ts'
@@ -150,7 +150,7 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
   const iterators = new OpenIterators(systemClock)
   return {
     get(key) {
-      const value = level.getSync(key)
+      const value = level.getSync(offHeap(key))
       return value === undefined ? undefined : plainBytes(value)
     },
     iterate(prefix, after = new Uint8Array(0), expected) {
