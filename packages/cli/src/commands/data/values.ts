@@ -148,6 +148,7 @@ export function addValues(program: CliCommand): void {
     .description('print the proven number of records in a partition, including erased ones (log)')
     .argument('<namespace>', 'the namespace')
     .option('--receipt <file>', 'write the receipt of the number to this file, and its bundle to FILE.bundle')
+    .onClosedPipe('finish')
     .handle(count)
 
   interface DeleteOptions extends WriteOptions, ConditionOptions, Pick<ValueOptions, 'subject' | 'by' | 'reason'> {}

@@ -35,6 +35,10 @@ export class AppendsChecker {
   /** A cluster that began under older rules numbers its appends only from the raise on. */
   readonly #isFromStart: boolean
   #isNumbering: boolean
+  /** The positions of the appends under each routing key. */
+  readonly #positions = new Map<string, string[]>()
+  /** The positions of the appends whose partition has been erased. */
+  readonly erased = new Set<string>()
 
   /** @param logs - the leaves of all logs, by origin. */
   constructor(logs: Iterable<readonly [origin: string, leaves: readonly Leaf[]]>, firstRules = numberedAppendsSince) {
@@ -64,6 +68,9 @@ export class AppendsChecker {
           count: expected,
           lastAt: isPermanent ? logTime : undefined,
         })
+      const positions = this.#positions.get(toHex(routingKey)) ?? []
+      if (isApplied && op === 'append') this.#positions.set(toHex(routingKey), [...positions, `${position}.${command}`])
+      if (isApplied && op === 'erase') for (const each of positions) this.erased.add(each)
       if (!isPermanent || op !== 'erase') continue
       const ageMs = logTime - (lastAt ?? -Infinity)
       const isYoung = ageMs < permanentLog.termMs
