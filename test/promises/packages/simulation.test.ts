@@ -6,8 +6,8 @@ import { SimulationPool } from '../../simulation/pool.ts'
 
 /** Together they meet every kind of fault. `npm run test:long` has thousands more. */
 const seeds = [
-  1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 15, 17, 19, 32, 38, 64, 109, 878, 885, 890, 899, 903, 932, 949, 1065, 1072, 1095,
-  93_009, 94_086, 94_138, 941_014, 960_024, 960_037,
+  1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 15, 17, 19, 29, 32, 38, 64, 109, 878, 885, 890, 899, 903, 932, 949, 1065, 1072,
+  1095, 93_009, 94_086, 94_138, 941_014, 960_024, 960_037,
 ]
 
 describe('the whole system on virtual time', () => {
