@@ -13,8 +13,6 @@ type Settings = NonNullable<TestProjectInlineConfiguration['test']>
 // Tests start hundreds of processes; each loads its sources compiled, and free of types, after the first has done so.
 process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.cache/node')
 
-process.env['TEST_RULES_8'] = '1'
-
 /** Node runs the sources as they are, and files share their worker's modules: loading those takes longer than most tests. */
 const sharedModules: Settings = { experimental: { viteModuleRunner: false }, isolate: false }
 

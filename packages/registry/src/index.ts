@@ -152,7 +152,6 @@ export {
   writesSince,
   rescueRules,
   rulesVersionMax,
-  rulesVersionOffered,
   omissionsSince,
   rejectedBodiesSince,
   declarationsSince,

@@ -25,7 +25,6 @@ import {
   type OperatorSigner,
   type Registry,
   type SigningRole,
-  rulesVersionOffered,
 } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
@@ -200,8 +199,6 @@ export class EventSender {
     const { published = true, inGroups = true, onGroup } = options
     const { view } = this.log
     const { event, digest } = decodeKeyEvent(signed)
-    if (event.operation.type === 'setRules' && event.operation.rulesVersion === 8 && rulesVersionOffered < 8)
-      throw new RangeError('rules 8 are unfinished')
     if (event.operation.type === 'setRules')
       this.warn(...widenedByRules(view.current.registry, event.operation.rulesVersion, logTimeOf(this.log)))
     const { leaf, signedAnswer } = await this.#send({ kind: entryKinds.keyEvent, signed })

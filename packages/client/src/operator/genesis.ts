@@ -25,7 +25,7 @@ import {
   openGenesis,
   possessionOf,
   partitionErasuresSince,
-  rulesVersionOffered,
+  rulesVersionMax,
   type Possession,
   writesSince,
 } from '@cipherlog/registry'
@@ -101,7 +101,7 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     createdAt: clock.now(),
     mode: modes[options.mode],
     name: options.name,
-    rulesVersion: options.rulesVersion ?? rulesVersionOffered,
+    rulesVersion: options.rulesVersion ?? rulesVersionMax,
     limits: { ...defaultLimits, ...options.limits },
     operators: quorumOf(operators),
     cosigners: { members: [...members], quorum: options.quorum ?? majorityOf(members.length) },
@@ -136,8 +136,8 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
 }
 
 /** @throws RangeError unless a new cluster may begin under these rules. */
-export function checkFirstRules(rulesVersion: number = rulesVersionOffered): void {
-  const allowed = [writesSince, partitionErasuresSince, rulesVersionOffered]
+export function checkFirstRules(rulesVersion: number = rulesVersionMax): void {
+  const allowed = [writesSince, partitionErasuresSince, rulesVersionMax]
   if (allowed.includes(rulesVersion)) return
   throw new RangeError(`a new cluster begins with one of the rules ${allowed.join(', ')}, not ${rulesVersion}`)
 }

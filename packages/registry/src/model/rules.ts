@@ -12,9 +12,6 @@ import { refuse, type RegistryRefusalCode } from './refusal.ts'
 /** The newest rules that a genesis or a key event can choose. This software knows all earlier ones too. */
 export const rulesVersionMax = 8
 
-/** Rules 8 are unfinished, and their first meaning is replayed for ever, so only tests can choose them. */
-export const rulesVersionOffered = globalThis.process?.env['TEST_RULES_8'] === undefined ? 7 : 8
-
 /** The rules of a generation that begins with a rescue, unless it had newer ones. Nothing else leads to them. */
 export const rescueRules = 6
 
