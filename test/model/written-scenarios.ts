@@ -173,7 +173,7 @@ const ownersChange: Step[] = [
   { op: 'putUnread', value: 0, hours: 72 },
   { op: 'putUnread', value: 0, subject: 'bob' },
   { op: 'putUnread', value: 0, subject: null, hours: null },
-  { op: 'changeOwner', value: 0, owner: 'bob', call: 'update', hasNoneOnPurpose: true },
+  { op: 'changeOwner', value: 0, owner: 'ada', call: 'update', hasNoneOnPurpose: true },
   { op: 'declare', namespace: 'prices', name: 'cy', stays: true },
   ...['subject', 'partition'].flatMap((erases) =>
     ['people', 'prices'].map((from) => ({
