@@ -1,4 +1,4 @@
-/** What rules 8 cost: a put reads the value that it replaces, and an append raises a counter. */
+/** The cost of rules 8: a put reads the value that it replaces, and an append raises a counter. */
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { partitionErasuresSince } from '@cipherlog/registry'

@@ -1,4 +1,4 @@
-/** What the failed writes of an import say about the log. */
+/** Classifies the failed writes of an import: written by another secret, certainly not applied, or uncertain. */
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shortPosition } from '@cipherlog/common/positions'
 import { CipherlogError, counted, errorCode } from '@cipherlog/core'

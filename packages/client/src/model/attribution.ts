@@ -1,4 +1,4 @@
-/** Who has made a write, and why (docs/coding/history.md). */
+/** The author and the reason of a write (docs/coding/history.md). */
 import type { ClientEntry, Registry } from '@cipherlog/registry'
 import type { OptionKinds } from './arguments.ts'
 

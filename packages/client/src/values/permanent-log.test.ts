@@ -1,4 +1,4 @@
-/** What the SDK does with a permanent log. The ledger's own tests have the bounds of each rule. */
+/** Permanent logs in the SDK. The ledger's own tests have the bounds of each rule. */
 import { fromHex } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
 import { expect, onTestFinished, test } from 'vitest'

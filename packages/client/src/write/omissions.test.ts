@@ -1,4 +1,4 @@
-/** What the log keeps for connections that have not read a value, or do not know the schema. */
+/** Writes from connections that have not read the value, or do not know the schema. */
 import { expect, onTestFinished, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'

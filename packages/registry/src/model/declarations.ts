@@ -1,4 +1,4 @@
-/** What the schema of an application has declared of a namespace (docs/reference/protocol.md "Declarations"). It changes no verdict. */
+/** The flags that a schema declares for a namespace (docs/reference/protocol.md "Declarations"). They change no verdict. */
 import type { Operation, RegistryState } from '../registry-state.ts'
 import { checkNoCompanion } from '../events/indexes.ts'
 import { refuse } from './refusal.ts'

@@ -1,4 +1,4 @@
-/** What the nodes of a group keep and serve of rejected and aborted commands. */
+/** The nodes of a group neither keep nor serve the bodies of rejected and aborted commands. */
 import { emptyBytes, isAllZero } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import { transactionMsMax } from '@cipherlog/format/transaction'

@@ -60,6 +60,8 @@ export async function checkBackup(
     trustPolicy: blueprint.trustPolicy,
     verifier: oracleVerifier,
     groups: trails,
+    // These disks are copied long after the backup point, so an erasure since then has left zeros that the copy cannot explain.
+    acceptedLosses: [...final.appends().erased.difference(final.appends(sizes).erased)],
     wrapsOf: (envelope) => Promise.resolve(wraps.get(toHex(envelope))),
   })
   const { report } = rebuilt
@@ -70,11 +72,6 @@ export async function checkBackup(
   const hasLateNode = replicas.some(({ running }) => running!.member.replica.backupPointNote() === undefined)
   const isTooLate = report.problems.length > 0 && report.problems.every(({ code }) => code === 'ERR_AUDIT_ROLLED_BACK')
   if (hasLateNode && isTooLate) return counts.add('backup before a node joined')
-  // These disks are copied long after the backup point, so an erasure since then has left zeros that the copy cannot explain.
-  const erasedSince = [...final.appends().erased.difference(final.appends(sizes).erased)]
-  const isErasedSince = ({ code, message }: (typeof report.problems)[number]): boolean =>
-    code === 'ERR_AUDIT_BODY' && erasedSince.some((position) => message.includes(`--accept-loss ${position}\``))
-  if (report.problems.length > 0 && report.problems.every(isErasedSince)) return counts.add('backup before an erasure')
   invariant(rebuilt.state !== undefined, 'A backup cannot be restored.', {
     problems: report.problems.slice(0, 3),
     findings: report.findings.slice(0, 3),
