@@ -21,6 +21,7 @@ export {
 } from './registry-proof.ts'
 export {
   checkApplied,
+  decodeReceipt,
   encodeReceipt,
   notApplied,
   openReceipt,

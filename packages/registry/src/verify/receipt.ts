@@ -188,9 +188,9 @@ export function openReceiptTree(
   return treeOf({ leafRecord, leafIndex, proof, checkpoint, group, endedAt })
 }
 
-/** The encoded policy chain in a receipt of either kind. Nothing is verified. @throws {@link DecodeError} */
-export function policyChainIn(receipt: Uint8Array): Uint8Array {
-  return (isOfGroup(receipt) ? decode(groupReceiptCodec, receipt) : decode(receiptCodec, receipt)).policyChain
+/** The fields that receipts of both kinds have. Nothing is verified. @throws {@link DecodeError} */
+export function decodeReceipt(receipt: Uint8Array): Pick<GroupReceipt, 'leafRecord' | 'tlogProof' | 'policyChain'> {
+  return isOfGroup(receipt) ? decode(groupReceiptCodec, receipt) : decode(receiptCodec, receipt)
 }
 
 /** A receipt begins with its version: a map, key 0, and the number. */

@@ -18,7 +18,13 @@ import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { fetchWhole, sourceError } from '@cipherlog/audit/fetch-file'
 import { estimateHeadBytes, httpTrail } from '@cipherlog/audit/http-trail'
 import { BrowsedLogs } from './browsed-logs.ts'
-import { findTrails, isOfTrail, identifyFile, trustPolicyName, type FoundTrails } from './dropped-files.ts'
+import {
+  findTrails,
+  isOfTrail,
+  identifyFile,
+  trustPolicyName,
+  type FoundTrails,
+} from '@cipherlog/client/verify/evidence'
 import { choosePolicy, type DroppedPolicy } from './dropped-policies.ts'
 import { checkDisclosure, type CheckedDisclosure, type DisclosureDemands } from './disclosure/check.ts'
 import {

@@ -1,7 +1,7 @@
 /** Shows what the page trusts and why, and lets the user load a trust policy. */
 import { html, type TemplateResult } from 'lit-html'
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { bytesIn } from '../audit/dropped-files.ts'
+import { bytesIn } from '@cipherlog/client/verify/evidence'
 import { countOfText, dateText } from '../shell/text.ts'
 import type { Shell } from '../shell/shell.ts'
 

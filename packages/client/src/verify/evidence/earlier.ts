@@ -53,6 +53,6 @@ export function keptCheckpointsIn(file: Uint8Array): EarlierCheckpoint[] {
   }
 }
 
-function earlierOf(checkpoint: { origin: string; size: number; rootHash: Uint8Array }): EarlierCheckpoint {
+export function earlierOf(checkpoint: { origin: string; size: number; rootHash: Uint8Array }): EarlierCheckpoint {
   return { origin: checkpoint.origin, treeSize: checkpoint.size, rootHash: checkpoint.rootHash }
 }

@@ -1,0 +1,82 @@
+/**
+ * What a customer knows from one file that they have kept: a disclosure, or a receipt with its bundle.
+ *
+ * Invariant: the file is verified first. Without a trust policy it is the root of trust, so it must be the user's own, and never
+ * one that arrives with the files that are to be checked.
+ */
+import { decode, toHex, VerificationError } from '@cipherlog/core'
+import {
+  appendOperation,
+  erasesPartition,
+  formatVersion,
+  group0,
+  partitionIdBytes,
+  policyChain,
+  verdicts,
+  type TrustPolicy,
+} from '@cipherlog/format'
+import { beginsAsDisclosure, decodeDisclosure } from '@cipherlog/format/disclosure'
+import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
+import { checkApplied, clusterOfSigned, decodeReceipt, openReceipt, type VerifiedReceipt } from '@cipherlog/registry'
+import { verifyDisclosure } from '../disclosure/verify-disclosure.ts'
+import { earlierOf, type EarlierCheckpoint } from './earlier.ts'
+
+export interface Known {
+  /** The given trust policy, or else one for the cluster of the file, which asks for no witnesses. */
+  readonly trustPolicy: TrustPolicy
+  /** A trail of the cluster must extend it. */
+  readonly checkpoint: EarlierCheckpoint
+  /** Undefined for a receipt without its bundle. */
+  readonly namespace: string | undefined
+  /** 32 hex digits. Only an append in a partition and the erasure of a partition have it. */
+  readonly partitionId: string | undefined
+}
+
+/**
+ * @param parts.file - a disclosure or a receipt.
+ * @param parts.command - the customer's command in the bundle of a receipt. It is needed if the applied commands differ in
+ *   their namespaces or partitions.
+ * @param parts.trustPolicy - if the user has one, the file must be valid under it.
+ * @throws as `verifyDisclosure` and `verifyReceipt`; VerificationError `ERR_EXPORT_SCOPE` if `command` is needed.
+ */
+export function knownFrom(parts: {
+  readonly file: Uint8Array
+  readonly bundle?: Uint8Array | undefined
+  readonly command?: number | undefined
+  readonly trustPolicy?: TrustPolicy | undefined
+}): Known {
+  const { file } = parts
+  if (beginsAsDisclosure(file)) {
+    if ((parts.bundle ?? parts.command) !== undefined)
+      throw new TypeError('a disclosure has its own bundle and command; give neither')
+    const trustPolicy = parts.trustPolicy ?? trustOf(decodeDisclosure(file).receipt)
+    // None of these facts depends on the writer's honesty.
+    const verified = verifyDisclosure({ disclosure: file, trustPolicy, trustWriter: true, requireSignature: false })
+    const { checkpoint, namespace, partitionId } = verified
+    return { trustPolicy, checkpoint: earlierOf(checkpoint), namespace, partitionId }
+  }
+  const { bundle, command, trustPolicy = trustOf(file) } = parts
+  const read = openReceipt({ receipt: file, trustPolicy, ...(bundle && { bundle }) })
+  const leaf = read()
+  const named = command === undefined ? (leaf.leafRecord.verdicts ?? []).map((_, each) => read(each)) : [read(command)]
+  const applied = named.filter(({ verdict }) => verdict === verdicts.applied)
+  checkApplied(applied[0] ?? read(command), 'receipt')
+  const [scope, ...others] = applied.map(scopeOf)
+  if (others.some(({ namespace, partitionId }) => namespace !== scope!.namespace || partitionId !== scope!.partitionId))
+    throw new VerificationError(
+      'ERR_EXPORT_SCOPE',
+      'The bundle of the receipt has commands of several partitions or namespaces. Name the number of your own command.',
+    )
+  return { trustPolicy, checkpoint: earlierOf(leaf.checkpoint), ...scope! }
+}
+
+function scopeOf({ head }: VerifiedReceipt): Pick<Known, 'namespace' | 'partitionId'> {
+  const key = head !== undefined && (head.op === appendOperation || erasesPartition(head)) ? head.key : undefined
+  return { namespace: head?.namespace, partitionId: key?.length === partitionIdBytes ? toHex(key) : undefined }
+}
+
+function trustOf(receipt: Uint8Array): TrustPolicy {
+  const [genesis] = decode(policyChain, decodeReceipt(receipt).policyChain, policyChainBytesMax)
+  const cluster = clusterOfSigned(genesis)
+  return { version: formatVersion, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
+}
