@@ -47,7 +47,7 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   }
   /** The number of applied commands in the mirror, which must be valid whenever it is read. */
   async function audited(): Promise<number[]> {
-    const { out, err } = await command('audit', 'verify', mirror, '--json')
+    const { out, err } = await command('audit', 'verify', mirror, '--allow-missing-bodies', '--json')
     expect(out, err).not.toBe('')
     const report = JSON.parse(out) as AuditReport
     expect(report).toMatchObject({ valid: true, problems: [] })

@@ -33,7 +33,8 @@ import { AcceptedLosses } from './losses/accepted-losses.ts'
 import { checkAge, checkpointAge } from './checkpoint-age.ts'
 import { CheckpointsOfLogs, openTrustedTree, reportGivenUp, type TrustedTree } from './checkpoints.ts'
 import { ErasedBodies } from './erased-bodies.ts'
-import { checkFiles } from './files-check.ts'
+import { checkFiles, type CheckedFiles } from './files-check.ts'
+import { Gaps, type AcceptedGaps } from './losses/gaps.ts'
 import {
   auditGroups,
   endsOfGroups,
@@ -42,19 +43,20 @@ import {
   type GroupTrails,
 } from './groups/group-trails.ts'
 import { TransactionCheck } from './groups/transaction-check.ts'
-import type { Tally } from './leaf-check.ts'
+import { newTally, type Collected, type Tally } from './leaf-check.ts'
 import { PolicyChainCheck } from './policy-chain-check.ts'
-import { replay, type ReplayResult } from './replay.ts'
+import { replay, type ReplayOptions, type ReplayResult } from './replay.ts'
 import type { OlderGeneration, ReplayTools } from './replay-leaf.ts'
 import { Remarks, type AuditReport } from './report.ts'
 import { ReplayStore } from './store/replay-store.ts'
 import { reportRestores } from './timeline/restores.ts'
-import { memoryTables } from './store/tables.ts'
+import { Timeline } from './timeline/timeline.ts'
+import { memoryTables, TableMap } from './store/tables.ts'
 import { TrailReader } from './trail-reader.ts'
 import type { TrailSource } from './trail-source.ts'
 import { watchLog, type AuditWatchers, type Watchers } from './watch.ts'
 
-export interface AuditOptions extends AuditWatchers {
+export interface AuditOptions extends AuditWatchers, AcceptedGaps {
   readonly trustPolicy: TrustPolicy
   /** Default: verifies in this thread, at about 10 ms per proof. The audit does not close it. */
   readonly verifier?: ProofVerifier
@@ -63,8 +65,7 @@ export interface AuditOptions extends AuditWatchers {
   /** An application's own state machines. They must be the modules that its replicas run. */
   readonly machines?: readonly StateMachine[]
   /**
-   * Trails of the generations before a restore, oldest first. With them, the start of the newest generation is computed
-   * again too. Without them, only files and signatures of a generation above 0 are checked.
+   * Trails of the generations before a restore, oldest first. The start of the newest generation is computed from them.
    */
   readonly olderGenerations?: readonly TrailSource[]
   /**
@@ -72,16 +73,14 @@ export interface AuditOptions extends AuditWatchers {
    * root log's trail, because they build on it. The replay needs the trail of every group.
    */
   readonly groups?: readonly TrailSource[]
-  /** Accepts that groups cannot be checked, because their trails are missing. The report is then not `complete`. */
-  readonly allowMissingGroups?: boolean | undefined
   /**
    * Checkpoints that the auditor has verified before. The trail must extend each. One with an `origin` may be of a group or
    * of an older generation, whose trail must then be audited too.
    */
   readonly earlier?: readonly (Seen & { readonly origin?: string | undefined })[]
   /**
-   * If false, only files are checked (signed checkpoint, tree, digests), in a fraction of the time. The report is then not
-   * `complete`.
+   * If false, only the files of every log are checked (signed checkpoint, tree, digests), in a fraction of the time. Bodies may
+   * then be missing, and the report is not `complete`.
    */
   readonly replay?: boolean
   /**
@@ -116,6 +115,8 @@ export const auditOptions: OptionsOf<AuditOptions> = {
     unknownLines: true,
     rescued: true,
   },
+  allowMissingBodies: true,
+  allowMissingGenerations: true,
   allowMissingGroups: true,
   replay: true,
   now: true,
@@ -238,7 +239,10 @@ export async function rebuildInto(
 }
 
 interface HeadsOnly {
-  /** Reads no ciphertext and no proof. Verdicts are still recomputed, except those that bodies or missing machines decide. */
+  /**
+   * Reads no ciphertext and no proof. Verdicts are still recomputed, except those that bodies or missing machines decide. No gap is
+   * a problem, so the observer must demand the logs that it needs.
+   */
   readonly headsOnly?: boolean | undefined
 }
 
@@ -266,9 +270,9 @@ async function audit(
   options: AuditOptions & Watchers & Unsigned & HeadsOnly & OnBatch,
   isRebuild = false,
 ): Promise<Audited> {
-  const { allowMissingGroups = isRebuild } = options
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures, headsOnly, onBatch } = options
+  const isFilesOnly = options.replay === false
   const losses = new AcceptedLosses(options.acceptedLosses, options.passesLosses)
   // A broken term is on the log for ever, and must not make every later backup unusable.
   const acceptsEarlyErasure = (position: string) => losses.acceptsRestore(position) || isRebuild
@@ -276,17 +280,21 @@ async function audit(
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks, tools.headsOnly)
   const erased = new ErasedBodies(store.scratch, losses)
-  const tally: Tally = { leaves: {}, verdicts: {}, erased }
+  const [timeline, gaps] = [new Timeline({ counted: new TableMap<true>(store.scratch.create()) }), new Gaps()]
+  const collected = { erased, timeline, gaps }
+  const tally = newTally(collected)
   const ofLogs = new CheckpointsOfLogs(earlier)
   const ofThisLog = earlier.filter(({ origin }) => origin === undefined)
   const unsigned = [{ start: { rescue: options.rescue, startedAt: 0 } }]
   const trusted = await openTrustedTree(reader, trustPolicy, ofThisLog, ofLogs, { groupStarts: unsigned })
   const restores = { groupStarts: [...(trusted?.policy.groupStarts ?? []), ...unsigned] }
   const wrapDigests: State[] = []
+  const generations: Generation[] = []
   let replayed: ReplayResult | undefined
   let groups: AuditedGroups | undefined
   const transactions = new TransactionCheck(store.scratch)
   if (trusted !== undefined) {
+    timeline.seeRestores(trusted.policy)
     for (const { start } of trusted.policy.groupStarts) {
       if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures, start.startedAt)
     }
@@ -305,37 +313,26 @@ async function audit(
       onLeaf: watch.files,
     })
     erased.isBeforeOlderTrails = false
-    if (files.sound && options.replay !== false) {
+    if (!files.sound || isFilesOnly) {
+      const message = files.sound
+        ? 'Verdicts and sums were not recomputed, as requested, so they rest on the signatures of the cosigners.'
+        : 'Files are damaged, so verdicts and sums were not recomputed. Repair the trail from another copy.'
+      remarks.finding('not replayed', 'leaf 0', message)
+    }
+    if (files.sound) {
+      const replayRoot = rootReplay(tools, isFilesOnly, tally.hasGroups)
       const trails = await openGroupTrails(options.groups ?? [], remarks, headsOnly)
-      const older = await replayOlder(olderGenerations, trusted, remarks, {
-        store,
-        tools,
-        trustPolicy,
-        wrapDigests,
-        trails,
-        erased,
-        ofLogs,
-        restores,
-        watchers: options,
-      })
-      if (older !== 'unavailable') {
-        const { cluster } = trusted.policy
-        replayed = await replay(reader, trusted.checkpoint, tools, {
-          cluster,
-          files,
-          older,
-          onLeaf: watch.replay,
-        })
+      const shared = { store, tools, collected, isFilesOnly, ofLogs, watchers: options }
+      const ofOlder = { ...shared, trustPolicy, wrapDigests, generations, trails, restores, replayRoot }
+      const older = await replayOlder(olderGenerations, trusted, remarks, ofOlder)
+      if (older !== 'unavailable') replayed = await replayRoot(reader, trusted, { files, older, onLeaf: watch.replay })
+      if (older !== 'unavailable' && replayed !== undefined) {
         groups = await auditGroups(replayed, trails, {
+          ...shared,
           remarks,
-          tools,
-          store,
-          erased,
-          ofLogs,
           // An earlier rescue has no say about the groups that have begun since.
           restores: { groupStarts: unsigned },
           earlier: older?.groups,
-          watchers: options,
           transactions,
         })
         noteWraps(wrapDigests, replayed, groups)
@@ -343,14 +340,11 @@ async function audit(
         if (ledger) reportRestores(trusted.policy, ledger.registry, remarks)
         if (ledger) options.observer?.seeEnd({ policy: trusted.policy, ledger })
       }
-    } else {
-      const message = files.sound
-        ? 'Verdicts and sums were not recomputed, as requested, so they rest on the signatures of the cosigners.'
-        : 'Files are damaged, so verdicts and sums were not recomputed. Repair the trail from another copy.'
-      remarks.finding('not replayed', 'leaf 0', message)
     }
     ofLogs.reportLeft(remarks)
-    if (options.replay !== false && allowMissingGroups !== true) requireGroups(groups, tally, remarks)
+    if (tally.hasGroups) seeMissingGroups(groups, gaps)
+    // A trail that was given and refused has its own problem. After a gap, a rebuild returns no state.
+    if (remarks.problemCount === 0 && !isRebuild && headsOnly !== true) gaps.report(remarks, options)
     if (options.ageMsMax !== undefined) {
       const now = options.now?.() ?? systemClock.now()
       checkAge(checkpointAge(trusted.checkpoint.cosignedAtSeconds, now), options.ageMsMax, remarks)
@@ -360,31 +354,58 @@ async function audit(
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
   const isWhole = !hasGroups || [...(groups?.values() ?? [])].every(({ report }) => report.treeSize > 0)
   erased.retention.seeTime(options.now?.() ?? 0)
-  const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined), hasGroups)
+  const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined), hasGroups, timeline)
   const counts = groups && transactions.finish(endsOfGroups(replayed!, groups), remarks)
+  // A replay that only finds the groups has recomputed too little to count.
+  const all = [...generations, { tally, replayed }].map((each) => (isFilesOnly ? { tally: each.tally } : each))
+  const isProven = trusted !== undefined && remarks.problems.every(({ code }) => problemsOfProvenLeaves.has(code))
   const found = {
-    ...report(trustPolicy, trusted, tally, replayed, remarks),
+    ...report(trustPolicy, trusted, all, remarks),
     erased: erasedCount,
     ...(erased.losses.lost.length > 0 && { lostValues: erased.losses.lost }),
     ...(counts && { transactions: counts }),
+    timeline: isProven ? timeline.take(gaps.lacksLogs) : [],
   }
   const results = [replayed, ...[...(groups?.values() ?? [])].map(({ result }) => result)]
-  store.isRestorable = found.valid && results.every((result) => result?.isRestorable === true)
+  store.isRestorable = found.valid && !isFilesOnly && results.every((result) => result?.isRestorable === true)
   return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }
 }
 
-/** A host could otherwise hide any change to a group's data by withholding a trail. */
-function requireGroups(groups: AuditedGroups | undefined, tally: Tally, remarks: Remarks): void {
-  // A trail that was given and refused has its own problem.
-  if (remarks.problemCount > 0) return
-  const missing = [...(groups ?? [])].filter(([, { report }]) => report.treeSize === 0).map(([id]) => id)
-  if (groups === undefined ? tally.leaves['checkpoints of groups'] === undefined : missing.length === 0) return
-  const what =
-    groups === undefined
-      ? 'No group was checked, because the root log could not be replayed, as without the trail of an older generation.'
-      : `The trails of ${missing.length} of ${groups.size} groups are missing, such as that of ${missing[0]}.`
-  const message = `${what} Audit a backup, or a node that reaches all groups. To accept this gap, pass --allow-missing-groups or \`allowMissingGroups\`.`
-  remarks.problem('ERR_AUDIT_GROUPS', 'groups', message)
+/** After any other problem, a host may have invented the entries of the timeline. */
+const problemsOfProvenLeaves = new Set(['ERR_AUDIT_PARTIAL', 'ERR_AUDIT_STALE', 'ERR_AUDIT_PERMANENT'])
+
+/** One generation of the root log. */
+interface Generation {
+  readonly tally: Tally
+  readonly replayed?: ReplayResult | undefined
+}
+
+type ReplayRoot = (
+  reader: TrailReader,
+  trusted: TrustedTree,
+  options: Omit<ReplayOptions, 'cluster'>,
+) => Promise<ReplayResult | undefined>
+
+/** Only a replay of the root log knows the groups. A check of files therefore replays the heads of a root log that has groups. */
+function rootReplay(tools: ReplayTools, isFilesOnly: boolean, hasGroups: boolean): ReplayRoot {
+  return async (reader, { checkpoint, policy: { cluster } }, options) => {
+    if (!isFilesOnly) return replay(reader, checkpoint, tools, { ...options, cluster })
+    if (!hasGroups) return undefined
+    // A state without sums must not enter a store that is kept.
+    const files: CheckedFiles = { ...options.files, store: new ReplayStore(options.files.store.scratch) }
+    return replay(reader, checkpoint, { ...tools, headsOnly: true }, { ...options, files, cluster })
+  }
+}
+
+function seeMissingGroups(groups: AuditedGroups | undefined, gaps: Gaps): void {
+  if (groups === undefined)
+    return gaps.see('groups', 'No group was checked, because only a replay of all generations can name the groups.')
+  const missing = [...groups].filter(([, { report }]) => report.treeSize === 0).map(([id]) => id)
+  if (missing.length === 0) return
+  gaps.see(
+    'groups',
+    `The trails of ${missing.length} of ${groups.size} groups are missing, such as that of ${missing[0]}.`,
+  )
 }
 
 /** The name of a root log in a store. Two restores can have the same origin, but never the same first leaf. */
@@ -414,13 +435,17 @@ interface OlderOptions {
   readonly trails: GroupTrails
   readonly ofLogs: CheckpointsOfLogs
   readonly restores: Restores
-  readonly erased: ErasedBodies
+  readonly collected: Collected
+  /** Gets each generation that was read. */
+  readonly generations: Generation[]
+  readonly isFilesOnly: boolean
+  readonly replayRoot: ReplayRoot
   readonly watchers: Watchers
 }
 
 /**
  * The state at the end of the generation before, computed from its trail and all earlier ones. Each is replayed up to
- * the beginning of the next. Undefined for generation 0.
+ * the beginning of the next. Undefined for generation 0. After one that was not replayed, the files of the others are still checked.
  */
 async function replayOlder(
   sources: readonly TrailSource[],
@@ -432,25 +457,32 @@ async function replayOlder(
     groupStart === undefined ? [] : [{ start: groupStart.start, link: link - 1 }],
   )
   let older: (OlderGeneration & { readonly groups?: AuditedGroups | undefined }) | undefined
+  let isAvailable = true
   for (const [i, { start, link }] of starts.entries()) {
     const generation = i === 0 ? 0 : starts[i - 1]!.start.generation
     const source = sources[i]
     if (source === undefined) {
       const message = `The trail of generation ${generation} was not provided, so the initial state of generation ${start.generation} and all verdicts since rest on the signatures of operators and cosigners.`
       remarks.finding('older generation not at hand', `generation ${generation}`, message)
+      options.collected.gaps.see(
+        'generations',
+        `The trail of generation ${generation}, from before a restore, is missing.`,
+      )
       return 'unavailable'
     }
     const own = new Remarks()
     const transactions = new TransactionCheck(options.store.scratch)
-    const replayed = await replayOne(source, own, { generation, end: start.end, older, transactions }, options)
-    const { store, tools, trails, wrapDigests, erased, ofLogs, watchers } = options
+    const trail = { generation, end: start.end, older: isAvailable ? older : ('unavailable' as const), transactions }
+    const replayed = await replayOne(source, own, trail, options)
+    const { store, tools, trails, wrapDigests, collected, isFilesOnly, ofLogs, watchers } = options
     const groups =
       replayed &&
       (await auditGroups(replayed, trails, {
         remarks: own,
         store,
         tools,
-        erased,
+        collected,
+        isFilesOnly,
         ofLogs,
         watchers,
         earlier: older?.groups,
@@ -460,7 +492,10 @@ async function replayOlder(
       }))
     if (groups !== undefined) transactions.finish(endsOfGroups(replayed!, groups), own)
     remarks.include(own, `generation ${generation}, `)
-    if (replayed?.lastState === undefined) return 'unavailable'
+    if (replayed?.lastState === undefined) {
+      isAvailable = false
+      continue
+    }
     noteWraps(wrapDigests, replayed, groups)
     older = {
       state: replayed.lastState,
@@ -469,19 +504,19 @@ async function replayOlder(
       groups,
     }
   }
-  return older
+  return isAvailable ? older : 'unavailable'
 }
 
 interface OlderTrail {
   readonly generation: number
   readonly end: Seen
-  readonly older: OlderGeneration | undefined
+  readonly older: OlderGeneration | undefined | 'unavailable'
   readonly transactions: TransactionCheck
 }
 
 /**
- * Replays one older trail up to the end that the next generation names. Undefined, with remarks, if it does not reach
- * that end.
+ * Replays one older trail up to the end that the next generation names. Undefined if only its files were checked, and, with
+ * remarks, if it does not reach that end.
  */
 async function replayOne(
   source: TrailSource,
@@ -489,7 +524,7 @@ async function replayOne(
   { generation, end, older, transactions }: OlderTrail,
   options: OlderOptions,
 ): Promise<ReplayResult | undefined> {
-  const { trustPolicy, tools, erased, watchers } = options
+  const { trustPolicy, tools, watchers } = options
   const reader = await TrailReader.open(source, remarks, tools.headsOnly)
   const { start: _, ...anyStart } = trustPolicy
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
@@ -498,22 +533,26 @@ async function replayOne(
   reportGivenUp(trusted.earlier, end.treeSize, trusted.checkpoint.size, remarks)
   const observe = watchers.observer?.ofLog(trusted.checkpoint.origin, end.treeSize)
   const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`, observe)
+  const tally = newTally(options.collected, end.treeSize)
   const files = await checkFiles(reader, trusted, {
     store: options.store,
     name: nameOf(trusted),
-    tally: { leaves: {}, verdicts: {}, erased },
+    tally,
     chain: new PolicyChainCheck(trusted, remarks),
     transactions: transactions.ofRoot(end.treeSize, trusted.tail?.cosigned),
     onLeaf: watch(trusted.checkpoint.size).files,
   })
-  if (!files.sound || remarks.problemCount > 0) return undefined
-  return replay(reader, trusted.checkpoint, tools, {
-    cluster: trusted.policy.cluster,
-    size: end.treeSize,
-    files,
-    older,
-    onLeaf: watch(end.treeSize).replay,
-  })
+  const replayed =
+    !files.sound || remarks.problemCount > 0 || older === 'unavailable'
+      ? undefined
+      : await options.replayRoot(reader, trusted, {
+          size: end.treeSize,
+          files,
+          older,
+          onLeaf: watch(end.treeSize).replay,
+        })
+  options.generations.push({ tally, replayed })
+  return replayed
 }
 
 /** The policy chain up to a link, encoded. */
@@ -524,23 +563,30 @@ function chainBefore({ signedGenesis, links }: TrustedTree, link: number): Uint8
 function report(
   trustPolicy: TrustPolicy,
   trusted: TrustedTree | undefined,
-  tally: Tally,
-  replayed: ReplayResult | undefined,
+  generations: readonly Generation[],
   remarks: Remarks,
-): Omit<AuditReport, 'erased'> {
+): Omit<AuditReport, 'erased' | 'timeline'> {
+  const sumOf = (kind: 'leaves' | 'verdicts'): Record<string, number> => {
+    const sums: Record<string, number> = {}
+    for (const { tally } of generations)
+      for (const [name, count] of Object.entries(tally[kind])) sums[name] = (sums[name] ?? 0) + count
+    return sums
+  }
+  const totalOf = (kind: 'leavesReplayed' | 'proofsChecked'): number =>
+    generations.reduce((sum, { replayed }) => sum + (replayed?.[kind] ?? 0), 0)
   const valid = trusted !== undefined && remarks.problemCount === 0
   return {
     valid,
-    complete: valid && replayed?.complete === true,
+    complete: valid && generations.at(-1)!.replayed?.complete === true,
     origin: trusted?.checkpoint.origin,
     cluster: toHex(trustPolicy.cluster),
     treeSize: trusted?.checkpoint.size ?? 0,
     rootHash: trusted === undefined ? undefined : toHex(trusted.checkpoint.rootHash),
     cosignedAt: trusted?.checkpoint.cosignedAtSeconds,
-    leaves: tally.leaves,
-    verdicts: tally.verdicts,
-    leavesReplayed: replayed?.leavesReplayed ?? 0,
-    proofsChecked: replayed?.proofsChecked ?? 0,
+    leaves: sumOf('leaves'),
+    verdicts: sumOf('verdicts'),
+    leavesReplayed: totalOf('leavesReplayed'),
+    proofsChecked: totalOf('proofsChecked'),
     problems: remarks.problems,
     findings: remarks.findings,
   }

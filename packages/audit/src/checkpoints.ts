@@ -55,7 +55,7 @@ export class CheckpointsOfLogs {
 
   reportLeft(remarks: Remarks): void {
     for (const { origin } of this.#left) {
-      const message = `A checkpoint verified before is of the log ${origin}, which this audit has not reached. Give the trail of that log, and do not limit the audit to files.`
+      const message = `A checkpoint verified before is of the log ${origin}, which this audit has not reached. Give the trail of that log.`
       remarks.problem('ERR_AUDIT_MISSING', 'what the auditor knows', message)
     }
   }

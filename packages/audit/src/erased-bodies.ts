@@ -48,6 +48,7 @@ import {
 import { lossRemedy, AcceptedLosses } from './losses/accepted-losses.ts'
 import type { Remarks } from './report.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
+import type { Timeline } from './timeline/timeline.ts'
 
 interface Position {
   readonly generation: number
@@ -289,9 +290,10 @@ export class ErasedBodies {
    * Reports what was erased, and what is missing without an erasure.
    * @param lacksTrails - trails that may hold erasures were not read.
    * @param hasGroups - the cluster has many logs.
+   * @param timeline - gets the accepted losses.
    * @returns the number of erased bodies.
    */
-  finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false): number {
+  finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false, timeline?: Timeline): number {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
       if (this.#isDiscarded(missing)) continue
@@ -314,6 +316,7 @@ export class ErasedBodies {
       } else if (!lacksTrails && this.losses.see(position)) {
         const message = `The value at ${position} in ${namespace} is lost, which was accepted. Only its head was checked.`
         remarks.finding('accepted loss', where, message)
+        timeline?.seeLoss({ position, logTime: missing.writtenAt }, namespace)
       } else if (lacksTrails) {
         const message = `The ciphertext of command ${command} is gone. The trail of another group may hold its erasure.`
         remarks.finding('erased', where, message)

@@ -4,6 +4,7 @@ import { leafKinds, leafRecord, verdicts, type LeafRecord } from '@cipherlog/for
 import type { RescuedLog } from '@cipherlog/format/rescue'
 import { tileWidthMax, type TilePath } from '@cipherlog/merkle/verify'
 import type { TrustedTree } from './checkpoints.ts'
+import type { Gaps } from './losses/gaps.ts'
 import type { SeeLeaf } from './groups/transaction-check.ts'
 import { checkLeaf, kindOf, type Tally } from './leaf-check.ts'
 import { pathAt } from './listing/tile-runs.ts'
@@ -28,6 +29,7 @@ export interface FilesOptions {
 
 /** The result of the first pass over a log. */
 export interface CheckedFiles extends Pick<FilesOptions, 'store' | 'name'> {
+  readonly gaps: Gaps
   readonly sound: boolean
   readonly tail: RescuedLog | undefined
   readonly quarantines: readonly FoundQuarantine[]
@@ -101,7 +103,8 @@ export async function checkFiles(
   chain?.finish(size)
   findBeyond(reader, size)
   sound &&= whole && size > 0 && !tree.damaged
-  return { store, name, tail, sound, quarantines, hasAllBodyPacks, zeroedNamespaces: tally.erased.namespaces }
+  const { gaps, erased } = tally
+  return { store, name, gaps, tail, sound, quarantines, hasAllBodyPacks, zeroedNamespaces: erased.namespaces }
 }
 
 /** The leaf record of a sound leaf; undefined for a batch record. */

@@ -4,6 +4,7 @@
  */
 import { CipherlogError, decode, isAllZero } from '@cipherlog/core'
 import {
+  batchRecord,
   commandBundle,
   findWrongBody,
   leafKinds,
@@ -18,9 +19,12 @@ import {
   zeroedCommands,
   type VerifiedLeaf,
 } from '@cipherlog/format'
+import { hasDirectory } from '@cipherlog/registry'
 import { lossRemedy } from './losses/accepted-losses.ts'
 import type { ErasedBodies } from './erased-bodies.ts'
+import type { Gaps } from './losses/gaps.ts'
 import type { Remarks } from './report.ts'
+import type { Timeline } from './timeline/timeline.ts'
 import type { TrailLeaf } from './trail-leaves.ts'
 
 const kindNames: Readonly<Record<number, string>> = {
@@ -41,11 +45,25 @@ const kindNames: Readonly<Record<number, string>> = {
   [leafKinds.registry]: 'word of the root log',
 }
 
-/** Counts of leaves by kind and of commands by verdict, and what was erased. */
-export interface Tally {
+/** What an audit collects over all of its logs. */
+export interface Collected {
+  readonly erased: ErasedBodies
+  readonly timeline: Timeline
+  readonly gaps: Gaps
+}
+
+/** Counts of the leaves of one log by kind, and of its commands by verdict. */
+export interface Tally extends Collected {
   readonly leaves: Record<string, number>
   readonly verdicts: Record<string, number>
-  readonly erased: ErasedBodies
+  /** A restore has lost the leaves from this one on. They are checked, and count for nothing. */
+  readonly keptSize: number
+  /** Whether a batch record has named a directory of groups. */
+  hasGroups: boolean
+}
+
+export function newTally({ erased, timeline, gaps }: Collected, keptSize = Infinity): Tally {
+  return { erased, timeline, gaps, leaves: {}, verdicts: {}, keptSize, hasGroups: false }
 }
 
 /**
@@ -56,16 +74,29 @@ export function checkLeaf(leaf: TrailLeaf, tally: Tally, remarks: Remarks): { ki
   const before = remarks.problemCount
   const where = `leaf ${leaf.index}`
   const kind = kindOf(leaf.record)
+  const isKept = leaf.index < tally.keptSize
   remarks.attempt(where, () => {
     const verified = verifyAudited(leaf)
-    if (verified.bundle !== undefined)
-      for (const verdict of verified.decided) count(tally.verdicts, verdictName(verdict))
     tally.erased.see(leaf.index, verified)
+    if (isKept) countKept(leaf.index, verified, tally)
     if (verified.bodies.includes('damaged')) throw damageIn(verified, `${tally.erased.origin}#${leaf.index}`)
   })
-  count(tally.leaves, kindNames[kind] ?? `kind ${kind}`)
+  if (isKept) count(tally.leaves, kindNames[kind] ?? `kind ${kind}`)
   return { kind, sound: remarks.problemCount === before }
 }
+
+function countKept(index: number, leaf: VerifiedLeaf, tally: Tally): void {
+  const { kind, entry, bundle, body, decided } = leaf
+  const { origin } = tally.erased
+  tally.timeline.see(origin, index, leaf)
+  tally.hasGroups ||= kind === leafKinds.batchRecord && hasDirectory(decode(batchRecord, entry))
+  if (bundle === undefined) return
+  for (const verdict of decided) count(tally.verdicts, verdictName(verdict))
+  if (body === undefined && trailBodyBytes(bundle.heads) > 0) tally.gaps.see('bodies', lacksBodies)
+}
+
+const lacksBodies =
+  'The trail lacks ciphertext and proofs, as does a mirror, or a node of a cluster with a restricted namespace.'
 
 /**
  * The kind of a record, 255 if it has none. Both formats of records begin with a small map whose first value is the

@@ -42,7 +42,7 @@ export interface ReplayResult {
   /** The ledger of that state. */
   readonly ledger: Ledger | undefined
   /** The ledger after the last leaf, also if verdicts were taken on trust. Its registry and directory do not depend on bodies. */
-  readonly lastLedger: Pick<Ledger, 'registry' | 'directory'> | undefined
+  readonly lastLedger: Pick<Ledger, 'registry' | 'directory' | 'successors'> | undefined
   /** The state of `lastLedger`. */
   readonly lastState: State | undefined
   /** Root of the tree at the last batch record that was replayed. */
@@ -95,7 +95,10 @@ export async function replay(
         if (leaf.index < first) continue
         try {
           await ledger.lookAhead(run, i)
-          await ledger.step(leaf, leaf.index === 0 ? records!.items[1] : undefined)
+          await ledger.step(
+            tools.headsOnly === true ? { ...leaf, body: undefined } : leaf,
+            leaf.index === 0 ? records!.items[1] : undefined,
+          )
         } catch (error) {
           if (!(error instanceof LeafProblem)) throw error
           reader.remarks.problem(error.code, `leaf ${leaf.index}`, error.message)
@@ -123,6 +126,10 @@ export async function replay(
         ? 'the group ended without a quarantine, so its replicas have dropped a part of a committed transaction; keep the trail'
         : 'this checkpoint does not cover the quarantine; audit a newer trail'
     reader.remarks.finding(code, `leaf ${leaf}`, `The leaf is recorded as quarantined, but ${but}.`)
+    // No trail will ever have the quarantine of an ended group, so nothing is withheld there.
+    if (isTooLate(leaf)) continue
+    const what = `Leaf ${leaf} of ${checkpoint.origin} is recorded as quarantined, and the trail has no quarantine for it.`
+    files.gaps.see(ledger.hasEndedGroup ? 'dropped part' : 'quarantine', what)
   }
   reportEarlyErasures(ledger, reader, tools)
   if (ledger.trustsVerdicts) return result(false, true)

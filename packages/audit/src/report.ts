@@ -3,6 +3,7 @@
  * that C2SP obliges verifiers to ignore or that could not be checked, and that a person should know.
  */
 import { CipherlogError } from '@cipherlog/core'
+import type { TimelineEntry } from './timeline/entries.ts'
 import type { AuditWatchers } from './watch.ts'
 
 /** Stable, like error codes. */
@@ -66,7 +67,7 @@ export interface AuditRemark {
 }
 
 export interface AuditReport {
-  /** True if nothing is wrong; findings may remain. */
+  /** True if nothing is wrong, and the auditor has accepted every gap; findings may remain. */
   readonly valid: boolean
   /** True if every verdict, sum and root was recomputed, so that nothing rests on trust in the cosigners. */
   readonly complete: boolean
@@ -78,7 +79,7 @@ export interface AuditReport {
   readonly rootHash: string | undefined
   /** Time at which the quorum had cosigned, in Unix seconds. The reader decides how old it may be. */
   readonly cosignedAt: number | undefined
-  /** Leaves by kind, as recorded. */
+  /** Leaves by kind, as recorded. This and the next three counts cover all generations of the root log, and no group. */
   readonly leaves: Readonly<Record<string, number>>
   /** Commands by verdict name, as recorded. */
   readonly verdicts: Readonly<Record<string, number>>
@@ -89,6 +90,8 @@ export interface AuditReport {
   readonly erased: number
   /** The positions of the values that are zeros although the log requires them: all accepted ones, and up to 100,000 others. */
   readonly lostValues?: readonly string[]
+  /** Who did what, in all logs that were read, oldest first. Empty if a problem leaves the leaves unproven. */
+  readonly timeline: readonly TimelineEntry[]
   readonly problems: readonly AuditRemark[]
   readonly findings: readonly AuditRemark[]
   /** The groups of a cluster with many logs, in the order in which they began. */
@@ -212,6 +215,12 @@ function printable(text: string): string {
 
 /** The error for a report that is not valid. */
 export function notValid({ problems }: AuditReport): CipherlogError {
+  if (problems.length > 0 && problems.every(({ code }) => code === 'ERR_AUDIT_PARTIAL')) {
+    // A later checkpoint covers the quarantine, so the same audit can succeed then.
+    const code = problems.every(({ where }) => where === 'quarantine') ? 'ERR_NOT_PUBLISHED' : 'ERR_AUDIT_PARTIAL'
+    const details = { gaps: problems.map(({ where }) => where) }
+    return new CipherlogError(code, problems.map(({ message }) => message).join(' '), { details })
+  }
   const [first] = problems
   const more = problems.length > 1 ? ` and ${problems.length - 1} more` : ''
   const what = first === undefined ? 'It has no checkpoint.' : `${first.where}: ${first.message}`

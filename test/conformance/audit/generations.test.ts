@@ -8,6 +8,8 @@ import type { AddressInfo } from 'node:net'
 import { decode, encode, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { auditTrail, rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
+import { notValid } from '@cipherlog/audit/store'
+import { exitCodeOf } from '@cipherlog/common/exit-codes'
 import { group0, leafKinds, leafRecord, policyChain, type Seen, type TrustPolicy } from '@cipherlog/format'
 import { Ledger, storedEnvelopes } from '@cipherlog/machine'
 import { inclusionProof } from '@cipherlog/merkle/tree'
@@ -93,11 +95,18 @@ describe('an audit of a restored cluster', () => {
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ valid: true, complete: true, findings: [], treeSize: next.driver.leaves.length })
     expect(report.origin).toBe(next.driver.ledger.origin)
-    expect(report.leaves).toMatchObject({ 'group start': 1, 'key event': 1 })
+    expect(report.leaves).toMatchObject({ genesis: 1, 'group start': 1, 'key event': 14 })
+    expect(report.leavesReplayed).toBe(endOf(old.driver).treeSize + report.treeSize)
   })
 
-  test('is valid without the old trail, and reports what it could not recompute', async () => {
-    const report = await audit(next.files)
+  test('is valid without the old trail only if the auditor accepts that, also in a check of files', async () => {
+    const options = { trustPolicy, verifier: noProofs }
+    for (const more of [{}, { replay: false }, { allowMissingBodies: true, allowMissingGroups: true }]) {
+      const { problems } = await auditTrail(sourceOf(next.files), { ...options, ...more })
+      expect(problems).toMatchObject([{ code: 'ERR_AUDIT_PARTIAL', where: 'generations' }])
+    }
+    const report = await auditTrail(sourceOf(next.files), { ...options, allowMissingGenerations: true })
+    expect(report.timeline.filter(({ kind }) => kind === 'restore')).toHaveLength(1)
     expect(report).toMatchObject({ valid: true, complete: false, problems: [] })
     expect(report.findings.map(({ code }) => code)).toEqual(['older generation not at hand'])
   })
@@ -239,7 +248,8 @@ describe('an audit of a log with a quarantined entry', () => {
     driver.leaves.length = until
     driver.closed.pop()
     const early = await audit(await published(driver, oldReplicas))
-    expect(early).toMatchObject({ valid: true, complete: false })
+    expect(early.problems).toMatchObject([{ code: 'ERR_AUDIT_PARTIAL', where: 'quarantine' }])
+    expect(exitCodeOf(notValid(early))).toBe(69)
     expect(early.findings).toMatchObject([{ code: 'quarantine not covered yet', where: `leaf ${named}` }])
   })
 

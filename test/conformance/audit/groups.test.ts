@@ -150,7 +150,7 @@ test('the page finds the trails of groups on the node that serves the root log',
 
 test('a group without its trail is reported, and its successors are not recomputed', async () => {
   const { root, first, lower, upper } = trails
-  expect(problems(await audit(root, [first, upper]))).toEqual([['ERR_AUDIT_GROUPS', 'groups']])
+  expect(problems(await audit(root, [first, upper]))).toEqual([['ERR_AUDIT_PARTIAL', 'groups']])
   const without = await audit(root, [first, upper], true)
   expect(without).toMatchObject({ valid: true, complete: false })
   expect(findings(without)).toEqual([['group not at hand', `group ${ids[1]}`]])

@@ -56,11 +56,11 @@ test('a commit that is applied once is reported as complete', async () => {
   const { root, group } = await decided(true)
   const report = await audit(root, group)
   expect(report).toMatchObject({ valid: true, complete: true, said: [] })
-  expect(formatReport(report).split('\n').slice(-3)).toEqual([
-    expect.stringMatching(/^group .* prepared 1/),
-    'commits   1 across groups, 1 applied whole',
-    'valid',
-  ])
+  expect(
+    formatReport({ ...report, timeline: [] })
+      .split('\n')
+      .slice(-3),
+  ).toEqual([expect.stringMatching(/^group .* prepared 1/), 'commits   1 across groups, 1 applied whole', 'valid'])
 })
 
 test('a commit is unchecked while its group holds the locks', async () => {
@@ -76,7 +76,9 @@ test('a part that its client never prepared is reported once the group is past t
   await alice.write(alice.put('b'))
   const report = await audit(root, group)
   expect(report.said).toEqual([expect.stringMatching(/^transaction not whole: .*its client never prepared it/)])
-  expect(formatReport(report)).toContain('1 across groups, 0 applied whole\nfinding   transaction not whole')
+  expect(formatReport({ ...report, timeline: [] })).toContain(
+    '1 across groups, 0 applied whole\nfinding   transaction not whole',
+  )
 })
 
 test('a second part under the same commit is reported', async () => {

@@ -325,8 +325,10 @@ describe('a trail without bodies', () => {
     return files
   }
 
-  test('is valid, incomplete, and says what was not checked', async () => {
-    const report = await audit(edited(bodiless))
+  test('is valid only if the auditor accepts that, and says what was not checked', async () => {
+    expect((await audit(edited(bodiless))).problems).toMatchObject([{ code: 'ERR_AUDIT_PARTIAL', where: 'bodies' }])
+    expect((await audit(edited(bodiless), { replay: false })).problems).toEqual([])
+    const report = await audit(edited(bodiless), { allowMissingBodies: true })
     expect(report).toMatchObject({ valid: true, complete: false, treeSize: rich.size })
     expect(report.leavesReplayed).toBeLessThan(rich.size)
     expect(findings(report)).toEqual([
@@ -402,7 +404,8 @@ describe('a trail without bodies', () => {
   test('relies on the cosigners for verdicts', async () => {
     const leaf = bundleAfter(100)
     const edited = replaced(leaf, (one) => withRecord(one, { verdicts: [verdicts.grant] }))
-    expect(await audit(bodiless(await forgeTrail(rich, edited)))).toMatchObject({ valid: true, complete: false })
+    const report = await audit(bodiless(await forgeTrail(rich, edited)), { allowMissingBodies: true })
+    expect(report).toMatchObject({ valid: true, complete: false })
   })
 })
 
@@ -620,7 +623,11 @@ describe('changes of cosigners', () => {
     const options = { trustPolicy: { ...rich.trustPolicy, cluster: cluster.id } }
     expect(await audit(files, options)).toMatchObject({ valid: true, complete: true, findings: [] })
     files.delete('tile/body/000')
-    expect(await audit(files, options)).toMatchObject({ valid: true, complete: false, problems: [] })
+    expect(await audit(files, { ...options, allowMissingBodies: true })).toMatchObject({
+      valid: true,
+      complete: false,
+      problems: [],
+    })
   })
 })
 

@@ -21,14 +21,10 @@ export interface AuditedAppends {
 export async function auditAppends(
   range: AppendRange,
   tables: Tables,
-  audit: (
-    store: ReplayStore,
-    options: { observer: OwedAppends; headsOnly: true; allowMissingGroups: true },
-  ) => Promise<AuditReport>,
+  audit: (store: ReplayStore, options: { observer: OwedAppends; headsOnly: true }) => Promise<AuditReport>,
 ): Promise<AuditedAppends> {
   const owed = new OwedAppends(range, tables)
-  // An export needs only the logs that may hold its records, and its verification checks those.
-  const trail = await audit(new ReplayStore(tables), { observer: owed, headsOnly: true, allowMissingGroups: true })
+  const trail = await audit(new ReplayStore(tables), { observer: owed, headsOnly: true })
   if (!trail.valid) throw range.asOf !== undefined && isOnlyShorter(trail) ? lacksExported(trail) : notValid(trail)
   const verdicts = owed.areRecomputed(trail) ? 'recomputed' : 'signed'
   return { owed, trail, verdicts, createMap: () => new TableMap(tables.create()), settle: () => tables.settle() }

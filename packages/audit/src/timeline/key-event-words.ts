@@ -69,7 +69,11 @@ const words: Words = {
 
 /** One or two sentences. */
 export function keyEventInWords(operation: KeyOperation, labels: Labels): string {
-  const nameOf = (id: Uint8Array): string => nameIn(labels, toHex(id))
+  return keyEventNaming(operation, (id) => nameIn(labels, toHex(id)))
+}
+
+/** As {@link keyEventInWords}, with a function that names clients and keysets. */
+export function keyEventNaming(operation: KeyOperation, nameOf: (id: Uint8Array) => string): string {
   const say = words[operation.type] as (operation: KeyOperation, name: typeof nameOf) => string
   return say(operation, nameOf)
 }
@@ -96,7 +100,7 @@ function grantInWords({ namespaces, operations }: Grant): string {
 const quorumInWords = ({ threshold, keys }: KeyQuorum): string => `${threshold} of ${keys.length}`
 const because = (reason: string): string => (reason.trim() === '' ? '.' : `: ${quoted(reason)}.`)
 /** Labels and reasons come from the log. Control characters could reverse the direction of the text around them. */
-const quoted = (text: string): string => `“${text.replaceAll(/\p{C}/gu, '·')}”`
+const quoted = (text: string): string => `“${text.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, '·')}”`
 const count = (number: number, what: string): string => `${number} ${what}${number === 1 ? '' : 's'}`
 
 function listOf(parts: readonly string[], none = ''): string {

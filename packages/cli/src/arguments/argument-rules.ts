@@ -212,7 +212,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
   ],
   'ceremony begin': [{ refuse: ['--trust-powers'], without: ['--powers-of-tau'] }],
-  'audit verify': [{ warn: ['--machines-dir', '--allow-missing-groups'], with: ['--files-only'] }],
+  'audit verify': [{ warn: ['--machines-dir', '--allow-missing-bodies'], with: ['--files-only'] }],
   'audit export': [
     { refuse: ['TRAIL'], with: ['--events-only'], advice: 'Give one of the two. Only a trail shows missing events.' },
     {

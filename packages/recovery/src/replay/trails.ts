@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
-import type { AuditReport, TrailSource } from '@cipherlog/audit'
+import type { AcceptedGaps, AuditReport, TrailSource } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { auditInto, type ReplayStore } from '@cipherlog/audit/store'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -38,7 +38,8 @@ interface OpenTrails extends Trails {
 
 type Options = Parameters<typeof auditInto>[2]
 type Checks = Required<Pick<Options, 'trustPolicy' | 'machines' | 'onProgress'>> &
-  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax' | 'acceptedLosses' | 'allowMissingGroups'>
+  Pick<Options, 'earlier' | 'replay' | 'observer' | 'headsOnly' | 'ageMsMax' | 'acceptedLosses'> &
+  AcceptedGaps
 
 export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy): Promise<OpenTrails> {
   const { trail: given, older: olderFolders = [], group: groupFolders = [] } = places

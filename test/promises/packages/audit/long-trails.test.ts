@@ -66,7 +66,7 @@ const audit = (source: TrailSource): Promise<AuditReport> =>
 
 test.for([
   ['all files', ofGroup, true],
-  ['an old pack of bodies missing', without('tile/body/001'), true],
+  ['an old pack of bodies missing', without('tile/body/001'), false],
   ['an old pack of bundles missing', without('tile/bundle/001'), false],
   ['an old tile cut short', new Map(ofGroup).set('tile/0/001', new Uint8Array(100)), false],
 ] as const)(

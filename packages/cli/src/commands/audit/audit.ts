@@ -1,8 +1,9 @@
 /** `cipherlog audit verify`: verifies a whole trail offline. */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import type { AuditReport } from '@cipherlog/audit'
+import type { AcceptedGaps, AuditReport } from '@cipherlog/audit'
 import { checkpointAge, formatAge, servedAgeMsMax } from '@cipherlog/audit/checkpoint-age'
+import { timelineLines } from '@cipherlog/audit/timeline-entries'
 import { clusterFiles, nodeFiles } from '@cipherlog/cluster/layout'
 import { readTrustPolicy } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
@@ -18,7 +19,7 @@ import { addAuditPage } from './audit-page.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 
-interface VerifyOptions {
+interface VerifyOptions extends AcceptedGaps {
   readonly policy?: string
   readonly earlier: readonly string[]
   readonly older: readonly string[]
@@ -27,7 +28,6 @@ interface VerifyOptions {
   readonly archived?: boolean
   readonly machinesDir?: string
   readonly store?: string
-  readonly allowMissingGroups?: true
   readonly maxAge?: number
   readonly acceptLoss?: readonly string[]
   readonly verifyCertificate?: true
@@ -39,7 +39,7 @@ export function addAudit(program: CliCommand): void {
     .command('verify')
     .summary('verify a trail offline')
     .description(
-      'verify the signatures, tree, rules, verdicts and sums of a trail, offline. The exit code is 1 if it is not valid',
+      'verify the signatures, tree, rules, verdicts and sums of a trail, offline. The exit code is 1 if it is not valid, or lacks a part that you have not accepted',
     )
     .argument(
       '<trail>',
@@ -64,6 +64,8 @@ export function addAudit(program: CliCommand): void {
       collect,
       [],
     )
+    .option('--allow-missing-bodies', 'accept a trail without ciphertext, such as a mirror; no proof is checked then')
+    .option('--allow-missing-generations', 'accept that a trail from before a restore is missing')
     .option('--allow-missing-groups', 'accept that groups are not checked because their trails are missing')
     .option(
       '--archived',
@@ -84,7 +86,7 @@ export function addAudit(program: CliCommand): void {
       'refuse a server without a certificate from a known CA; NODE_EXTRA_CA_CERTS adds one',
     )
     .option('--accept-loss <position>', acceptLossHelp, collect)
-    .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
+    .option('--files-only', 'check signatures, tree and digests of every log, without recomputing verdicts and sums')
     .onClosedPipe('finish')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
@@ -105,6 +107,8 @@ export function addAudit(program: CliCommand): void {
         machines: await ownMachines(options.machinesDir),
         replay: options.filesOnly !== true,
         ageMsMax: maxAge ?? (trails.isServed ? servedAgeMsMax : undefined),
+        allowMissingBodies: options.allowMissingBodies,
+        allowMissingGenerations: options.allowMissingGenerations,
         allowMissingGroups: options.allowMissingGroups,
         acceptedLosses: options.acceptLoss,
         onProgress: showSteps(output),
@@ -162,18 +166,21 @@ export function formatReport(report: AuditReport): string {
     `leaves    ${counts(report.leaves)}`,
     `verdicts  ${counts(report.verdicts)}`,
     `replayed  ${report.leavesReplayed} leaves, ${report.proofsChecked} proofs checked`,
-    ...(report.groups ?? []).map(({ group, treeSize, leavesReplayed, verdicts }) =>
+    ...(report.groups ?? []).map(({ group, treeSize, leavesReplayed, proofsChecked, verdicts }) =>
       treeSize === 0
         ? `group     ${group}: no trail`
-        : `group     ${group}: ${treeSize} leaves, ${leavesReplayed} replayed; verdicts ${counts(verdicts)}`,
+        : `group     ${group}: ${treeSize} leaves, ${leavesReplayed} replayed, ${proofsChecked} proofs checked; verdicts ${counts(verdicts)}`,
     ),
     ...(transactions === undefined
       ? []
       : [`commits   ${transactions.committed} across groups, ${transactions.whole} applied whole`]),
+    ...timelineLines(report.timeline).map((line) => `timeline  ${line}`),
     ...findings.map(({ code, where, message }) => `finding   ${code}, ${where}: ${message}`),
     ...report.problems.map(({ code, where, message }) => `PROBLEM   ${code}, ${where}: ${message}`),
     !report.valid
-      ? 'NOT VALID'
+      ? report.problems.every(({ code }) => code === 'ERR_AUDIT_PARTIAL')
+        ? 'NOT FULLY CHECKED'
+        : 'NOT VALID'
       : report.lostValues
         ? 'valid, apart from the accepted losses'
         : report.complete
