@@ -59,13 +59,19 @@ export function knownFrom(parts: {
   const read = openReceipt({ receipt: file, trustPolicy, ...(bundle && { bundle }) })
   const leaf = read()
   const named = command === undefined ? (leaf.leafRecord.verdicts ?? []).map((_, each) => read(each)) : [read(command)]
-  const applied = named.filter(({ verdict }) => verdict === verdicts.applied)
+  // The first write under a content key comes with its envelope.
+  const applied = named.filter(({ verdict, head }) => verdict === verdicts.applied && head?.op !== 'envelope')
   checkApplied(applied[0] ?? read(command), 'receipt')
+  if (applied.length === 0)
+    throw new VerificationError(
+      'ERR_EXPORT_SCOPE',
+      'The command holds a key envelope. Name the command of your record.',
+    )
   const [scope, ...others] = applied.map(scopeOf)
   if (others.some(({ namespace, partitionId }) => namespace !== scope!.namespace || partitionId !== scope!.partitionId))
     throw new VerificationError(
       'ERR_EXPORT_SCOPE',
-      'The bundle of the receipt has commands of several partitions or namespaces. Name the number of your own command.',
+      'The bundle of the receipt has commands of several partitions or namespaces. Name your own with --command or `command`.',
     )
   return { trustPolicy, checkpoint: earlierOf(leaf.checkpoint), ...scope! }
 }

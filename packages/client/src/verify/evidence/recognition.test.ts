@@ -91,7 +91,8 @@ test('pairBundles() pairs by digest, and returns a changed bundle', async () => 
 
 describe('knownFrom()', () => {
   test('takes the same facts from a disclosure, and from a receipt with its bundle', async () => {
-    const done = await append('acme')
+    const done = await log.log('audit', { partition: 'acme' }).append(1, { subject: 'ada' })
+    expect(done.command).toBe(1)
     const { bytes, bundle, head } = await done.receipt()
     for (const parts of [{ file: await log.disclose(done.position) }, { file: bytes, bundle }]) {
       expect(knownFrom(parts)).toMatchObject({
@@ -101,6 +102,7 @@ describe('knownFrom()', () => {
         partitionId: toHex(head!.key!),
       })
     }
+    expect(() => knownFrom({ file: bytes, bundle, command: 0 })).toThrow(withCode('ERR_EXPORT_SCOPE', 'envelope'))
     expect(knownFrom({ file: bytes })).toMatchObject({ namespace: undefined, partitionId: undefined })
   })
 
