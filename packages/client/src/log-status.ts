@@ -1,4 +1,5 @@
 /** The result of `log.status`: the state that a client has proven, beside the claims of each replica. */
+import { membersAmong } from '@cipherlog/api/members'
 import { errorCode, type TimedClock } from '@cipherlog/core'
 import { withDeadline, type CallOptions } from './model/deadline.ts'
 import type { ReplicaStatus } from './transport/connection.ts'
@@ -19,7 +20,10 @@ export interface LogStatus {
     /** The newest known log time, in milliseconds since 1970. */
     readonly logTime: number
   }
-  /** The status that each known endpoint reports, unverified. It is undefined if the endpoint does not answer. */
+  /**
+   * The status that each known endpoint reports, unverified. It is undefined if the endpoint does not answer. A stopped replica that
+   * the others have removed is left out.
+   */
   readonly replicas: readonly { readonly endpoint: string; readonly status: ReplicaStatus | undefined }[]
 }
 
@@ -40,7 +44,12 @@ export async function statusOf(
     }
   }
   await replicas.routes?.settled
-  const claims = replicas.nodeAddresses.map(async (endpoint) => ({ endpoint, status: await claimOf(endpoint) }))
+  const claims = await Promise.all(
+    replicas.nodeAddresses.map(async (endpoint) => ({ endpoint, status: await claimOf(endpoint) })),
+  )
+  const lists = claims.map(({ status }) => status?.peers ?? [])
+  const addressesOf = (peers: ReplicaStatus['peers']) => new Set(peers.map((peer) => replicas.addressOf(peer)))
+  const removed = addressesOf(lists.flat()).difference(addressesOf(lists.flatMap(membersAmong)))
   return {
     origin: view.trusted.origin,
     proven: {
@@ -50,6 +59,6 @@ export async function statusOf(
       cosignedAt: checkpoint.cosignedAtSeconds * 1000,
       logTime: batchRecord.logTime,
     },
-    replicas: await Promise.all(claims),
+    replicas: claims.filter(({ endpoint, status }) => status !== undefined || !removed.has(endpoint)),
   }
 }

@@ -193,6 +193,8 @@ export {
   isNearlyFull,
   isRotationWithheld,
   slicesPerCellMax,
+  afterRevoking,
+  provenStateOf,
   type VersionUse,
 } from './model/key-life.ts'
 export type { NameKeyVersions } from './events/name-keys.ts'
@@ -222,6 +224,7 @@ export {
   openingOf,
   pollKeyOf,
   trusteesOf,
+  whyNoResult,
   withBallot,
   type PollKey,
 } from './polls/tally.ts'

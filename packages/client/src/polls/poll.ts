@@ -2,10 +2,10 @@
  * `poll`: each voter has one encrypted ballot, with a proof that it is a valid choice. After the close, trustees open the
  * sums and nothing else. Anyone can verify the result.
  */
-import { CipherlogError, counted, namedLike, normalized, PolicyError } from '@cipherlog/core'
+import { CipherlogError, namedLike, normalized, PolicyError } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { PollDefinition } from '@cipherlog/format/poll'
-import { ballotStatementOf, pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
+import { ballotStatementOf, pollKeyOf, trusteesOf, whyNoResult, type Registry } from '@cipherlog/registry'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
@@ -148,8 +148,13 @@ export class Poll {
       const read = await readPoll(context, namespace, { signal, onProgress: options.onProgress })
       const { counts, tally, voters, openedBy, openings } = read
       const info = pollInfoOf(context.view.current.registry, namespace)
-      if (counts === undefined)
-        throw notOpened(info, tally.ballots, info.threshold - openedBy.length, context.clock.now())
+      if (counts === undefined) {
+        const why = whyNoResult(context.view.current.registry, namespace, read, context.clock.now())
+        const message = `The poll ${info.name} has no result: ${why}. Ballots cast: ${tally.ballots}.`
+        const sharesMissing = info.threshold - openedBy.length
+        const details = { ballots: tally.ballots, sharesMissing, closesAt: info.closesAt }
+        throw new CipherlogError('ERR_POLL_NOT_OPENED', message, { details })
+      }
       const { position, checkpoint } = await [...openings.values()].at(-1)!.receipt({ signal, published: true })
       return {
         counts: counts.map((votes, i) => ({ option: info.options[i]!, votes })),
@@ -221,21 +226,4 @@ function votesOf({ options, least, most }: PollDefinition, choices: readonly str
     )
   }
   return votes
-}
-
-function notOpened(info: PollInfo, ballots: number, sharesMissing: number, now: number): CipherlogError {
-  const { name, closesAt, ballotsMin } = info
-  const why =
-    now < closesAt
-      ? `it runs until ${new Date(closesAt).toISOString()}`
-      : ballots < ballotsMin
-        ? `it needed ${counted(ballotsMin, 'ballot')} to be opened`
-        : `${sharesMissing} more of its trustees must open it`
-  return new CipherlogError(
-    'ERR_POLL_NOT_OPENED',
-    `The poll ${name} has no result: ${why}. Ballots cast: ${ballots}.`,
-    {
-      details: { ballots, sharesMissing, closesAt },
-    },
-  )
 }

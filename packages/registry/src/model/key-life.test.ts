@@ -14,8 +14,8 @@ import {
   shareFor,
   signedEvent,
 } from '../example-cluster.fixture.ts'
-import { endOfUse, isDueByUse } from './key-life.ts'
-import { dueAt } from './key-versions.ts'
+import { afterRevoking, endOfUse, isDueByUse } from './key-life.ts'
+import { dueAt, type KeysetEntry } from './key-versions.ts'
 
 const id = idOf('orders')
 const day = 86_400_000
@@ -156,4 +156,12 @@ test('rules 1 and 2 support neither key rules nor retirement', () => {
     'ERR_REGISTRY_RULES',
     'ERR_REGISTRY_RULES',
   ])
+})
+
+test.each([
+  ['the active version', { keyEpoch: 3, version: {} }, /cipherlog keys rotate orders/],
+  ['an older version', { keyEpoch: 4, version: {} }, /^Version 4 stays active\.$/],
+  ['a key of trustees', { keyEpoch: 3, version: { trustees: {} } }, /cannot be rotated.*trustees begin/],
+])('afterRevoking() advises a step that is possible and needed: %s', (_, current, advice) => {
+  expect(afterRevoking({ current } as unknown as KeysetEntry, 'orders', 3)).toMatch(advice)
 })

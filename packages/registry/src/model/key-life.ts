@@ -8,7 +8,7 @@ import { equalBytes } from '@cipherlog/core'
 import { suites, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
 import { storedSlicesMax } from '@cipherlog/format/cell'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
+import { keysetOf, keyStateAt, versionOf, type KeysetEntry, type KeyVersionEntry } from './key-versions.ts'
 import { checkMayDestroy } from './permanence.ts'
 import { refuse } from './refusal.ts'
 import type { RegistryState, Operation } from '../registry-state.ts'
@@ -143,3 +143,25 @@ export function isNearlyFull(namespace: NamespaceDefinition, count: number): boo
 /** Whether only a person may rotate a key. A cell's last slice is kept for a leaked key or the removal of a reader. */
 export const isRotationWithheld = ({ slicesLeft = Infinity }: { readonly slicesLeft?: number | undefined }): boolean =>
   slicesLeft <= 1
+
+/** The next step after the revocation of a version. @param name - names the keyset in a command. */
+export function afterRevoking({ current }: KeysetEntry, name: string, keyEpoch: number): string {
+  if (current.version.trustees !== undefined) {
+    return 'A key of trustees cannot be rotated. Have them make a new key for new polls: cipherlog trustees begin'
+  }
+  if (current.keyEpoch !== keyEpoch && current.compromised === undefined)
+    return `Version ${current.keyEpoch} stays active.`
+  return `Have an operator who reads the keyset make a new one: cipherlog keys rotate ${name} --grace 0s`
+}
+
+/** The state of a version for a client, which folds key events without their times, and so knows only the latest end of a grace period. */
+export function provenStateOf(
+  registry: Registry,
+  keyset: KeysetEntry,
+  version: KeyVersionEntry,
+  logTime: number,
+): { readonly state: string; readonly graceUntilMax?: string } {
+  const [state, graceUntil] = [keyStateAt(version, logTime), registry.graceUntilMax(keyset, version)]
+  if (state !== 'decrypt-only' || graceUntil <= logTime) return { state }
+  return { state: 'grace or decrypt-only', graceUntilMax: new Date(graceUntil).toISOString() }
+}

@@ -1,5 +1,5 @@
 /** The tally of a poll and the form of its commands. Replicas, trustees and strangers all compute them with this code. */
-import { concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { concatBytes, counted, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
 import { addElgamalEach, elgamalIdentity, publicShareOf } from '@cipherlog/crypto/evaluate/elgamal'
 import { labelledHash, labels, sha256, sha256Of } from '@cipherlog/crypto/hash'
 import type { BallotStatement } from '@cipherlog/crypto/zk'
@@ -85,4 +85,29 @@ export function openingOf({ args }: Pick<CommandHead, 'args'>): PollOpening | un
     if (error instanceof DecodeError) return undefined
     throw error
   }
+}
+
+/**
+ * Continues the sentence "The poll has no result: …".
+ * @param state - of a poll that too few trustees have opened.
+ * @param now - in milliseconds since 1970. `state` must not be older.
+ */
+export function whyNoResult(
+  registry: Pick<Registry, 'keyset' | 'clients'>,
+  namespace: NamespaceDefinition,
+  state: { readonly tally: PollTally; readonly openedBy: readonly number[] },
+  now: number,
+): string {
+  const { closesAt, ballotsMin } = namespace.poll!
+  const { threshold } = pollKeyOf(registry, namespace)
+  if (registry.keyset(namespace.keyset)!.current.compromised !== undefined)
+    return 'its key is revoked, so it can never be opened'
+  if (now >= closesAt && state.tally.ballots < ballotsMin)
+    return `it needed ${counted(ballotsMin, 'ballot')} to be opened`
+  const able = trusteesOf(registry, namespace).filter(
+    (client, trustee) => client?.revoked === undefined || state.openedBy.includes(trustee),
+  )
+  if (able.length < threshold) return `it needs ${threshold} of its trustees, and too many of them are revoked`
+  if (now < closesAt) return `it runs until ${new Date(closesAt).toISOString()}`
+  return `${threshold - state.openedBy.length} more of its trustees must open it`
 }

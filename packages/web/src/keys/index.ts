@@ -8,7 +8,7 @@ import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'
 import { tableView } from '../shell/table.ts'
 import { countOfText, dateText } from '../shell/text.ts'
-import type { RootProof } from '../watch/root-proof.ts'
+import { logTimeNow, type RootProof } from '../watch/root-proof.ts'
 import { accessView } from './access-view.ts'
 import { clientRights, keyLives, type ClientRights } from './key-lives.ts'
 import { lifeView } from './life-view.ts'
@@ -41,8 +41,8 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
     const { registry } = proven
     const shown = new Set<number>()
     const timeOf = (event: number) => (shown.add(event), proof.timeOf(event))
-    const lives = keyLives(registry, timeOf)
-    const now = proven.batchRecord.logTime
+    const now = logTimeNow(proven)
+    const lives = keyLives(registry, timeOf, now)
     render(
       html`<h1>Keys and clients</h1>
         <p class="about">From ${countOfText(registry.head.number + 1, 'key event')}, each verified in this browser.</p>

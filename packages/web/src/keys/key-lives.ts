@@ -1,12 +1,14 @@
 /** Derives the lifetimes of keys and grants from the registry: what is active, and when it expires. */
-import { toHex } from '@cipherlog/core'
+import { equalBytes, toHex } from '@cipherlog/core'
 import { suites, type Grant, type Suite } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { bytesText, countOfText } from '../shell/text.ts'
 import {
   activeVersionOf,
+  afterRevoking,
   dueAt,
   endsAt,
+  provenStateOf,
   shownGrant,
   shownName,
   type KeysetEntry,
@@ -40,36 +42,59 @@ export interface KeyLife {
   readonly endsAt: number | undefined
   /** How much may be written before rotation is due, such as `10,000 entries`. Empty if no rule sets a limit. */
   readonly uses: string
+  /** The compromised versions, the newest first. `at` is undefined if the time is not known. */
+  readonly compromised: readonly {
+    readonly version: number
+    readonly at: number | undefined
+    readonly reason: string
+  }[]
+  /** The number of versions in each state, apart from the active one. */
+  readonly states: readonly (readonly [state: string, count: number])[]
+  /** The next step, if the last active version is compromised. */
+  readonly advice?: string
 }
 
+type TimeOf = (event: number) => number | undefined
+
 /** @param timeOf - returns the time of the key event with a given number. */
-export function keyLives(registry: Registry, timeOf: (event: number) => number | undefined): KeyLife[] {
-  const lives = registry.keysets().map((keyset) => keyLife(keyset, registry, timeOf))
+export function keyLives(registry: Registry, timeOf: TimeOf, now: number): KeyLife[] {
+  const lives = registry.keysets().map((keyset) => keyLife(keyset, registry, timeOf, now))
   return lives.toSorted((a, b) => (a.dueAt ?? Infinity) - (b.dueAt ?? Infinity) || (a.name < b.name ? -1 : 1))
 }
 
-function keyLife(keyset: KeysetEntry, registry: Registry, timeOf: (event: number) => number | undefined): KeyLife {
-  const { id, label, suite, versions, readers, rules } = keyset
+function keyLife(keyset: KeysetEntry, registry: Registry, timeOf: TimeOf, now: number): KeyLife {
+  const { id, suite, versions, readers, rules, current } = keyset
   const hex = toHex(id)
-  const users = registry.namespaces().filter((namespace) => toHex(namespace.keyset) === hex)
   const active = activeVersionOf(keyset)
   const activatedAt = active?.activatedBy === undefined ? undefined : timeOf(active.activatedBy)
   // The page builds the registry without the times of its events, so they are added here.
   const timed = rules === undefined ? {} : { rules: { ...rules, since: timeOf(rules.setBy) } }
   const version = active && { ...active, activatedAt }
+  const others = [...versions.values()].filter((each) => each !== active).toReversed()
+  const byState = Map.groupBy(others, (each) => provenStateOf(registry, keyset, each, now).state)
   return {
     id: hex,
-    name: label ?? (users.map(({ name }) => shownName(name, registry)).join(', ') || hex.slice(0, 8)),
+    name: keysetName(keyset, registry),
     suite: suiteTexts[suite],
     version: active?.keyEpoch,
     versions: versions.size,
     readers: readers.size,
-    ...(keyset.current.version.trustees && { trustees: keyset.members.length }),
+    ...(current.version.trustees && { trustees: keyset.members.length }),
     activeSince: activatedAt,
     dueAt: version && dueAt(timed, version),
     endsAt: version && endsAt(timed, version),
     uses: usesText(rules),
+    compromised: others.flatMap(({ keyEpoch, compromised }) =>
+      compromised ? { version: keyEpoch, at: timeOf(compromised.number), reason: compromised.reason } : [],
+    ),
+    states: [...byState].map(([state, { length }]) => [state, length]),
+    ...(current.compromised && { advice: afterRevoking(keyset, hex, current.keyEpoch) }),
   }
+}
+
+export function keysetName({ id, label }: KeysetEntry, registry: Registry): string {
+  const users = registry.namespaces().filter(({ keyset }) => equalBytes(keyset, id))
+  return label ?? (users.map(({ name }) => shownName(name, registry)).join(', ') || toHex(id).slice(0, 8))
 }
 
 function usesText({ rotateAfterEntries, rotateAfterBytes }: Partial<SetKeyRules> = {}): string {

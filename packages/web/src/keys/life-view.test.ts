@@ -15,6 +15,8 @@ const life: KeyLife = {
   dueAt: undefined,
   endsAt: undefined,
   uses: '',
+  compromised: [],
+  states: [],
 }
 
 test.each([

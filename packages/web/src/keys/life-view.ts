@@ -1,6 +1,6 @@
 /** Shows the lifetime of a key as a sentence and a bar. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
-import { countOfText, dateText, spanText } from '../shell/text.ts'
+import { countOfText, dateText, spanText, timeText } from '../shell/text.ts'
 import type { KeyLife } from './key-lives.ts'
 
 /** The bar spans at least this long, so that a new key does not fill it. */
@@ -8,16 +8,24 @@ const drawnMsMin = 30 * 86_400_000
 
 /** @param now - log time, milliseconds. */
 export function lifeView(life: KeyLife, now: number): TemplateResult {
-  const { name, version, versions, readers, trustees, suite } = life
+  const { name, version, versions, readers, trustees, suite, compromised, states } = life
   return html`<li class="card">
     <h3>${name}</h3>
     <p class="end ${urgency(life, now)}">${endText(life, now)}</p>
-    ${lifePicture(life, now)}
+    ${lifePicture(life, now)} ${compromised.map(compromisedView)}
     <p class="about">
       ${version === undefined ? 'No active version' : `Version ${version} of ${versions}`} · ${suite} ·
       ${trustees === undefined ? countOfText(readers, 'reader') : countOfText(trustees, 'trustee')}
     </p>
+    ${states.length === 0 ? nothing : html`<p class="about">Inactive versions: ${states.map(([state, count]) => `${count} ${state}`).join(', ')}</p>`}
   </li>`
+}
+
+function compromisedView({ version, at, reason }: KeyLife['compromised'][number]): TemplateResult {
+  return html`<p>
+    <strong class="warning">Version ${version} is compromised.</strong> It was
+    revoked${at === undefined ? '' : ` on ${timeText(at)}`}: <q><bdi>${reason}</bdi></q>
+  </p>`
 }
 
 function urgency({ dueAt, endsAt, version }: KeyLife, now: number): 'critical' | 'warning' | '' {
@@ -25,8 +33,11 @@ function urgency({ dueAt, endsAt, version }: KeyLife, now: number): 'critical' |
   return dueAt !== undefined && dueAt <= now ? 'warning' : ''
 }
 
-export function endText({ dueAt, endsAt, version, uses }: KeyLife, now: number): string {
-  if (version === undefined) return 'No client can write, because no version is active. Rotate the key.'
+export function endText({ dueAt, endsAt, version, uses, trustees, advice }: KeyLife, now: number): string {
+  if (version === undefined) {
+    const effect = trustees === undefined ? 'No client can write' : 'Its polls take no ballots or shares'
+    return `${effect}, because no version is active. ${advice ?? 'Rotate the key.'}`
+  }
   if (endsAt !== undefined && endsAt <= now)
     return `It expired on ${dateText(endsAt)} and accepts no writes. Rotate it.`
   if (dueAt !== undefined && dueAt <= now) {

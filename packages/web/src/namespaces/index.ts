@@ -3,7 +3,7 @@ import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { readPolicies } from '@cipherlog/format'
 import { shownMachine, shownName, type Registry } from '@cipherlog/registry'
-import { keyLives } from '../keys/key-lives.ts'
+import { keysetName } from '../keys/key-lives.ts'
 import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'
 import { barView, tableView } from '../shell/table.ts'
@@ -54,7 +54,7 @@ const machineTexts: ReadonlyMap<string, string> = new Map([
 
 /** The largest namespace comes first. */
 function tableOf(registry: Registry, totals: Totals | undefined): TemplateResult {
-  const keys = new Map(keyLives(registry, () => undefined).map((life) => [life.id, life.name]))
+  const keys = new Map(registry.keysets().map((keyset) => [toHex(keyset.id), keysetName(keyset, registry)]))
   const rows = registry
     .namespaces()
     .map((namespace) => ({

@@ -6,7 +6,7 @@ import { hasDirectory, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { Shell } from '../shell/shell.ts'
 import type { ClusterWatch } from '../watch/cluster-watch.ts'
 import type { NodeClient } from '../watch/node-client.ts'
-import type { Proven, RootProof } from '../watch/root-proof.ts'
+import { logTimeNow, type Proven, type RootProof } from '../watch/root-proof.ts'
 import { pollView, type Verification } from './poll-view.ts'
 import { verifyPollWithNewestKeys, type PollQuestion } from './verify-poll.ts'
 
@@ -29,7 +29,7 @@ export function mountPolls(element: HTMLElement, shell: Shell): void {
       )
       return
     }
-    const { registry, batchRecord, checkpoint } = proven
+    const { registry, checkpoint } = proven
     if (known.proof !== watch.proof || known.origin !== checkpoint.origin) {
       known = { proof: watch.proof, origin: checkpoint.origin, verifications: new Map() }
     }
@@ -46,7 +46,7 @@ export function mountPolls(element: HTMLElement, shell: Shell): void {
         })
       if (namespace.name === named && !verifications.has(named) && sources.length > 0) verify()
       const verification = verifications.get(namespace.name)
-      const now = batchRecord.logTime
+      const now = logTimeNow(proven)
       return pollView({ registry, namespace, verification, now, verify: sources.length > 0 ? verify : undefined })
     })
     render(
@@ -91,8 +91,9 @@ async function verifyFrom(
     const { registry, policy } = proof.proven!
     const question = { node, group, registry, trustPolicy: policy.trustPolicy, namespace, onProgress }
     const newestRegistry = () => proof.check(node).then(() => proof.proven!.registry)
+    const at = logTimeNow(proof.proven!)
     try {
-      return show({ is: 'done', poll: await verifyPollWithNewestKeys(question, newestRegistry) })
+      return show({ is: 'done', at, poll: await verifyPollWithNewestKeys(question, newestRegistry) })
     } catch (error) {
       errors.push(error)
     }

@@ -2,14 +2,15 @@
 import { html, nothing, type TemplateResult } from 'lit-html'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { PollDefinition } from '@cipherlog/format/poll'
-import { pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
+import { pollKeyOf, trusteesOf, whyNoResult, type Registry } from '@cipherlog/registry'
 import { toHex } from '@cipherlog/core'
 import { countOfText, countText, timeText } from '../shell/text.ts'
 import type { VerifiedPoll } from './verify-poll.ts'
 
 export type Verification =
   | { readonly is: 'running'; readonly ballots: number }
-  | { readonly is: 'done'; readonly poll: VerifiedPoll }
+  /** `at`: the log time at which the verification began. */
+  | { readonly is: 'done'; readonly at: number; readonly poll: VerifiedPoll }
   /** `isInvalid`: a node has served something that does not verify, and none has served a poll that does. */
   | { readonly is: 'failed'; readonly isInvalid: boolean; readonly message: string }
 
@@ -27,9 +28,12 @@ export function pollView({ registry, namespace, verification, now, verify }: Sho
   const poll = namespace.poll!
   const { threshold } = pollKeyOf(registry, namespace)
   const names = trusteesOf(registry, namespace).map((client) =>
-    client === undefined ? 'no client' : (client.label ?? toHex(client.id).slice(0, 8)),
+    client === undefined
+      ? 'no client'
+      : `${client.label ?? toHex(client.id).slice(0, 8)}${client.revoked ? ' (revoked)' : ''}`,
   )
   const verified = verification?.is === 'done' ? verification.poll : undefined
+  const isRevoked = registry.keyset(namespace.keyset)!.current.compromised !== undefined
   const choices = poll.least === poll.most ? poll.least : `${poll.least} to ${poll.most}`
   return html`<li class="card">
     <h2><bdi>${poll.question ?? namespace.name}</bdi></h2>
@@ -37,10 +41,11 @@ export function pollView({ registry, namespace, verification, now, verify }: Sho
       <a href="#polls/${namespace.name}">${namespace.name}</a> · ${phaseText(poll, now)} · choose ${choices} <br />
       A result needs ${countOfText(poll.ballotsMin, 'ballot')} and ${threshold} of the trustees ${names.join(', ')}.
     </p>
+    ${isRevoked ? html`<p><strong class="warning">Its key is revoked,</strong> so it takes no more ballots or shares.</p>` : nothing}
     <ul class="poll-options">
       ${poll.options.map((option, i) => optionView(option, verified?.counts?.[i], verified?.tally.ballots))}
     </ul>
-    <p role="status">${verification === undefined ? nothing : outcomeView(verification, names, threshold)}</p>
+    <p role="status">${verification === undefined ? nothing : outcomeView(verification, names, registry, namespace)}</p>
     ${
       verified?.counts === undefined
         ? html`<button ?disabled=${verify === undefined || verification?.is === 'running'} @click=${verify}>
@@ -66,7 +71,12 @@ function optionView(option: string, votes: number | undefined, ballots = 1): Tem
   </li>`
 }
 
-function outcomeView(verification: Verification, names: readonly string[], threshold: number): TemplateResult {
+function outcomeView(
+  verification: Verification,
+  names: readonly string[],
+  registry: Registry,
+  namespace: NamespaceDefinition,
+): TemplateResult {
   if (verification.is === 'running') return html`Verifying: ${countOfText(verification.ballots, 'ballot')} so far …`
   if (verification.is === 'failed') {
     return verification.isInvalid
@@ -76,8 +86,8 @@ function outcomeView(verification: Verification, names: readonly string[], thres
   const { tally, openedBy, treeSize } = verification.poll
   const ballots = countOfText(tally.ballots, 'ballot')
   if (treeSize === undefined) {
-    return html`<strong>No result yet.</strong> The node shows ${ballots} with valid proofs, and the shares of
-      ${openedBy.length} of the ${threshold} trustees who are needed.`
+    const why = whyNoResult(registry, namespace, verification.poll, verification.at)
+    return html`<strong>No result:</strong> ${why}. The node shows ${ballots} with valid proofs.`
   }
   return html`<strong class="good">Verified.</strong> This browser has checked ${ballots}, each a valid choice of a
     different voter, and the shares of ${openedBy.map((trustee) => names[trustee]).join(', ')}. A checkpoint of

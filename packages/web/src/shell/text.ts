@@ -1,9 +1,11 @@
 /** Formats numbers, times and node names for display. */
 
 const numbers = new Intl.NumberFormat('en')
-const dates = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', year: 'numeric' })
-const clocks = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
-const times = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', hour: '2-digit', minute: '2-digit' })
+/** The commands and the Log and Audit tabs give times in UTC too. */
+const inUtc = (style: Intl.DateTimeFormatOptions) => new Intl.DateTimeFormat('en-GB', { ...style, timeZone: 'UTC' })
+const dates = inUtc({ day: 'numeric', month: 'short', year: 'numeric' })
+const clocks = inUtc({ timeStyle: 'long' })
+const times = inUtc({ dateStyle: 'medium', timeStyle: 'short' })
 
 /** Clamps a time to the range of `Date`, because nodes and hostile trails may report any number. */
 export const inCalendar = (ms: number): number => Math.max(-8.64e15, Math.min(8.64e15, ms))
@@ -15,9 +17,9 @@ export const countOfText = (count: number, one: string, many = `${one}s`): strin
   `${countText(count)} ${count === 1 ? one : many}`
 
 export const dateText = (ms: number): string => dates.format(inCalendar(ms))
-/** The time of day: `14:03:59`. */
+/** The time of day: `14:03:59 UTC`. */
 export const clockText = (ms: number): string => clocks.format(inCalendar(ms))
-export const timeText = (ms: number): string => times.format(inCalendar(ms))
+export const timeText = (ms: number): string => `${times.format(inCalendar(ms))} UTC`
 
 const units = [
   ['day', 86_400_000],

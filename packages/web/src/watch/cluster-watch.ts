@@ -3,6 +3,7 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { Peer, StatusResponse } from '@cipherlog/api'
+import { membersAmong } from '@cipherlog/api/members'
 import { hasDirectory, type VerifiedCheckpoint } from '@cipherlog/registry'
 import { pollGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
 import { knownLogs, type KnownLog } from './known-logs.ts'
@@ -78,12 +79,12 @@ export function checkedAfter(
 export function peerOf({ answer, status }: WatchedNode, other: WatchedNode): Peer | undefined {
   if (answer !== 'here') return undefined
   const { client, status: known } = other
-  return status?.peers.find(({ peerId, apiAddress }) =>
+  return membersAmong(status?.peers ?? []).find(({ peerId, apiAddress }) =>
     known === undefined ? originOf(apiAddress) === client.address : peerId === known.peerId,
   )
 }
 
-/** Whether a node that does not answer has left the cluster: no other one names it any more. */
+/** Whether a node that does not answer has left the cluster: no other one names it as a member any more. */
 export function hasLeft(node: WatchedNode, nodes: readonly WatchedNode[]): boolean {
   const here = nodes.filter(({ answer }) => answer === 'here')
   return node.answer === 'silent' && here.length > 0 && here.every((other) => peerOf(other, node) === undefined)
@@ -114,9 +115,10 @@ export class ClusterWatch {
     this.#options = options
   }
 
-  /** In order of their addresses. */
+  /** In order of their addresses, without those that have left the cluster. */
   get nodes(): readonly WatchedNode[] {
-    return [...this.#nodes].toSorted(([a], [b]) => inOrder.compare(a, b)).map(([, node]) => node)
+    const all = [...this.#nodes].toSorted(([a], [b]) => inOrder.compare(a, b)).map(([, node]) => node)
+    return all.filter((node) => !hasLeft(node, all))
   }
 
   /** The newest records of all logs that have data. */
@@ -124,10 +126,9 @@ export class ClusterWatch {
     return this.#ends
   }
 
-  /** Number of records in all logs that have data, as far as they are verified. */
+  /** The number of verified records in all logs, which the Log tab searches. */
   get recordCount(): number {
-    if (this.#groups.length === 0) return this.#proof?.proven?.checkpoint.size ?? 0
-    return this.#groups.reduce((sum, { checkpoint }) => sum + (checkpoint?.size ?? 0), 0)
+    return this.logs?.reduce((sum, { size }) => sum + size, 0) ?? this.#proof?.proven?.checkpoint.size ?? 0
   }
 
   /** How many nodes apply each command. */
@@ -239,7 +240,7 @@ export class ClusterWatch {
   /** Adds the peers that a node reports. */
   #addPeers({ peerId, peers }: StatusResponse): void {
     const known = new Set(this.nodes.map(({ status }) => status?.peerId))
-    for (const peer of peers) {
+    for (const peer of membersAmong(peers)) {
       if (peer.peerId !== peerId && !known.has(peer.peerId)) this.#addNamed(peer.apiAddress)
     }
   }

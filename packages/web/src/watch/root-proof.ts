@@ -219,3 +219,6 @@ async function eventsUpTo(
   }
   return events
 }
+
+/** The log time that a command would get now. The newest one on the log stands still while nobody writes. */
+export const logTimeNow = ({ batchRecord }: Proven): number => Math.max(batchRecord.logTime, Date.now())

@@ -1,4 +1,5 @@
 /** `cipherlog erase`: erases a name, a subject or a partition, and waits until every replica has signed that its disk is clear. */
+import { membersAmong } from '@cipherlog/api/members'
 import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@cipherlog/client'
 import type { HistoryTarget } from '@cipherlog/client/has-history'
 import { findFormerFolders } from '@cipherlog/cluster/members/former-nodes'
@@ -328,7 +329,7 @@ export async function waitForErasure(
 
 /** Nodes outside a group may hold its predecessors, so the note names each node that is down. */
 export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): string {
-  const peers = replicas.flatMap(({ status }) => status?.peers ?? [])
+  const peers = replicas.flatMap(({ status }) => membersAmong(status?.peers ?? []))
   const names = peers
     .filter(({ connected }) => !connected)
     .map(({ peerId, apiAddress }) => `${peerId.slice(0, 8)} (${apiAddress})`)

@@ -5,7 +5,7 @@ import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, writeNew } from '@cipherlog/common/files'
 import { formatDuration, formatSize, parseDuration } from '@cipherlog/common/units'
 import { equalBytes, toHex } from '@cipherlog/core'
-import { suiteNames, suites, type KeyState, type Suite } from '@cipherlog/format'
+import { suiteNames, suites, type Suite } from '@cipherlog/format'
 import { shownName, shownNames } from '@cipherlog/registry/statistics-names'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
@@ -15,7 +15,7 @@ import { progressBar } from '../../terminal/progress-bar.ts'
 import { addChangePassphrase } from './change-passphrase.ts'
 import { addKeyLife, graceHelp } from './key-life.ts'
 import { changeKeyset, keysetHelp, withKeyset, withLogOrSecret } from './named-keyset.ts'
-import { afterRevoking, asUnknownVersion } from './version-errors.ts'
+import { asUnknownVersion } from './version-errors.ts'
 
 const suiteNumbers = new Map(Object.entries(suiteNames).map(([number, name]) => [name, Number(number) as Suite]))
 
@@ -96,6 +96,7 @@ export function addKeys(program: CliCommand): void {
           return { event, entry, openers: nextOpeners(view.current.registry, entry) }
         },
       )
+      const { afterRevoking } = await import('@cipherlog/registry')
       context.output.result(
         { keyset, keyEpoch: epoch, openers, ...event },
         `Version ${epoch} is compromised ${event === undefined ? 'already' : `from leaf ${event.leaf} on`}. ${afterRevoking(entry, name, epoch)}`,
@@ -119,7 +120,7 @@ export function addKeys(program: CliCommand): void {
     .handle(async (context) => {
       const list = await withAnonymousClient(context, async (log) => {
         const { registry, batchRecord } = log.view.current
-        const { activeVersionOf, keyStateAt } = await import('@cipherlog/registry')
+        const { activeVersionOf, provenStateOf } = await import('@cipherlog/registry')
         const { namespacesOf } = await import('@cipherlog/client/recovery-kit')
         const { keyAges, keyUses } = await import('@cipherlog/client/operator')
         const [useOf, ages] = [await keyUses(log), await keyAges(log)]
@@ -136,11 +137,7 @@ export function addKeys(program: CliCommand): void {
           readers: entry.members.length,
           versions: [...entry.versions.values()].map((version): ListedVersion & { readonly keyEpoch: number } => ({
             keyEpoch: version.keyEpoch,
-            ...stateOf(
-              keyStateAt(version, batchRecord.logTime),
-              registry.graceUntilMax(entry, version),
-              batchRecord.logTime,
-            ),
+            ...provenStateOf(registry, entry, version, batchRecord.logTime),
             // Replicas report usage for the active version only.
             ...(version === activeVersionOf(entry) ? { written: writtenUnder(entry.id, version.keyEpoch) } : {}),
           })),
@@ -171,11 +168,6 @@ interface ListedVersion {
 export function shownState({ state, graceUntilMax, written }: ListedVersion): string {
   if (graceUntilMax !== undefined) return `grace, until ${graceUntilMax} at the latest`
   return written?.hasEnded === true ? 'ended, takes no writes' : state
-}
-
-function stateOf(state: KeyState, graceUntil: number, logTime: number) {
-  if (state !== 'decrypt-only' || graceUntil <= logTime) return { state }
-  return { state: 'grace or decrypt-only', graceUntilMax: new Date(graceUntil).toISOString() }
 }
 
 interface RekeyOptions {

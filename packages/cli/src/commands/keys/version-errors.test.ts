@@ -2,7 +2,7 @@ import { CipherlogError, RefusedError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import type { KeysetEntry } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
-import { afterRevoking, asStillActive, asUnknownVersion } from './version-errors.ts'
+import { asStillActive, asUnknownVersion } from './version-errors.ts'
 
 const versions = new Map([
   [1, { activatedBy: 3, replacedBy: 5 }],
@@ -38,12 +38,4 @@ test('other errors stay as they are', () => {
   const cause = new CipherlogError('ERR_UNAVAILABLE', 'No replica answers.')
   expect(asUnknownVersion(cause, keyset, 'orders', 9)).toBe(cause)
   expect(asStillActive(cause, keyset, 'orders', 2)).toBe(cause)
-})
-
-test.each([
-  ['the active version', { keyEpoch: 3, version: {} }, /cipherlog keys rotate orders/],
-  ['an older version', { keyEpoch: 4, version: {} }, /^Version 4 stays active\.$/],
-  ['a key of trustees', { keyEpoch: 3, version: { trustees: {} } }, /cannot be rotated.*trustees begin/],
-])('afterRevoking() advises a step that is possible and needed: %s', (_, current, advice) => {
-  expect(afterRevoking({ current } as unknown as KeysetEntry, 'orders', 3)).toMatch(advice)
 })

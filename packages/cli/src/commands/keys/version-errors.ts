@@ -23,16 +23,6 @@ export function asStillActive(cause: unknown, keyset: KeysetEntry, name: string,
   return new CipherlogError(cause.code, message, { cause, details: cause.details })
 }
 
-/** The next step after the revocation of a version. */
-export function afterRevoking({ current }: KeysetEntry, name: string, keyEpoch: number): string {
-  if (current.version.trustees !== undefined) {
-    return 'A key of trustees cannot be rotated. Have them make a new key for new polls: cipherlog trustees begin'
-  }
-  if (current.keyEpoch !== keyEpoch && current.compromised === undefined)
-    return `Version ${current.keyEpoch} stays active.`
-  return `Have an operator who reads the keyset make a new one: cipherlog keys rotate ${name} --grace 0s`
-}
-
 function hasCode(error: unknown, ...codes: readonly string[]): error is CipherlogError {
   return error instanceof CipherlogError && codes.includes(error.code)
 }

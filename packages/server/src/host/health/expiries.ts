@@ -1,6 +1,7 @@
 /** Warns before certificates, key versions and grants expire. */
 import { X509Certificate } from 'node:crypto'
 import { toHex, type Clock } from '@cipherlog/core'
+import { keyEnds } from '@cipherlog/format/key-rules'
 import {
   activeVersionOf,
   dueAt,
@@ -147,7 +148,7 @@ function earliest(times: readonly (number | undefined)[]): number | undefined {
 }
 
 /**
- * Returns one problem for each key that is due, by the rules of its keyset or by a nearly full slice.
+ * Returns one problem for each key that is due: by the rules of its keyset, by a nearly full slice, or because it is revoked.
  * @param uses - the use that the logs of this node have counted. In a cluster with many logs, each group counts its own
  *   part.
  * @param now - the host's time in milliseconds, because the log's time does not advance while nobody writes.
@@ -160,12 +161,12 @@ export function keyProblems(
   const usesOf = Map.groupBy(uses, ({ keyset }) => toHex(keyset))
   return registry.keysets().flatMap((keyset) => {
     const active = activeVersionOf(keyset)
-    if (active === undefined) return []
     const id = toHex(keyset.id)
-    const own = (usesOf.get(id) ?? []).filter((use) => use.keyEpoch === active.keyEpoch)
-    const found = byUse(keyset, own) ?? byAge(keyset, active, now) ?? bySlice(own)
+    const own = (usesOf.get(id) ?? []).filter((use) => use.keyEpoch === active?.keyEpoch)
+    const found = active ? (byUse(keyset, own) ?? byAge(keyset, active, now) ?? bySlice(own)) : byRevocation(keyset)
     if (found === undefined) return []
     const sealed = registry.namespaces().filter((namespace) => toHex(namespace.keyset) === id)
+    if (active === undefined && sealed.length === 0) return []
     const label = keyset.label ?? sealed[0]?.name
     const name = label === undefined ? id : `${id} (${label})`
     return [
@@ -176,7 +177,7 @@ export function keyProblems(
         says: `the key of keyset ${name} is due to be replaced${found.because}`,
         action: own.some(isRotationWithheld)
           ? 'a cell has at most one slice left, so add to new cells or run cipherlog keys rekey, and then run cipherlog keys rotate'
-          : 'run cipherlog keys rotate-due',
+          : `run cipherlog keys ${active ? 'rotate-due' : `rotate ${id} --grace 0s`}`,
       },
     ]
   })
@@ -194,6 +195,14 @@ function byAge(keyset: KeysetEntry, active: KeyVersionEntry, now: number): Due |
   const hasEnded = end !== undefined && end <= now
   const writes = hasEnded ? 'has taken no writes since' : 'takes no more writes from'
   return { hasEnded, because: ` since ${day(due)}${end === undefined ? '' : `, and ${writes} ${day(end)}`}` }
+}
+
+/** A key of trustees cannot be rotated, and operators who have also retired the version want no more writes. */
+function byRevocation({ current }: KeysetEntry): Due | undefined {
+  const { keyEpoch, compromised, version, end } = current
+  if (compromised === undefined || version.trustees !== undefined) return undefined
+  if (end === keyEnds.retired || end === keyEnds.destroyed) return undefined
+  return { hasEnded: true, because: `: version ${keyEpoch} is compromised, and takes no writes` }
 }
 
 function bySlice(own: readonly UsedVersion[]): Due | undefined {

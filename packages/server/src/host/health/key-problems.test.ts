@@ -1,3 +1,4 @@
+import { keyEnds } from '@cipherlog/format/key-rules'
 import type { Registry } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { sentenceOf } from '../../problem.ts'
@@ -6,9 +7,15 @@ import { keyProblems } from './expiries.ts'
 const day = 86_400_000
 const begun = Date.UTC(2026, 0, 1)
 
-function registryWith(rules: object | undefined, version: object = {}): Pick<Registry, 'keysets' | 'namespaces'> {
-  const active = { keyEpoch: 1, activatedBy: 2, activatedAt: begun, ...version }
-  const keyset = { id: new Uint8Array(16).fill(1), label: 'orders', rules, versions: new Map([[1, active]]) }
+function registryWith(rules: object | undefined, changes: object = {}): Pick<Registry, 'keysets' | 'namespaces'> {
+  const active = { keyEpoch: 1, activatedBy: 2, activatedAt: begun, version: {}, ...changes }
+  const keyset = {
+    id: new Uint8Array(16).fill(1),
+    label: 'orders',
+    rules,
+    current: active,
+    versions: new Map([[1, active]]),
+  }
   return { keysets: () => [keyset as never], namespaces: () => [] }
 }
 
@@ -24,11 +31,23 @@ test('a finding warns from the day on which a key is due, and says when writes e
   expect(keyProblems(registryWith(soft), [], begun + 900 * day)[0]?.says).toMatch(/since 2026-04-01$/)
 })
 
-test('a key without rules, or one that was replaced or compromised, needs no warning', () => {
+test('a key without rules, or a compromised one that no namespace uses, needs no warning', () => {
   const late = begun + 1000 * day
   const rules = { rotateAfterMs: day, setBy: 3, since: begun }
   expect(keyProblems(registryWith(undefined), [], late)).toEqual([])
   expect(keyProblems(registryWith(rules, { compromised: { number: 4, reason: '' } }), [], late)).toEqual([])
+})
+
+test('a compromised key of a namespace is critical until it is rotated or retired, unless it is of trustees', () => {
+  const found = (changes: object) => {
+    const registry = registryWith(undefined, { compromised: { number: 4, reason: '' }, ...changes })
+    const namespaces = () => [{ name: 'orders', keyset: registry.keysets()[0]!.id } as never]
+    return keyProblems({ ...registry, namespaces }, [], begun)
+  }
+  expect(found({})).toMatchObject([
+    { severity: 'critical', action: `run cipherlog keys rotate ${'01'.repeat(16)} --grace 0s` },
+  ])
+  expect([found({ end: keyEnds.retired }), found({ version: { trustees: {} } })]).toEqual([[], []])
 })
 
 test('a key is due by the total use in all groups, and critical once one group refuses writes', () => {
