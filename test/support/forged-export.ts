@@ -17,7 +17,7 @@ const isRecord = (line: string | undefined): boolean => line?.startsWith('{"posi
 /**
  * Replaces the last line by one that fits the others.
  * @param identity - the exporter that the last line names.
- * @param changes - without them, the records are counted again, and `leftOut` stays.
+ * @param changes - without them, the records are counted again, and `leftOut` stays unless lines list such records.
  */
 export function resigned(
   lines: readonly string[],
@@ -28,7 +28,9 @@ export function resigned(
   const [earlier, trailer] = [lines.slice(0, -1), new Trailer()]
   for (const line of earlier) trailer.add(utf8(line))
   const unreadable = earlier.filter((line) => line.endsWith(',"unreadable":true}\n')).length
-  const totals = { records: earlier.filter(isRecord).length - unreadable, unreadable, ...changes }
+  const records = earlier.filter((line) => isRecord(line) && /,"proof":"[^"]*"\}\n$/.test(line)).length
+  const leftOut = earlier.filter((line) => line.endsWith(',"withheld":"erased-or-expired"}\n')).length
+  const totals = { records, unreadable, ...(leftOut > 0 && { leftOut }), ...changes }
   const last = { ...(parseEvidence('records', lines.at(-1)!, lines.length) as LastLine), ...totals }
   const claim = { ...last, digest: trailer.digest }
   const signature = signLabelled(identity.secretKey, labels.export, claimOf(cluster, claim))
@@ -43,4 +45,9 @@ export function withoutRecord(lines: readonly string[], isCut: (line: string, in
   let index = 0
   const kept = lines.filter((line) => !isRecord(line) || !isCut(line, index++))
   return kept.filter((line, at) => kindOfLine(line) !== 'leaf' || isRecord(kept[at + 1]))
+}
+
+/** The line of a record of version 4 without its content. Any other line stays as it is. */
+export function asWithheld(line: string, because: 'erased-or-expired' | 'by-exporter' = 'erased-or-expired'): string {
+  return line.replace(/^(\{"position":.*?"op":"\w+"(?:,"number":\d+)?),.*/, `$1,"withheld":"${because}"}`)
 }

@@ -95,6 +95,8 @@ import { inMemory } from './verify/trusted-state.ts'
 import type { StreamContext } from './watch/changes.ts'
 import { Consumers, consumeOptionKinds, type ConsumeOptions } from './watch/consume.ts'
 import type { StoredOffset } from './watch/consumer-offset.ts'
+import { exportSubject, type SubjectExportOptions } from './watch/export/export-options.ts'
+import type { ResponseBody } from './model/response-body.ts'
 import type { LogContext, WatchEntry } from './watch/log-entry.ts'
 import { readLog, readOptionKinds, type LogPage, type ReadOptions } from './watch/read-log.ts'
 import { watch, watchOptionKinds, type CaughtUp, type WatchOptions } from './watch/watch.ts'
@@ -104,7 +106,6 @@ import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
 import type { Safeguards } from './write/safeguards.ts'
 import { SentCommands } from './write/sent-commands.ts'
-import type { SessionOptions } from './write/session.ts'
 import { Writer } from './write/writer.ts'
 
 const readMsMaxDefault = 15_000
@@ -137,7 +138,6 @@ export class Cipherlog {
   readonly #reader: Reader
   readonly #writer: Writer
   readonly #cells: CellsContext
-  readonly #session: SessionOptions | undefined
   readonly #log: LogContext
   readonly #streams: StreamContext
   readonly #sent: SentCommands
@@ -147,7 +147,7 @@ export class Cipherlog {
 
   private constructor(options: ConnectOptions, parts: { replicas: Replicas; view: RegistryView; clock: TimedClock }) {
     const { trustPolicy, keyring = new Keyring(), random = systemRandom } = options
-    const { proposeMsMax = 60_000 } = options
+    const { proposeMsMax = 60_000, readMsMax = readMsMaxDefault } = options
     const { replicas, view, clock } = parts
     const { cluster } = trustPolicy
     this.#options = options
@@ -228,12 +228,11 @@ export class Cipherlog {
     const openedSums = new Map<string, bigint>()
     const rangeProver = new RangeProver({ threads: options.proofThreads ?? 0, clock, random })
     this.#cells = { keyring, view, replicas, reader, writer, names, prover, rangeProver, random, openedSums }
-    this.#session = session
     const { safeguards } = writer
     if (options.onWarning !== undefined) safeguards.onWarning = options.onWarning
     const log = (this.#log = { view, replicas, reader, trustPolicy, clock, self: identity?.client, safeguards })
     const offsetsIn = (namespace: string, partition?: string) => this.kv<StoredOffset>(namespace, { partition })
-    this.#streams = { log, keyring, consumers: new Consumers(log, keyring), offsetsIn }
+    this.#streams = { log, keyring, session, readMsMax, consumers: new Consumers(log, keyring), offsetsIn }
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
     const due = options.onKeyDue && new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
     view.onProven = () => {
@@ -425,6 +424,17 @@ export class Cipherlog {
   }
 
   /**
+   * Yields the lines of a self-contained export with every applied put, deletion, append and file under a subject, which is what
+   * {@link Cipherlog.eraseSubject} would erase. It reads the heads of the whole cluster. Discard the lines if the iteration throws.
+   * @throws CipherlogError `ERR_NOT_FOUND` without any record; PolicyError `ERR_EXPORT_OWNER`; as {@link AppendLog.exportWithProof}.
+   */
+  exportSubject<Expected = never>(subject: string, options?: SubjectExportOptions): ResponseBody<string, Expected>
+  exportSubject(subject: string, options?: SubjectExportOptions): AsyncGenerator<string>
+  exportSubject(subject: string, options: SubjectExportOptions = {}): AsyncGenerator<string> {
+    return exportSubject(this.#streams, subject, options)
+  }
+
+  /**
    * Erases all earlier records of a partition, such as a tenant, with their old versions, files and index entries. Later writes
    * stay. Call it again after an error. Requires rules 7, and the `erase` right in each of the namespaces.
    * @returns for `untilErased`: one result for each namespace, in their order, and further ones for files.
@@ -482,10 +492,8 @@ export class Cipherlog {
   log<T = Value>(namespace: string, options: KvOptions = {}): AppendLog<T> {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('log', options, kvOptionKinds)
-    const { readMsMax = readMsMaxDefault } = this.#options
-    const context = { ...this.#streams, writer: this.#writer, session: this.#session, readMsMax }
     const files = (name: string, partition: string) => this.files(name, { partition })
-    return new AppendLog<T>(namespace, { ...context, files }, options)
+    return new AppendLog<T>(namespace, { ...this.#streams, writer: this.#writer, files }, options)
   }
 
   /** Returns a handle for files of any size in a `kv` namespace. With groups, it requires the grant `transact`. */
@@ -624,7 +632,7 @@ export class Cipherlog {
   read<T = Value>(options?: ReadOptions): Promise<LogPage<T>>
   async read(options: ReadOptions = {}): Promise<LogPage> {
     checkOptions('read', options, readOptionKinds)
-    const { readMsMax = readMsMaxDefault } = this.#options
+    const { readMsMax } = this.#streams
     return readWithDeadline(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
   }
 

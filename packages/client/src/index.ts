@@ -70,6 +70,12 @@ export { CommandOutcomeUnknownError } from './write/sent-commands.ts'
 export type { WriteOptions } from './write/idempotency-key.ts'
 export type { NameWriteOptions, ValueOptions } from './values/condition.ts'
 export type { ExpiryOptions } from './values/expiry.ts'
+export type {
+  ExportProgress,
+  RecordExportOptions,
+  RecordToExport,
+  SubjectExportOptions,
+} from './watch/export/export-options.ts'
 export type { SubjectErasure, SubjectErasureOptions, SubjectOptions } from './values/subject.ts'
 export type { BlindedErasures, BlindedName } from './values/erasures.ts'
 export type { PartitionCount, PartitionErasureOptions, PartitionScope } from './partitions/erase-partition.ts'

@@ -1,6 +1,6 @@
 /** The audit behind an export reads no bodies, and must still reach the verdicts of the replicas, or refute them. */
 import { trailFiles } from '@cipherlog/audit'
-import { OwedAppends } from '@cipherlog/audit/appends'
+import { OwedWrites } from '@cipherlog/audit/owed-writes'
 import { httpTrail } from '@cipherlog/audit/http-trail'
 import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
 import { emptyBytes, decode, encode } from '@cipherlog/core'
@@ -158,7 +158,7 @@ test.each([
     ),
   ).toEqual([applied])
   const { owed } = await audit(driver)
-  expect(owed.excuseOf(owed.get(0))).toEqual(excuse)
+  expect(owed.excuses.excuseOf(owed.get(0))).toEqual(excuse)
 })
 
 test('an erasure that a rescue has carried over excuses an append', async () => {
@@ -167,7 +167,7 @@ test('an erasure that a rescue has carried over excuses an append', async () => 
   await driver.commit({ kind: leafKinds.settle, signed, body: emptyBytes, isOfRescue: true })
   await driver.mark()
   const { ledger, leaves } = driver
-  const owed = new OwedAppends(range, memoryTables)
+  const owed = new OwedWrites(range, memoryTables)
   const see = owed.ofLog(ledger.origin, leaves.length)
   for (const [index, leaf] of leaves.entries()) see({ ...plainLeaf(leaf), index })
   owed.seeEnd({
@@ -177,7 +177,7 @@ test('an erasure that a rescue has carried over excuses an append', async () => 
       policyOf(driver),
     ),
   })
-  expect(owed.excuseOf(owed.get(0))).toMatchObject({ because: 'subject erased' })
+  expect(owed.excuses.excuseOf(owed.get(0))).toMatchObject({ because: 'subject erased' })
 })
 
 test("the verdicts of an application's machine are recomputed only if it is given", async () => {
@@ -204,7 +204,7 @@ test("a log that is not replayed must not know key events that the root log's tr
   const { ledger, leaves } = driver
   const chain = ledger.registry.policyChain(() => undefined)
   const cover = (registry: typeof ledger.registry) => {
-    const owed = new OwedAppends({ ...range, until: 1 }, memoryTables)
+    const owed = new OwedWrites({ ...range, until: 1 }, memoryTables)
     const see = owed.ofLog(ledger.origin, leaves.length, registry)
     for (const [index, leaf] of leaves.entries()) see({ ...plainLeaf(leaf), index })
     owed.seeEnd({ ledger, policy: openPolicyChain(chain, policyOf(driver)) })

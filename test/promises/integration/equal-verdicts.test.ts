@@ -141,12 +141,12 @@ const verdictOf = ({ valid, problems }: AuditReport): string => (valid ? 'valid'
 
 interface ExportResult {
   readonly expiredAfterShown?: number
-  readonly checkedForMissing?: false
+  readonly checkedForMissing?: boolean
   readonly asOf?: unknown
 }
 
 function verdictOfExport(result: ExportResult): string | undefined {
-  if (result.checkedForMissing === false && !('valid' in result)) return offline
+  if (result.checkedForMissing !== undefined && !('valid' in result)) return offline
   return [result.asOf === undefined ? 'valid' : complete, withGap][result.expiredAfterShown!]
 }
 

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { cp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { connect, createServer, type AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
-import { OwedAppends } from '@cipherlog/audit/appends'
+import { OwedWrites } from '@cipherlog/audit/owed-writes'
 import { memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, Keyring, type AppendLog } from '@cipherlog/client'
@@ -350,8 +350,8 @@ describe('the audit of an export', () => {
     expect(await audit(all, {}, file('bare'))).toMatchObject({ records: 4, verdicts: 'recomputed' })
 
     // The leaves of groups arrive as if their replicas had cosigned bundles with other signatures.
-    const owed = new OwedAppends(parseHeader(all[0]!), memoryTables)
-    const observer: Pick<OwedAppends, 'ofLog' | 'seeEnd'> = {
+    const owed = new OwedWrites(parseHeader(all[0]!), memoryTables)
+    const observer: Pick<OwedWrites, 'ofLog' | 'seeEnd'> = {
       seeEnd: (end) => owed.seeEnd(end),
       ofLog(origin, ...rest) {
         const see = owed.ofLog(origin, ...rest)

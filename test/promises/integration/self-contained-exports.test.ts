@@ -1,4 +1,4 @@
-/** Exports of version 3 through the library and the command, against a real node. */
+/** Self-contained exports of a log through the library and the command, against a real node. */
 import { execFile } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readFile, writeFile } from 'node:fs/promises'
@@ -17,7 +17,7 @@ import { auditExport } from '../../../packages/cli/src/export/audit-export.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
-import { resigned, withoutRecord } from '../../support/forged-export.ts'
+import { asWithheld, resigned } from '../../support/forged-export.ts'
 
 const execute = promisify(execFile)
 let cluster: ProcessCluster
@@ -65,7 +65,13 @@ describe('a self-contained export', () => {
     const values: unknown[] = []
     const matched = await matchExportedEvents(lines, { ...demands, onEvent: ({ value }) => values.push(value) })
     expect(values).toEqual([1, 3, 4, 5].map((n) => ({ n })))
-    expect(matched).toMatchObject({ checkedForMissing: false, records: 4, statedLeftOut: 1, partition: 'acme' })
+    expect(matched).toMatchObject({
+      checkedForMissing: true,
+      isComplete: false,
+      records: 4,
+      statedLeftOut: 1,
+      partition: 'acme',
+    })
     const steps = new Map<string, number>()
     const onProgress = ({ step, total }: { step: string; total: number }) => void steps.set(step, total)
     expect(await auditExport(file('acme'), trail(), { ...demands, onProgress })).toMatchObject({
@@ -83,11 +89,11 @@ describe('a self-contained export', () => {
     const demands = { trustPolicy: cluster.log.trustPolicy, partitionId: await brief.partitionId() }
     // A node drops a record only after an hour, so this is the file that an exporter would write then.
     await eventually(async () => {
-      const rest = withoutRecord(await exported(brief), () => true)
+      const rest = (await exported(brief)).map((line) => asWithheld(line))
       await writeFile(file('brief'), resigned(rest, cluster.log.identity!, cluster.log.cluster, { leftOut: 1 }))
       expect(await auditExport(file('brief'), trail(), demands)).toMatchObject({ records: 0, expired: 1 })
     })
-    expect((await cipherlog(offline('brief'))).out).toContain('proves nothing offline')
+    expect((await cipherlog(offline('brief'))).out).toContain('Event 1, and none is missing, but 1 is withheld')
   })
 
   test('holds the head of another tenant in the same bundle, but not its name, ciphertext or key', async () => {
@@ -169,7 +175,7 @@ describe('a self-contained export', () => {
 })
 
 describe('the command', () => {
-  test('writes version 3 only with --self-contained, and advises commands that work', async () => {
+  test('writes evidence only with --self-contained, and advises commands that work', async () => {
     const { err } = await cipherlog(`export activity --partition acme --self-contained --out ${file('own.jsonl')}`)
     const advised = [...err.matchAll(/: cipherlog (audit export .*)/g)].map(([, line]) =>
       line!.replace('TRAIL', trail()).replace('trust-policy.cbor', join(cluster.directory, '$&')),
@@ -181,19 +187,20 @@ describe('the command', () => {
     expect(plain.err).not.toContain('--events-only')
   })
 
-  test('with --events-only says that missing events were not checked, and never "valid"', async () => {
+  test('with --events-only says what the numbers prove, and never "valid"', async () => {
     const { out, err } = await cipherlog(offline())
-    expect(out).toContain('Not checked for missing events. These 4 events match')
+    expect(out).toContain('Events 1 to 5, and none is missing, but 1 is withheld.')
     const json = await jsonOf(offline())
-    expect(json).toMatchObject({ checkedForMissing: false, records: 4, asOf: aDate, since: aDate, until: aDate })
+    expect(json).toMatchObject({ isComplete: false, records: 4, asOf: aDate, since: aDate, until: aDate })
     expect(out + err + JSON.stringify(json)).not.toMatch(/valid/i)
     expect((await cipherlog(`--json ${offline('older')}`, 1)).err).toContain('ERR_EXPORT_NEEDS_TRAIL')
   })
 
-  test('finds a cut that the exporter has signed only against the trail', async () => {
-    const cut = withoutRecord(lines, (_, index) => index === 1)
+  test('finds a false claim of an erasure only against the trail, and never counts it as present', async () => {
+    const cut = lines.map((line) => (line.includes('"number":3,') ? asWithheld(line) : line))
     await writeFile(file('cut'), resigned(cut, cluster.log.identity!, cluster.log.cluster))
-    await cipherlog(offline('cut'))
+    expect((await cipherlog(offline('cut'))).out).toContain('but 2 are withheld')
+    await cipherlog(`audit export ${file('cut')} --namespace activity --partition-id ${partitionId}`, 1)
     expect((await cipherlog(againstTrail('cut'), 1)).err).toContain('lacks 1 record')
   })
 

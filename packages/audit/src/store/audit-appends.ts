@@ -1,12 +1,13 @@
 /** The part of an export's verification that reads the trail: step 2 of docs/reference/protocol.md "Exports with proofs". */
 import { CipherlogError } from '@cipherlog/core'
 import { notValid, type AuditReport } from '../report.ts'
-import { OwedAppends, type AppendRange } from './appends.ts'
+import type { ExportRange } from './excuses.ts'
+import { OwedWrites } from './owed-writes.ts'
 import { ReplayStore } from './replay-store.ts'
 import { TableMap, type Tables } from './tables.ts'
 
-export interface AuditedAppends {
-  readonly owed: OwedAppends
+export interface AuditedWrites {
+  readonly owed: OwedWrites
   readonly trail: AuditReport
   readonly verdicts: 'recomputed' | 'signed'
   readonly createMap: <T>() => TableMap<T>
@@ -14,16 +15,16 @@ export interface AuditedAppends {
 }
 
 /**
- * Finds the appends of a range, from heads alone.
+ * Finds the writes that an export covers, from heads alone.
  * @param audit - audits the trails of the cluster with these options.
  * @throws CipherlogError `ERR_AUDIT_INVALID`
  */
 export async function auditAppends(
-  range: AppendRange,
+  range: ExportRange,
   tables: Tables,
-  audit: (store: ReplayStore, options: { observer: OwedAppends; headsOnly: true }) => Promise<AuditReport>,
-): Promise<AuditedAppends> {
-  const owed = new OwedAppends(range, tables)
+  audit: (store: ReplayStore, options: { observer: OwedWrites; headsOnly: true }) => Promise<AuditReport>,
+): Promise<AuditedWrites> {
+  const owed = new OwedWrites(range, tables)
   const trail = await audit(new ReplayStore(tables), { observer: owed, headsOnly: true })
   if (!trail.valid) throw range.asOf !== undefined && isOnlyShorter(trail) ? lacksExported(trail) : notValid(trail)
   const verdicts = owed.areRecomputed(trail) ? 'recomputed' : 'signed'

@@ -115,7 +115,18 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['NAMESPACE', '--partition', '--yes'], with: ['--status'] },
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
-  export: [{ warn: ['--allow-empty'], without: ['--partition'] }],
+  export: [
+    { warn: ['--allow-empty'], without: ['--partition'] },
+    {
+      refuse: ['--tag', '--after', '--cell', '--cells', '--decimals'],
+      with: ['--proof', '--self-contained', '--name', '--subject'],
+      advice: 'An export with proofs has every record of its range.',
+    },
+    { refuse: ['--since', '--until', '--allow-empty'], with: ['--name', '--subject'] },
+    { refuse: ['NAMESPACE', '--name', '--partition'], with: ['--subject'], advice: 'Narrow it with --namespaces.' },
+    { refuse: ['--namespaces', '--schema'], without: ['--subject'] },
+    { refuse: ['--withhold', '--include'], without: ['--name', '--subject'] },
+  ],
   list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
   put: ofPut,
   'files put': ofPut,
@@ -214,7 +225,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   'ceremony begin': [{ refuse: ['--trust-powers'], without: ['--powers-of-tau'] }],
   'audit verify': [{ warn: ['--machines-dir', '--allow-missing-bodies'], with: ['--files-only'] }],
   'audit export': [
-    { refuse: ['TRAIL'], with: ['--events-only'], advice: 'Give one of the two. Only a trail shows missing events.' },
+    { refuse: ['TRAIL'], with: ['--events-only'], advice: 'Give one of the two.' },
     {
       refuse: [
         '--earlier',
@@ -225,8 +236,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
         '--machines-dir',
         '--accept-unreadable',
       ],
-      with: ['--events-only'],
-      advice: 'Leave it out, because it is for the check against a trail.',
+      without: ['TRAIL'],
+      advice: 'It is for the check against a trail.',
     },
   ],
   'audit watch': [{ warn: ['--every'], with: ['--once'] }],

@@ -27,20 +27,20 @@ export interface ExportAuditOptions extends ExportDemands {
   readonly onProgress?: (progress: { readonly step: string; readonly done: number; readonly total: number }) => void
 }
 
-/** What a valid export proves: these are all appends of the partition, or of the namespace, in this range. */
+/** What a valid export proves: these are all writes of the partition, the namespace, the name or the subject in this range. */
 export interface VerifiedExport extends ProvenExport {
   /** The audit of the trail's heads. It is not `complete` if the cluster has sums, proofs or machines of its own. */
   readonly trail: AuditReport
 }
 
 /**
- * Verifies that a file from `exportWithProof` lacks no record, and has none that is added, repeated or changed. It needs no
+ * Verifies that a file from `exportWithProof`, `exportHistory` or `exportSubject` lacks no record, and has none that is added, repeated or changed. It needs no
  * key, reads no ciphertext from the trail, and keeps its working files below `TMPDIR`.
  * @param file - a self-contained export is read twice, so it cannot come from a pipe.
  * @param trail - a folder with a trail or a backup, the URL of a mirror, or the address of a node.
  * @throws VerificationError `ERR_EXPORT_FORMAT`, `ERR_EXPORT_SCOPE`, `ERR_EXPORT_RANGE`, `ERR_EXPORT_RECORD`,
  *   `ERR_EXPORT_INCOMPLETE`, `ERR_VERIFY_WRITER`; PolicyError `ERR_POLICY_BINDING`, `ERR_EXPORT_UNREADABLE`,
- *   `ERR_EXPORT_NEEDS_TRAIL`, `ERR_POLICY_WRITER_KEY`, `ERR_POLICY_CHAIN`.
+ *   `ERR_EXPORT_UNPROVEN`, `ERR_EXPORT_NEEDS_TRAIL`, `ERR_POLICY_WRITER_KEY`, `ERR_POLICY_CHAIN`.
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_AUDIT_MISSING`, `ERR_FILE`, `ERR_UNAVAILABLE`.
  */
 export async function auditExport(file: string, trail: string, options: ExportAuditOptions): Promise<VerifiedExport> {
@@ -53,6 +53,7 @@ export async function auditExport(file: string, trail: string, options: ExportAu
     until: true,
     trustWriter: true,
     acceptUnreadable: true,
+    allowUnproven: true,
     writerKeys: true,
     policyChain: true,
     verifyCertificate: true,

@@ -1,6 +1,7 @@
 /** Loads the schema that a module of the user exports. */
 import { realpath } from 'node:fs/promises'
 import type { Schema } from '@cipherlog/app'
+import type { Cipherlog } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes } from '@cipherlog/common/files'
 
@@ -27,4 +28,12 @@ export async function loadSchema(file: string, client?: string): Promise<Schema>
 function schemaOf(loaded: Exports): Schema | undefined {
   const { schema, default: main } = loaded
   return schema ?? main?.schema ?? main?.default ?? main ?? ('namespaces' in loaded ? (loaded as Schema) : undefined)
+}
+
+/** Lets a connection know the partitions and subjects that a schema declares. */
+export async function bindSchema(log: Cipherlog, schema: Schema): Promise<void> {
+  const { Cipherlog } = await import('@cipherlog/client')
+  const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
+  const { declarationsOf } = await import('@cipherlog/app/schema/declarations')
+  Cipherlog.safeguardsOf(log).declarations = declarationsOf(checkSchema(schema), () => undefined)
 }

@@ -18,17 +18,15 @@ import {
   type WrittenValue,
   type Value,
 } from '../model/content.ts'
-import { callOptionKinds, eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definition.ts'
 import type { Replicated } from '../replicate/replicated.ts'
 import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Receipt } from '../verify/receipt.ts'
 import { changesOf, type Appended, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
+import { exportEvents, type ExportOptions } from '../watch/export/export-options.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
-import type { Moment } from '../watch/log-time.ts'
-import { lossOptionKinds, type LossOptions } from '../watch/proven/accepted-losses.ts'
-import type { ExportContext } from '../watch/proven-export.ts'
 import { readOptionKinds, type LogPage, type ReadOptions } from '../watch/read-log.ts'
 import { readAppends, watchAppends, type AppendScope } from '../watch/selected-appends.ts'
 import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/watch.ts'
@@ -41,7 +39,7 @@ import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import { statesPartition, type KvOptions } from './kv-options.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
-import { refuseAsText, type ResponseBody } from '../model/response-body.ts'
+import type { ResponseBody } from '../model/response-body.ts'
 
 interface TagOptions {
   /**
@@ -94,35 +92,7 @@ export interface AppendCount {
   readonly receipt: Receipt
 }
 
-interface ExportOptions extends CallOptions, LossOptions {
-  /** The first log time of the range. Default: the beginning of the log. */
-  readonly since?: Moment | undefined
-  /** The first log time after the range, which must have passed. Default: the present. */
-  readonly until?: Moment | undefined
-  /** A handle without a partition needs this, and then exports the records of all tenants. */
-  readonly allPartitions?: boolean | undefined
-  /**
-   * Lists a record that nobody can open with its writer and time, instead of failing. The file then has version 2.
-   */
-  readonly skipUnreadable?: boolean | undefined
-  /**
-   * Adds the proof of each record and this client's signature, so that the file can be opened without the cluster. It then holds the
-   * public heads of other tenants' commands in the same bundles. It has version 3, which needs a verifier of release 0.6.0.
-   */
-  readonly selfContained?: boolean | undefined
-}
-
-const exportOptionKinds: OptionKinds<ExportOptions> = {
-  ...callOptionKinds,
-  ...lossOptionKinds,
-  skipUnreadable: ['boolean'],
-  selfContained: ['boolean'],
-  since: ['Date', 'number'],
-  until: ['Date', 'number'],
-  allPartitions: ['boolean'],
-}
-
-export interface AppendLogContext extends ExportContext, StreamContext {
+export interface AppendLogContext extends StreamContext {
   readonly files: (namespace: string, partition: string) => Files
   readonly writer: Writer
   /** The records wrap the commands of a replicated machine, which checks those itself. */
@@ -253,10 +223,11 @@ export class AppendLog<T = Value> {
 
   /**
    * Yields the lines of a file with the records of a range of time, each line with its line feed. With the file and a trail,
-   * `auditExport` in `cipherlog/audit` shows an outsider that no record is missing, added or changed. Anyone with the file
+   * `auditExport` in `cipherlog/audit` shows an outsider that no record is missing, added or changed. For a partition with
+   * `selfContained`, `matchExportedEvents` shows that offline. Anyone with the file
    * can read these records for ever. Discard the lines if the iteration throws.
    * @param options.timeoutMs - the time to wait for each line.
-   * @param options.acceptedLosses - the file lists these records as unreadable, and has version 2.
+   * @param options.acceptedLosses - the file lists these records as unreadable.
    * @throws CipherlogError `ERR_EXPORT_RANGE` if the range has not ended yet by log time; `ERR_EXPORT_INCOMPLETE` if this
    *   client lacks the key or the grant for a record, or notices an erasure halfway; `ERR_EXPORT_UNREADABLE` if nobody can
    *   open a record; `ERR_IDENTITY_MISSING`; as {@link AppendLog.watch}.
@@ -264,16 +235,8 @@ export class AppendLog<T = Value> {
   exportWithProof<Expected = never>(options?: ExportOptions): ResponseBody<string, Expected>
   exportWithProof(options?: ExportOptions): AsyncGenerator<string>
   exportWithProof(options: ExportOptions = {}): AsyncGenerator<string> {
-    checkOptions('exportWithProof', options, exportOptionKinds)
-    if ((this.partition === undefined) !== (options.allPartitions === true)) {
-      throw new TypeError('export either the handle of a partition, or a handle without one with allPartitions: true')
-    }
-    const [context, scope] = [this.#context, { namespace: this.namespace, partition: this.partition }]
-    const lines = eachWithDeadline(context.log.clock, options, async function* (left) {
-      const { provenExport } = await import('../watch/proven-export.ts')
-      yield* provenExport(context, scope, options, left)
-    })
-    return refuseAsText('exportWithProof()', lines)
+    const count = async (signal: AbortSignal) => (await this.count({ signal })).position
+    return exportEvents(this.#context, { namespace: this.namespace, partition: this.partition }, options, count)
   }
 
   /**

@@ -39,6 +39,8 @@ import {
 import { findNamespace, refreshByQuorum } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { changesOf, type Change, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
+import { exportHistory, type RecordExportOptions } from '../watch/export/export-options.ts'
+import type { ResponseBody } from '../model/response-body.ts'
 import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 import type { ListAtOptions, PastValue } from '../watch/proven/past-values.ts'
 import type { CaughtUp } from '../watch/watch.ts'
@@ -385,6 +387,17 @@ export class Kv<T = Value> {
     return readEachWithDeadline<Version>(context.replicas, options, ({ last, limit }) =>
       this.#versions(name, { until: last?.position ?? options.until, limit, skip: last?.position }),
     ) as AsyncGenerator<Version<T>>
+  }
+
+  /**
+   * Yields the lines of a self-contained export with every value and deletion of a name, each with its writer, its time, and who has
+   * made it and why. It reads all heads of the namespace's logs. Discard the lines if the iteration throws.
+   * @throws CipherlogError `ERR_NOT_FOUND` if the name has never had a value; as `AppendLog.exportWithProof`.
+   */
+  exportHistory<Expected = never>(name: string, options?: RecordExportOptions): ResponseBody<string, Expected>
+  exportHistory(name: string, options?: RecordExportOptions): AsyncGenerator<string>
+  exportHistory(name: string, options: RecordExportOptions = {}): AsyncGenerator<string> {
+    return exportHistory(this.#streams!, { namespace: this.namespace, partition: this.partition }, name, options)
   }
 
   async *#versions(name: string, range: Parameters<typeof versionsOf>[3]): AsyncGenerator<Version> {

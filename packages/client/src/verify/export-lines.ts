@@ -7,26 +7,18 @@
 import { concatBytes, fromBase64, toBase64, toHex, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { bodiesBytesMax } from '@cipherlog/format'
+import type { ExportScope } from '@cipherlog/format/export-scope'
 import type { Content, Value } from '../model/content.ts'
 
 /** A byte of CBOR takes fewer than ten bytes as JSON, and less than two in the proof. */
 export const lineBytesMax: number = 12 * bodiesBytesMax
-const headerBytesMax = 1024
+/** A name has up to 256 stored keys in each of two Unicode forms, and a subject's export can name many namespaces. */
+const headerBytesMax = 2 ** 20
 const messageKeyBytes = 32
 
-/** What an export claims to be complete for. */
-export interface ExportScope {
-  readonly namespace: string
-  /** 32 hex digits. Undefined for the whole namespace. */
-  readonly partitionId: string | undefined
-  /** Log times in milliseconds since 1970. `until` is the first time after the range. */
-  readonly since: number
-  readonly until: number
-}
-
 export interface ExportHeader extends ExportScope {
-  /** Version 2 may have lines for records that nobody can open. Version 3 may too, and is self-contained. */
-  readonly version: 1 | 2 | 3
+  /** Version 2 may have lines for records that nobody can open. Versions 3 and 4 may too, and are self-contained. */
+  readonly version: 1 | 2 | 3 | 4
 }
 
 export interface ExportedRecord extends Omit<Content, 'name'> {
@@ -37,17 +29,20 @@ export interface ExportedRecord extends Omit<Content, 'name'> {
   readonly ciphertext: Uint8Array
 }
 
-export function headerLine({ version, namespace, partitionId, since, until }: ExportHeader): string {
-  return lineOf({ cipherlogExport: version, namespace, partitionId, since: new Date(since), until: new Date(until) })
+export function headerLine(header: ExportHeader): string {
+  const { version, partitionId, keys, subjects, namespaces, since, until } = header
+  const scope = { namespace: header.namespace || undefined, partitionId, keys, subjects, namespaces }
+  return lineOf({ cipherlogExport: version, ...scope, since: new Date(since), until: new Date(until) })
 }
 
+/** The line of a record before version 4. */
 export function recordLine(record: ExportedRecord): string {
   const { position, logTime, client, partition, tags, value, messageKey, ciphertext } = record
   const proof = toBase64(concatBytes(messageKey, ciphertext))
-  return lineOf({ position, time: new Date(logTime), client, partition, tags, value, proof })
+  return `${jsonOf({ position, time: new Date(logTime), client, partition, tags, value, proof } as Value, String)}\n`
 }
 
-/** The line of a record that nobody can open. Only the exporter claims that. */
+/** The line of a record that nobody can open, before version 4. Only the exporter claims that. */
 export function unreadableLine({
   position,
   logTime,
@@ -74,17 +69,34 @@ export class Trailer {
   }
 }
 
-const headerPattern =
-  /^\{"cipherlogExport":([123]),"namespace":"([\w./-]+)"(?:,"partitionId":"([0-9a-f]{32})")?,"since":"([^"]+)","until":"([^"]+)"\}\n$/
+const [name, hex] = [String.raw`"[\w./-]+"`, '"(?:[0-9a-f]{2})+"']
+const listOf = (item: string): string => String.raw`\[${item}(?:,${item}){0,4095}\]`
+const ofLog = `"namespace":${name}(?:,"partitionId":"[0-9a-f]{32}")?`
+const ofName = `"namespace":${name},"keys":${listOf(hex)}`
+const ofSubject = `"subjects":${listOf(hex)}(?:,"namespaces":${listOf(name)})?`
+const headerPattern = new RegExp(
+  String.raw`^\{"cipherlogExport":(?:[1-4],${ofLog}|4,${ofName}|4,${ofSubject}),"since":"[\w:.+-]+","until":"[\w:.+-]+"\}\n$`,
+)
 
 /** @throws VerificationError `ERR_EXPORT_FORMAT` */
 export function parseHeader(line: string): ExportHeader {
-  const [, version, namespace, partitionId, since = '', until = ''] =
-    (line.length <= headerBytesMax && headerPattern.exec(line)) || []
-  const scope = { namespace: namespace!, partitionId, since: Date.parse(since), until: Date.parse(until) }
-  const header = { version: Number(version) as ExportHeader['version'], ...scope }
-  if (scope.since < scope.until && headerLine(header) === line) return header
-  throw malformed('Line 1 is not the header that `cipherlog export` writes with --proof or --self-contained', 1)
+  if (line.length <= headerBytesMax && headerPattern.test(line)) {
+    const { cipherlogExport: version, since, until, ...scope } = JSON.parse(line) as WrittenHeader
+    const range = { since: Date.parse(since), until: Date.parse(until) }
+    const header = { version, namespace: '', partitionId: undefined, ...scope, ...range }
+    if (range.since < range.until && headerLine(header) === line) return header
+  }
+  const newer = /^\{"cipherlogExport":([5-9]|[1-9]\d{1,3}),/.exec(line)?.[1]
+  if (newer === undefined)
+    throw malformed('Line 1 is not the header that `cipherlog export` writes with --proof or --self-contained', 1)
+  const message = `The export has version ${newer}, which this release cannot read; use a newer release.`
+  throw new VerificationError('ERR_EXPORT_FORMAT', message, { details: { line: 1 } })
+}
+
+type WrittenHeader = Partial<Omit<ExportScope, 'since' | 'until'>> & {
+  readonly cipherlogExport: ExportHeader['version']
+  readonly since: string
+  readonly until: string
 }
 
 /** The unverified parts of a line from which the verifier makes it again. Undefined if the line has none. */
@@ -105,7 +117,7 @@ export function parseUnreadable(line: string): string | undefined {
   return line.endsWith(',"unreadable":true}\n') ? positionIn(line) : undefined
 }
 
-const positionIn = (line: string): string | undefined => /^\{"position":"([!#-[\]-~]{1,300})",/.exec(line)?.[1]
+export const positionIn = (line: string): string | undefined => /^\{"position":"([!#-[\]-~]{1,300})",/.exec(line)?.[1]
 
 /** @param what - a sentence without its full stop. */
 export function malformed(what: string, line?: number): VerificationError {
@@ -130,15 +142,33 @@ export function lineOf(fields: Readonly<Record<string, Value | undefined>>): str
   return `${jsonOf(fields as Value)}\n`
 }
 
-export function jsonOf(value: Value): string {
+/** `String` pads the shortest digits of a large integer with zeros, which a reader of exact integers takes for another number. */
+const exactText = (value: number): string =>
+  String(Number.isInteger(value) && Math.abs(value) < 1e21 ? BigInt(value) : value)
+
+/** @param numberText - versions 1 to 3 have `String`. */
+export function jsonOf(value: Value, numberText: (value: number) => string = exactText): string {
   if (typeof value === 'string') return JSON.stringify(value).replaceAll(unsafe, escaped)
-  if (typeof value === 'number' && !Number.isFinite(value)) return `"${value}"`
-  if (typeof value !== 'object' || value === null) return Object.is(value, -0) ? '-0' : String(value)
+  if (typeof value === 'number')
+    return !Number.isFinite(value) ? `"${value}"` : Object.is(value, -0) ? '-0' : numberText(value)
+  if (typeof value !== 'object' || value === null) return String(value)
   if (value instanceof Uint8Array) return `"${toHex(value)}"`
   if (value instanceof Date) return `"${value.toISOString()}"`
-  if (Array.isArray(value)) return `[${value.map(jsonOf).join()}]`
+  if (Array.isArray(value)) return `[${(value as readonly Value[]).map((item) => jsonOf(item, numberText)).join()}]`
   const fields = Object.entries(value).filter(([, inner]) => inner !== undefined)
-  return `{${fields.map(([name, inner]) => `${jsonOf(name)}:${jsonOf(inner)}`).join()}}`
+  return `{${fields.map(([field, inner]) => `${jsonOf(field)}:${jsonOf(inner, numberText)}`).join()}}`
+}
+
+/** Whether a text is one JSON object on one line, with none of the characters that {@link jsonOf} escapes. */
+export function isJsonObject(text: string): boolean {
+  if (!text.startsWith('{') || text.search(unsafe) >= 0 || /[\t\r\n]/.test(text)) return false
+  try {
+    JSON.parse(text)
+    return true
+  } catch (error) {
+    if (error instanceof SyntaxError) return false
+    throw error
+  }
 }
 
 /** Characters that JSON allows, but that a terminal obeys or that reorder or hide text. */

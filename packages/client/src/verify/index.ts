@@ -4,6 +4,8 @@ export { verifyDisclosure, type VerifiedDisclosure } from './disclosure/verify-d
 export type { DisclosedOperators, DisclosedRestore } from './disclosure/signers.ts'
 export { matchExportedEvents, type MatchOptions } from './export/match-events.ts'
 export type { MatchedEvents } from './export/event-check.ts'
+export type { NumberedEvents } from './export/event-numbers.ts'
+export type { ListedRecord, RecordFacts } from './export/write-lines.ts'
 export type { OpenedRecord } from './export/record-lines.ts'
 export type { Value } from '../model/content.ts'
 export type { TrustPolicy } from '@cipherlog/format'

@@ -1,5 +1,4 @@
 /** The arguments and results of `changes` of a `kv` or `log` handle. A page loads the stream itself at the first call. */
-import type { Keyring } from '../keys/keyring.ts'
 import type { NameScope } from '../keys/names.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedTags, type Tags, type Value } from '../model/content.ts'
@@ -8,7 +7,8 @@ import type { UnreadableValue } from '../read/listing.ts'
 import type { Kv } from '../values/kv.ts'
 import { consumeOptionKinds, type ConsumeOptions, type Consumers } from './consume.ts'
 import type { StoredOffset } from './consumer-offset.ts'
-import type { LogContext, WatchEntry } from './log-entry.ts'
+import type { ExportContext } from './export/log-stamps.ts'
+import type { WatchEntry } from './log-entry.ts'
 
 /** The facts that a change shares with the entry of a watch. */
 type ChangeFacts = Pick<
@@ -55,9 +55,7 @@ export interface ChangeOptions extends Omit<
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
 }
 
-export interface StreamContext {
-  readonly log: LogContext
-  readonly keyring: Keyring
+export interface StreamContext extends ExportContext {
   readonly consumers: Consumers
   readonly offsetsIn: (namespace: string, partition: string | undefined) => Kv<StoredOffset>
 }

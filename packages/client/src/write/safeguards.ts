@@ -207,6 +207,19 @@ export class Safeguards {
     return subjectAndExpiryAfter({ ...subject, expiresAt: old.expiresAt ?? null }, given)
   }
 
+  /** The subject that the schema gives a stored value of a `kv` namespace. Undefined if it does not tell. */
+  ownerOf(namespace: string, record: NewRecord): string | null | undefined {
+    const declared = this.declarations.get(namespace)
+    if (declared?.machine !== 'kv' || declared.subject === undefined) return undefined
+    try {
+      const text = declared.subject(record)
+      return text === null ? null : checkedName(text)
+    } catch {
+      // The function may not know an older form of the value, whose subject then came from elsewhere.
+      return undefined
+    }
+  }
+
   /** Undefined if the stored subject stays. */
   #newOwner(
     { namespace, partition }: NameScope,
@@ -216,15 +229,7 @@ export class Safeguards {
     const declared = this.declarations.get(namespace)
     if (declared?.machine !== 'kv' || declared.subject === undefined || this.#isExact) return undefined
     if (old.subjectId === undefined && old.withoutSubject !== true) return undefined
-    const subjectOf = (each: unknown): string | null | undefined => {
-      try {
-        const text = declared.subject!({ partition, name, value: each as Value })
-        return text === null ? null : checkedName(text)
-      } catch {
-        // The function may not know an older form of the value, whose subject then came from elsewhere.
-        return undefined
-      }
-    }
+    const subjectOf = (each: unknown) => this.ownerOf(namespace, { partition, name, value: each as Value })
     const before = subjectOf(old.value)
     if (before === undefined || (before === subjectOf(value) && !templateAccident.test(before ?? ''))) return undefined
     const wasDeclared =

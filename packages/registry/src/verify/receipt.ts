@@ -20,6 +20,7 @@ import {
   verdictName,
   verdicts,
   type CommandHead,
+  type GroupEntry,
   type GroupReceipt,
   type LeafRecord,
   type TrustPolicy,
@@ -158,6 +159,8 @@ type ProvenLeaf = Pick<Parameters<typeof openLeaf>[0], 'leafRecord' | 'leafIndex
 
 /** The verified checkpoint of a receipt. Each method verifies a leaf under it, and returns what {@link openReceipt} does. */
 export interface ReceiptTree {
+  /** Only for a group: its entry in the directory, and the checkpoint of the root log that proves that entry. */
+  readonly group?: { readonly entry: GroupEntry; readonly root: VerifiedCheckpoint }
   ownLeaf(bundle?: Uint8Array): (command?: number) => VerifiedReceipt
   leaf(parts: ProvenLeaf): (command?: number) => VerifiedReceipt
 }
@@ -208,7 +211,7 @@ function openGroupReceipt(
   open: (chain: Uint8Array) => PolicyView,
 ): ReceiptTree {
   const policy = open(policyChain)
-  const { batchRecord } = openRootAttestation(policy, rootBatchRecord, rootTlogProof)
+  const { batchRecord, checkpoint: root } = openRootAttestation(policy, rootBatchRecord, rootTlogProof)
   const entry = openEntry(entryProof, batchRecord)
   const { index: leafIndex, proof, checkpoint: note } = parseTlogProof(tlogProof)
   const checkpoint = verifyCheckpointOrEnd(policy, entry, note)
@@ -223,7 +226,7 @@ function openGroupReceipt(
       'The root log has not recorded this checkpoint, so no witness has seen it; ask for the receipt again in a minute.',
     )
   }
-  return treeOf({ leafRecord, leafIndex, proof, checkpoint, group })
+  return { ...treeOf({ leafRecord, leafIndex, proof, checkpoint, group }), group: { entry, root } }
 }
 
 /**

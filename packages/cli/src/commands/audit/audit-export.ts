@@ -25,6 +25,7 @@ interface ExportOptions {
   readonly until?: number
   readonly trustWriter?: true
   readonly acceptUnreadable?: true
+  readonly allowUnproven?: true
   readonly verifyCertificate?: true
   readonly earlier: readonly string[]
   readonly older: readonly string[]
@@ -39,17 +40,17 @@ export function addAuditExport(audit: CliCommand): void {
     .command('export')
     .summary('verify that an export is complete')
     .description(
-      'verify that a file from `export --proof` or `--self-contained` lacks no record, and has none that is added, repeated or changed. The exit code is 1 if it is not valid',
+      'verify that an export with proofs lacks no record, and has none that is added, repeated or changed. The numbered events of a partition need no trail. The exit code is 1 if it is not valid',
     )
     .argument('<export>', 'the file')
     .argument('[trail]', "a folder with a trail or a backup, the URL of a mirror, or a node's address")
     .option(
       '--events-only',
-      'check the events of a self-contained export offline, without a trail; this finds no missing event',
+      'without a trail: accept a self-contained export whose records are authentic, even if others may be missing',
     )
     .option(
       '--partition-id <id>',
-      'the id that you have noted; without it, a trail verifies only the export of a whole log',
+      'the id that you have noted; the export of a partition needs it, unless you give --events-only',
       idOf,
     )
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
@@ -60,6 +61,10 @@ export function addAuditExport(audit: CliCommand): void {
     .option(
       '--accept-unreadable',
       'accept records that the export lists as unreadable, although that could hide any record',
+    )
+    .option(
+      '--allow-unproven',
+      'accept records that the exporter has chosen to withhold, or that this check cannot prove',
     )
     .option(
       '--writer-key <hex>',
@@ -78,18 +83,14 @@ export function addAuditExport(audit: CliCommand): void {
     .option('--machines-dir <folder>', "also recompute the verdicts of the application's own state machines")
     .onClosedPipe('finish')
     .handle(async ({ output, directory }, file: string, trail: string | undefined, options: ExportOptions) => {
-      if (trail === undefined && options.eventsOnly !== true) {
-        throw new UsageError(
-          "The argument 'trail' is missing. Name a trail to verify that the export is complete. To check only the events of a self-contained export, add --events-only.",
-        )
-      }
-      const { partitionId, namespace, since, until, trustWriter, writerKey: writerKeys } = options
+      const { partitionId, namespace, since, until, trustWriter, allowUnproven, writerKey: writerKeys } = options
       noteTimes(output, { since, until })
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       const policyChain = options.policyChain === undefined ? undefined : await readPolicyChain(options.policyChain)
-      const demands = { trustPolicy, partitionId, namespace, since, until, trustWriter, writerKeys, policyChain }
+      const scope = { partitionId, namespace, since, until }
+      const demands = { ...scope, trustPolicy, trustWriter, allowUnproven, writerKeys, policyChain }
       await (trail === undefined
-        ? showEvents(output, file, demands)
+        ? showEvents(output, file, demands, options.eventsOnly === true)
         : showVerdict(output, file, trail, demands, options))
     })
 }
@@ -101,10 +102,11 @@ const factLines = (facts: readonly (readonly [string, string])[]): string[] =>
   facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`)
 
 /** Neither the text nor the JSON says "valid", so that no script can mistake this step for the other. */
-async function showEvents(output: Output, file: string, demands: Demands): Promise<void> {
+async function showEvents(output: Output, file: string, demands: Demands, acceptsPart: boolean): Promise<void> {
   const { matchExportAt } = await import('../../export/audit-export.ts')
-  const { eventsText } = await import('@cipherlog/client/verify/export-text')
+  const { eventsText, notComplete } = await import('@cipherlog/client/verify/export-text')
   const matched = await matchExportAt(file, demands, showSteps(output))
+  if (!matched.isComplete && !acceptsPart) throw notComplete(matched)
   const { facts, headline, says } = eventsText(matched)
   output.result(
     {

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import type { ReadStream } from 'node:tty'
 import type { Schema } from '@cipherlog/app'
-import type { Cipherlog, QueryOptions, SqlOptions, SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
+import type { QueryOptions, SqlOptions, SqlParameter, SqlTable, SqlValue, SqlView } from '@cipherlog/client'
 import { csvCell } from '@cipherlog/client/fields/output'
 import { parseExactJson, toStrictJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -13,7 +13,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { collect, oneOf, acceptLossHelp } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { readLines } from '../../import/lines.ts'
-import { loadSchema } from '../../session/load-schema.ts'
+import { bindSchema, loadSchema } from '../../session/load-schema.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { forTerminal, printError } from '../../terminal/output.ts'
@@ -134,14 +134,6 @@ async function withSchema(schema: Schema, tables: readonly string[], given: Pick
   const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
   const { withColumnsOf } = await import('@cipherlog/app/view')
   return withColumnsOf(checkSchema(schema).namespaces, tables, given)
-}
-
-/** Tells the view which tables are partitioned. */
-async function bindSchema(log: Cipherlog, schema: Schema): Promise<void> {
-  const { Cipherlog } = await import('@cipherlog/client')
-  const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
-  const { declarationsOf } = await import('@cipherlog/app/schema/declarations')
-  Cipherlog.safeguardsOf(log).declarations = declarationsOf(checkSchema(schema), () => undefined)
 }
 
 function rowsOfSearch(view: SqlView, table: string, words: string, options: QueryOptions): Rows {

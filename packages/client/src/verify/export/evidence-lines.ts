@@ -1,5 +1,5 @@
 /**
- * The lines that version 3 adds to an export, so that it can be checked without a trail (docs/reference/protocol.md "Exports with
+ * The lines that versions 3 and 4 add to an export, so that it can be checked without a trail (docs/reference/protocol.md "Exports with
  * proofs"). Each has one text: the parser writes a line again, and compares it.
  */
 import { CipherlogError, decode, encode, fromBase64, fromHex, toBase64 } from '@cipherlog/core'
@@ -33,6 +33,26 @@ export interface LeafLine {
   readonly bundle: Uint8Array
 }
 
+/** An append or a count of the partition that lies next to the range. Its number shows that the file begins or ends where it must. */
+export interface EdgeLine extends Pick<LeafLine, 'record' | 'path' | 'bundle'> {
+  readonly kind: 'before' | 'after'
+  /** `origin#leaf.command`. */
+  readonly position: string
+}
+
+/** Stands for the line of a leaf or an edge whose bundle has readable names of other people. */
+export interface OmittedLine {
+  readonly kind: 'omitted'
+  /** `origin#leaf`, `before` or `after`. */
+  readonly what: string
+}
+
+/** The fixed part of an envelope, which shows its subject. Heads name it by its hash. */
+export interface EnvelopeLine {
+  readonly kind: 'envelope'
+  readonly fixedPart: Uint8Array
+}
+
 export interface Totals {
   readonly records: number
   readonly leftOut: number
@@ -47,20 +67,26 @@ export interface LastLine extends Totals {
   readonly signature: Uint8Array
 }
 
-export type EvidenceLine = ReceiptLine | WriterLine | LeafLine | LastLine
+export type EvidenceLine = ReceiptLine | WriterLine | LeafLine | EdgeLine | OmittedLine | EnvelopeLine | LastLine
 
-/** A verifier keeps the key of each. */
-export const writerLinesMax = 1_000_000
+/** A verifier keeps the key of each writer, and the id of each envelope. */
+export const keptLinesMax = 1_000_000
 
 const pathBytesMax = 64 * 32
 /** The base64 of some bytes, with room for the short fields of their line. */
 const textOf = (bytes: number): number => 4 * Math.ceil(bytes / 3) + 1024
 
+const leafLengthMax = textOf(leafRecordBytesMax + pathBytesMax + bundleBytesMax + 128)
+
 const lineLengthsMax: Readonly<Record<EvidenceLine['kind'], number>> = {
   tree: textOf(receiptBytesMax),
   end: textOf(receiptBytesMax),
   writer: textOf(clientKeyProofBytesMax),
-  leaf: textOf(leafRecordBytesMax + pathBytesMax + bundleBytesMax + 128),
+  leaf: leafLengthMax,
+  before: leafLengthMax,
+  after: leafLengthMax,
+  omitted: textOf(0),
+  envelope: textOf(0),
   records: textOf(clientKeyProofBytesMax),
 }
 
@@ -77,10 +103,17 @@ export function evidenceLine(line: EvidenceLine): string {
       return lineOf({ [line.kind]: toBase64(line.receipt) })
     case 'writer':
       return lineOf({ writer: line.client, proof: textOfProof(line.proof) })
-    case 'leaf': {
+    case 'leaf':
+    case 'before':
+    case 'after': {
       const [record, path, bundle] = [line.record, line.path, line.bundle].map((bytes) => toBase64(bytes))
-      return lineOf({ leaf: line.position, signer: line.signer, record, path, bundle })
+      const signer = line.kind === 'leaf' ? line.signer : undefined
+      return lineOf({ [line.kind]: line.position, signer, record, path, bundle })
     }
+    case 'omitted':
+      return lineOf({ omitted: line.what })
+    case 'envelope':
+      return lineOf({ envelope: toBase64(line.fixedPart) })
     case 'records': {
       const { records, leftOut, unreadable, digest, exporter, proof, signature } = line
       return lineOf({ records, leftOut, unreadable, digest, exporter, proof: textOfProof(proof), signature })
@@ -90,7 +123,9 @@ export function evidenceLine(line: EvidenceLine): string {
 
 /** Undefined for the line of a record. */
 export const kindOfLine = (text: string): EvidenceLine['kind'] | undefined =>
-  /^\{"(tree|end|writer|leaf|records)":/.exec(text)?.[1] as EvidenceLine['kind'] | undefined
+  /^\{"(tree|end|writer|leaf|before|after|omitted|envelope|records)":/.exec(text)?.[1] as
+    | EvidenceLine['kind']
+    | undefined
 
 /** Nothing is verified. @throws VerificationError `ERR_EXPORT_FORMAT` */
 export function parseEvidence(kind: EvidenceLine['kind'], text: string, number: number): EvidenceLine {
@@ -127,10 +162,16 @@ function evidenceOf(kind: EvidenceLine['kind'], fields: Record<string, unknown>)
       return { kind, receipt: bytes(kind) }
     case 'writer':
       return { kind, client: hex('writer', 16), proof: proof() }
-    case 'leaf': {
-      const [record, path, bundle] = [bytes('record'), bytes('path'), bytes('bundle')]
-      return { kind, position: text('leaf'), signer: count('signer'), record, path, bundle }
+    case 'leaf':
+    case 'before':
+    case 'after': {
+      const leaf = { position: text(kind), record: bytes('record'), path: bytes('path'), bundle: bytes('bundle') }
+      return kind === 'leaf' ? { kind, signer: count('signer'), ...leaf } : { kind, ...leaf }
     }
+    case 'omitted':
+      return { kind, what: text(kind) }
+    case 'envelope':
+      return { kind, fixedPart: bytes(kind) }
     case 'records': {
       const totals = { records: count('records'), leftOut: count('leftOut'), unreadable: count('unreadable') }
       const [digest, exporter, signature] = [hex('digest', 32), hex('exporter', 16), hex('signature', 64)]

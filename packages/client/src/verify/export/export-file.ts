@@ -1,7 +1,8 @@
 /** Reads an export line by line, and compares its header with what the user demands. */
 import { concatBytes, utf8, VerificationError } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { lineBytesMax, malformed, parseHeader, type ExportHeader, type ExportScope } from '../export-lines.ts'
+import { kindOfExport, type ExportScope } from '@cipherlog/format/export-scope'
+import { lineBytesMax, malformed, parseHeader, type ExportHeader } from '../export-lines.ts'
 
 /** The bytes of an export in pieces of any size, such as those of a file stream. */
 export type ExportChunks = AsyncIterable<Uint8Array | string> | Iterable<Uint8Array | string>
@@ -23,6 +24,8 @@ export interface EventDemands {
   readonly writerKeys?: readonly Uint8Array[] | undefined
   /** As for `verifyDisclosure`: the trail's file `policy-chain`, from a source that you trust. It needs a self-contained export. */
   readonly policyChain?: Uint8Array | undefined
+  /** Also accepts a file with records that this check cannot prove, or whose content the exporter has chosen to withhold. */
+  readonly allowUnproven?: boolean | undefined
 }
 
 export interface Line {
@@ -81,6 +84,8 @@ export function requireScope(
   }
   const [from, to] = [Number(since ?? scope.since), Number(until ?? scope.until)]
   if (Number.isNaN(from + to)) throw new RangeError('since and until must be dates, or milliseconds since 1970')
+  if (kindOfExport(scope) === 'subject' && namespace !== undefined)
+    throw outOfScope(`The export has only the records of one person; ask for one of ${namespace}.`)
   if (scope.partitionId !== partitionId?.toLowerCase()) {
     throw outOfScope(
       partitionId === undefined

@@ -1,5 +1,5 @@
 /** A verified export in words, for the command and the page. */
-import { counted, toHex } from '@cipherlog/core'
+import { counted, PolicyError, toHex } from '@cipherlog/core'
 import { valueText } from '../disclosure/disclosure-text.ts'
 import type { MatchedEvents } from './event-check.ts'
 import type { ProvenExport } from './verify-export.ts'
@@ -14,7 +14,7 @@ export interface ExportText {
   readonly isPlain: boolean
 }
 
-/** The offline verdict. It never says "valid". */
+/** The offline verdict. It never says "valid", and its headline says what was proven. */
 export interface EventsText {
   readonly facts: readonly Fact[]
   readonly headline: string
@@ -26,17 +26,73 @@ const leftOutShownMax = 10
 /** For a self-contained export, unless witnesses or the user's earlier evidence bind the history. */
 export const otherHistory = "Whoever holds the nodes' and writers' keys could have made another history."
 
-export function eventsText(matched: MatchedEvents): EventsText {
-  const { records, statedLeftOut, unreadable, exporter, asOf, writers } = matched
-  const events = records === 1 ? 'This event matches' : `These ${records} events match`
-  const sentences = [
-    records === 0
-      ? 'The file has no events, so it proves nothing offline.'
-      : `${events} a log that the cluster has signed${matched.binding === 'writer' ? ', if the writers were honest' : ''}.`,
-    `${exporterText(exporter, 'Client')} states that it left out ${statedLeftOut || 'none'}${unreadable === 0 ? '' : `, and could not open ${unreadable}`}, as of ${time(asOf)}.`,
-    ...(matched.isPartitionChecked
+const nouns = { events: 'event', history: 'version', subject: 'record' } as const
+
+function offlineHeadline({ scope, records, numbers, checkedForMissing, ...matched }: MatchedEvents): string {
+  if (!checkedForMissing) {
+    if (records === 0) return 'The file proves no record'
+    return `${records === 1 ? `This ${nouns[scope]} is` : `These ${records} ${nouns[scope]}s are`} authentic`
+  }
+  const { first, last } = numbers!
+  if (last < first) return 'The range has no event, and none is missing'
+  const events = first === last ? `Event ${first}` : `Events ${first} to ${last}`
+  const withheld = matched.statedLeftOut + matched.unreadable + matched.withheld + matched.unproven
+  return `${events}, and none is missing${withheld === 0 ? '' : `, but ${withheld} ${withheld === 1 ? 'is' : 'are'} withheld`}`
+}
+
+/** What the offline verdict rests on, and what it leaves open. */
+function offlineBasis(matched: MatchedEvents): string[] {
+  const { numbers, records, statedLeftOut, unreadable, exporter, asOf } = matched
+  const ifHonest = matched.binding === 'writer' ? ', if the writers were honest' : ''
+  const ofRecords = `${records === 1 ? 'The content matches' : 'The contents match'} a log that the cluster has signed${ifHonest}.`
+  const claims = [
+    ...(statedLeftOut === 0 ? [] : [`${statedLeftOut} ${statedLeftOut === 1 ? 'is' : 'are'} erased or expired`]),
+    ...(unreadable === 0 ? [] : [`nobody can open ${unreadable}`]),
+  ]
+  const isPartlyNumbered = numbers !== undefined && numbers.last > numbers.first && matched.unproven === 0
+  return [
+    ...(records === 0 ? [] : [ofRecords]),
+    matched.checkedForMissing
+      ? `A majority of the replicas has signed the numbers, which cover the range as of ${time(asOf)}.`
+      : `The file was not checked for missing ${nouns[matched.scope]}s, which needs a trail.`,
+    ...(!matched.checkedForMissing && isPartlyNumbered
+      ? [`The events with the numbers ${numbers.first} to ${numbers.last} have no gap between them.`]
+      : []),
+    ...(claims.length === 0
       ? []
-      : ['Only the file names the partition, so compare its id with the one that you have noted.']),
+      : [
+          `${exporterText(exporter, 'Client')} states that ${claims.join(', and that ')}. Only a trail can confirm an erasure or an expiry.`,
+        ]),
+    ...gapsOf(matched).map((gap) => `The file is ${gap}.`),
+    ...limitsOf(matched),
+    ...(!matched.isPartitionChecked
+      ? ['Only the file names the partition, so compare its id with the one that you have noted.']
+      : matched.checkedForMissing && !matched.isNamespaceChecked
+        ? ['Only the file names the namespace, so check that it is the one that you have asked for.']
+        : []),
+  ]
+}
+
+function gapsOf({ withheld, unproven }: MatchedEvents | ProvenExport): string[] {
+  return [
+    ...(withheld === 0 ? [] : [`without the content of ${counted(withheld, 'record')} that the exporter has withheld`]),
+    ...(unproven === 0 ? [] : [`without a proof of ${counted(unproven, 'record')}`]),
+  ]
+}
+
+/** What no check of a history or of a subject's records can show. */
+function limitsOf({ scope }: MatchedEvents | ProvenExport): string[] {
+  if (scope === 'history') return ['Only the exporter knows that it has listed all stored keys of the name.']
+  if (scope === 'events') return []
+  return [
+    'Only the exporter ties these ids to the person. Records without a subject, sums, polls and rejected writes are not covered.',
+  ]
+}
+
+export function eventsText(matched: MatchedEvents): EventsText {
+  const { exporter, asOf, writers } = matched
+  const sentences = [
+    ...offlineBasis(matched),
     ...(matched.restores.length === 0
       ? []
       : [
@@ -45,11 +101,12 @@ export function eventsText(matched: MatchedEvents): EventsText {
     ...(matched.isWitnessed ? [] : [otherHistory]),
   ]
   return {
-    headline: 'Not checked for missing events',
+    headline: offlineHeadline(matched),
     says: sentences.join(' '),
     facts: [
       ...scopeFacts(matched),
-      ['records', `${records} in the file`],
+      ['records', `${matched.records} in the file`],
+      ['exporter', `${exporterText(exporter, 'client')}, as of ${time(asOf)}`],
       ...writers
         .slice(0, leftOutShownMax)
         .map(({ client, key }): Fact => ['writer', `client ${toHex(client)}, with the key ${toHex(key)}`]),
@@ -63,6 +120,19 @@ export function eventsText(matched: MatchedEvents): EventsText {
   }
 }
 
+/** The refusal for a user who has demanded that an export is complete, and has given no trail. */
+export function notComplete(matched: MatchedEvents): PolicyError {
+  const { checkedForMissing, records, numbers } = matched
+  const lacksOnlyNames = checkedForMissing && records === numbers!.last - numbers!.first + 1
+  const remedy = lacksOnlyNames
+    ? 'But only the file says whose events these are. Name those that you have asked for, with --known, or with --namespace and --partition-id.'
+    : 'But only a trail shows that the export is complete. Name one, or accept this result with --events-only.'
+  return new PolicyError(
+    lacksOnlyNames ? 'ERR_EXPORT_SCOPE' : 'ERR_EXPORT_NEEDS_TRAIL',
+    `${offlineHeadline(matched)}. ${remedy}`,
+  )
+}
+
 const exporterText = ({ client, label }: MatchedEvents['exporter'], noun: string): string =>
   `${noun} ${toHex(client)}${label === undefined ? '' : ` (${valueText(label)})`}`
 
@@ -74,12 +144,23 @@ const restoreFact = (at: number): Fact => [
   `at ${time(at)}: the records that it has lost, if any, are in no export`,
 ]
 
-function scopeFacts({ namespace, partitionId, partition, since, until }: MatchedEvents | ProvenExport): Fact[] {
+function scopeFacts(found: MatchedEvents | ProvenExport): Fact[] {
+  const { namespace, partitionId, partition, name, keys, subjects, namespaces, since, until } = found
+  const range: Fact = ['range', `from ${time(since)} until ${time(until)}`]
+  if (subjects !== undefined)
+    return [['subject', subjects.join(', ')], ['searched', namespaces?.join(', ') ?? 'all namespaces'], range]
+  if (keys !== undefined) {
+    const sealed: Fact[] =
+      name === undefined
+        ? []
+        : [['name', `${valueText(name)}${partition === undefined ? '' : ` in ${valueText(partition)}`}`]]
+    return [['namespace', namespace], ...sealed, ['keys', keys.join(', ')], range]
+  }
   const sealedAs = partition === undefined ? '' : `, sealed as ${valueText(partition)}`
   return [
     ['namespace', namespace],
     ['partition', partitionId === undefined ? 'all' : `${partitionId}${sealedAs}`],
-    ['range', `from ${time(since)} until ${time(until)}`],
+    range,
   ]
 }
 
@@ -87,10 +168,13 @@ function omissionFact({ because, logTime, records }: ProvenExport['omissions'][n
   const cause = {
     'subject erased': `their subject was erased at ${time(logTime)}`,
     'partition erased': `their partition was erased at ${time(logTime)}`,
+    'name erased': `their name was erased at ${time(logTime)}`,
     expired: `they were past their retention, and the newest is of ${time(logTime)}`,
   }[because]
   return ['cause', `${counted(records, 'record')}: ${cause}`]
 }
+
+const completeFor = { events: '', history: ' for these stored keys', subject: ' for these ids' }
 
 export function exportText(
   verified: ProvenExport & {
@@ -98,13 +182,13 @@ export function exportText(
   },
   positionText = (position: string): string => position,
 ): ExportText {
-  const { records, erased, expired, unreadable, trail, exporter, asOf } = verified
+  const { records, erased, expired, unreadable, trail, exporter, asOf, numbers, withoutSubject = [] } = verified
   const leftOut = ({ position, logTime }: { position: string; logTime: number }, why: string): Fact => [
     'left out',
     `${positionText(position)} of ${time(logTime)}: ${why}`,
   ]
   // Programs read these words in the verdict of a plain export.
-  const plain = exporter === undefined ? 'valid' : 'valid and complete against this trail'
+  const plain = exporter === undefined ? 'valid' : `valid and complete against this trail${completeFor[verified.scope]}`
   const verdict = verified.binding === 'committed' ? plain : `${plain}, if its writers were honest`
   const signed: Fact[] =
     exporter === undefined
@@ -117,6 +201,7 @@ export function exportText(
   const erasures = verified.partitionErasures.slice(0, leftOutShownMax)
   const gaps = [
     ...(unreadable === 0 ? [] : [`without the content of ${counted(unreadable, 'record')}`]),
+    ...gapsOf(verified),
     ...(expiredAfterShown === 0
       ? []
       : [`${counted(expiredAfterShown, 'expired record')} may have been cut out, because the file shows an older one`]),
@@ -125,6 +210,13 @@ export function exportText(
     facts: [
       ...scopeFacts(verified),
       ['records', `${records} in the file, ${erased} erased, ${expired} past their retention`],
+      ...(numbers === undefined || numbers.last < numbers.first
+        ? []
+        : [['numbers', `${numbers.first} to ${numbers.last}`] as const]),
+      ...limitsOf(verified).map((limit): Fact => ['limit', limit]),
+      ...(withoutSubject.length === 0
+        ? []
+        : [['limit', `There are records without a subject in ${withoutSubject.join(', ')}.`] as const]),
       ...signed,
       ...verified.leftOut.slice(0, leftOutShownMax).map((each) => leftOut(each, each.because)),
       ...further(erased + expired - leftOutShownMax, 'further record'),

@@ -5,12 +5,15 @@ import { checkArgument, checkOptions, type OptionKinds } from '../../model/argum
 import type { ExportHeader } from '../export-lines.ts'
 import { EventCheck, type MatchedEvents } from './event-check.ts'
 import { linesOf, readHeader, requireScope, type EventDemands, type ExportChunks, type Line } from './export-file.ts'
-import type { OpenedRecord } from './record-lines.ts'
+import { requireProven, type OpenedRecord } from './record-lines.ts'
+import type { ListedRecord } from './write-lines.ts'
 
 export interface MatchOptions extends EventDemands {
   /** Gets each event that matches the log, in order. A later line can still refute the file, so show none before the call returns. */
   readonly onEvent?: ((event: OpenedRecord) => unknown) | undefined
-  /** Gets the number of bytes that are checked. Both callbacks may pause the check with a promise. */
+  /** Gets each record whose content is withheld or not proven, at its place among the events. */
+  readonly onListed?: ((record: ListedRecord) => unknown) | undefined
+  /** Gets the number of bytes that are checked. All callbacks may pause the check with a promise. */
   readonly onProgress?: ((bytes: number) => unknown) | undefined
 }
 
@@ -23,17 +26,20 @@ const optionKinds: OptionKinds<MatchOptions> = {
   trustWriter: ['boolean'],
   writerKeys: ['Array'],
   policyChain: ['Uint8Array'],
+  allowUnproven: ['boolean'],
   onEvent: ['function'],
+  onListed: ['function'],
   onProgress: ['function'],
 }
 
 /**
- * Checks offline that each event of a self-contained export is on a log that the cluster has signed. **It does not find missing
- * events.** For that, `auditExport` compares the file with a trail.
- * @param file - the bytes of a file from `exportWithProof({ selfContained: true })`, or a stream of them.
- * @throws VerificationError `ERR_EXPORT_FORMAT`, `ERR_EXPORT_RECORD`, `ERR_VERIFY_WRITER`, each with `details.line`; `ERR_EXPORT_SCOPE`.
+ * Checks offline that each record of a self-contained export is on a log that the cluster has signed. **Records can be missing
+ * unless the result has `isComplete`,** which needs the numbered events of one partition. `auditExport` compares any file with a trail.
+ * @param file - the bytes of a file from `exportWithProof({ selfContained: true })`, `exportHistory` or `exportSubject`, or a stream of them.
+ * @throws VerificationError `ERR_EXPORT_FORMAT`, `ERR_EXPORT_RECORD`, `ERR_VERIFY_WRITER`, each with `details.line`; `ERR_EXPORT_SCOPE`,
+ *   `ERR_EXPORT_INCOMPLETE`.
  * @throws PolicyError `ERR_EXPORT_NEEDS_TRAIL` for any other export; `ERR_POLICY_BINDING`, `ERR_POLICY_WRITER_KEY`, `ERR_POLICY_CHAIN`,
- *   and as `verifyReceipt`.
+ *   `ERR_EXPORT_UNPROVEN`, and as `verifyReceipt`.
  */
 export async function matchExportedEvents(
   file: Uint8Array | ExportChunks,
@@ -50,7 +56,9 @@ export async function matchExportedEvents(
     // The result says whether the caller has named the partition.
     const { namespace, since, until, partitionId = header.partitionId } = options
     requireScope(header, { partitionId, namespace, since, until })
-    return (await matchLines(header, lines, options, options)).matched
+    const { matched, hasOmittedEdge } = await matchLines(header, lines, options, options)
+    requireProven(matched, options, hasOmittedEdge)
+    return matched
   } finally {
     await lines.return(undefined)
   }
@@ -61,21 +69,22 @@ export async function matchLines(
   header: ExportHeader,
   lines: AsyncIterable<Line>,
   demands: EventDemands,
-  { onEvent, onProgress }: Pick<MatchOptions, 'onEvent' | 'onProgress'>,
-): Promise<{ readonly matched: MatchedEvents; readonly digest: Uint8Array }> {
+  { onEvent, onListed, onProgress }: Pick<MatchOptions, 'onEvent' | 'onListed' | 'onProgress'>,
+): Promise<{ readonly matched: MatchedEvents; readonly digest: Uint8Array; readonly hasOmittedEdge: boolean }> {
   const { writerKeys } = demands
-  if (header.version !== 3) throw notSelfContained('so only a trail can verify it')
+  if (header.version < 3) throw notSelfContained('so only a trail can verify it')
   if (writerKeys?.length === 0 || writerKeys?.some((key) => !ArrayBuffer.isView(key) || key.length !== 32))
     throw new RangeError('writerKeys must have at least one key, and each must have 32 bytes')
   const check = new EventCheck(header, demands)
   let bytes = 0
   for await (const line of lines) {
-    const event = check.see(line)
-    if (event !== undefined) await onEvent?.(event)
+    const { record, listed } = check.see(line)
+    if (record !== undefined) await onEvent?.(record)
+    if (listed !== undefined) await onListed?.(listed)
     bytes += line.bytes.length
     await onProgress?.(bytes)
   }
-  return { matched: check.finish(), digest: check.digest }
+  return { matched: check.finish(), digest: check.digest, hasOmittedEdge: check.hasOmittedEdge }
 }
 
 export function notSelfContained(effect: string): PolicyError {

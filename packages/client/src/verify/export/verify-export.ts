@@ -1,33 +1,34 @@
 /**
  * Verifies an export with proofs against a trail, for the command and the page (docs/reference/protocol.md "Exports with proofs"). The
- * caller's audit of the trail says which appends the export owes, and the export is then read line by line.
+ * caller's audit of the trail says which writes the export owes, and the export is then read line by line.
  *
  * Invariant: the working maps hold no content of a record and no key.
  */
 import { CipherlogError, counted, equalBytes, PolicyError, utf8, VerificationError } from '@cipherlog/core'
+import type { ExportScope } from '@cipherlog/format/export-scope'
 import type { EarlierCheckpoint } from '../evidence/earlier.ts'
-import { describeRecord, headerLine, malformed, Trailer, type ExportScope } from '../export-lines.ts'
+import { describeRecord, headerLine, malformed, Trailer } from '../export-lines.ts'
 import type { MatchedEvents } from './event-check.ts'
+import type { NumberedEvents } from './event-numbers.ts'
 import { kindOfLine } from './evidence-lines.ts'
 import { linesOf, readHeader, requireScope, type EventDemands, type ExportChunks } from './export-file.ts'
 import { matchLines, notSelfContained } from './match-events.ts'
-import { listedMax, RecordLines } from './record-lines.ts'
-import type { OpenedRecord, ProvenAppend, ShownRecords, WorkingMap } from './record-lines.ts'
+import { listedMax, RecordLines, requireProven } from './record-lines.ts'
+import type { OpenedRecord, ProvenWrite, ShownRecords, WorkingMap } from './record-lines.ts'
+import type { ListedRecord } from './write-lines.ts'
 
-export type { OpenedRecord }
+export type { ListedRecord, OpenedRecord }
 
 export interface ExportDemands extends EventDemands {
   /** Also accepts records that the exporter lists as unreadable. It could hide any record in that way. */
   readonly acceptUnreadable?: boolean | undefined
 }
 
-export interface ProvenExport extends ShownRecords {
-  readonly namespace: string
-  /** Undefined if the export covers the whole namespace. */
-  readonly partitionId: string | undefined
-  /** Log times in milliseconds since 1970. `until` is the first time after the range. */
-  readonly since: number
-  readonly until: number
+export interface ProvenExport extends ExportScope, ShownRecords {
+  /** Only for the events of one partition in a file of version 4, under rules 8. */
+  readonly numbers?: Pick<NumberedEvents, 'first' | 'last'>
+  /** Only for a subject: the namespaces that also have records without any subject, which no such export covers. */
+  readonly withoutSubject?: readonly string[]
   /** The number of records that are left out because an erasure on the log covers them. */
   readonly erased: number
   /** The number of records that are left out because they have outlived the retention of the namespace. */
@@ -54,36 +55,40 @@ export interface ProvenExport extends ShownRecords {
   readonly exporter?: MatchedEvents['exporter']
   /** The log times of the restores since the start of the range. Records that a restore has lost are in no export. */
   readonly restores: readonly number[]
-  /** `signed` if the verdicts of some appends or erasures may rest on the signatures of the replicas, instead of a replay. */
+  /** `signed` if the verdicts of some writes or erasures may rest on the signatures of the replicas, instead of a replay. */
   readonly verdicts: 'recomputed' | 'signed'
 }
 
 interface Excuse {
-  readonly because: 'subject erased' | 'partition erased' | 'expired'
+  readonly because: 'subject erased' | 'partition erased' | 'name erased' | 'expired'
   readonly logTime: number
 }
 
 type Omission = Excuse & { readonly records: number }
 
-interface OwedAppend extends ProvenAppend {
+interface OwedWrite extends ProvenWrite {
   readonly index: number
 }
 
-type OfTrail = 'restores' | 'erasedPartitions' | 'partitionErasures'
-
-/** This and {@link AuditedAppends} are documented in the package `audit`, which the SDK does not import. */
-interface OwedAppends extends Pick<ProvenExport, OfTrail> {
-  readonly count: number
-  requireCoverage(trustsNamespace: boolean): void
-  at(position: string): OwedAppend | string
-  get(index: number): OwedAppend
-  seeShown(append: OwedAppend): void
-  followsShown(append: OwedAppend): boolean
-  excuseOf(append: OwedAppend): Excuse | 'contradicted' | undefined
+/** This and the next two are documented in the package `audit`, which the SDK does not import. */
+interface Excuses extends Pick<ProvenExport, 'erasedPartitions' | 'partitionErasures'> {
+  seeShown(write: OwedWrite): void
+  followsShown(write: OwedWrite): boolean
+  excuseOf(write: OwedWrite): Excuse | 'contradicted' | undefined
 }
 
-interface AuditedAppends<Report> extends Pick<ProvenExport, 'verdicts'> {
-  readonly owed: OwedAppends
+interface OwedWrites extends Pick<ProvenExport, 'restores'> {
+  readonly excuses: Excuses
+  readonly count: number
+  readonly withoutSubject: readonly string[] | undefined
+  requireCoverage(trustsNamespace: boolean): void
+  findSubject(settle: () => Promise<void>): Promise<void>
+  at(position: string): OwedWrite | string
+  get(index: number): OwedWrite
+}
+
+interface AuditedWrites<Report> extends Pick<ProvenExport, 'verdicts'> {
+  readonly owed: OwedWrites
   readonly trail: Report
   readonly createMap: <T>() => WorkingMap<T>
   readonly settle: () => Promise<void>
@@ -96,6 +101,7 @@ const namedInErrorMax = 3
  * @param audit - is called once the header fits the demands. Its trail must extend the checkpoints of the file.
  * @param onProgress - may pause the check with a promise. The step `file` counts bytes, and does not know their total.
  * @param onRecord - gets each record that matches the log. A later line can still make the export invalid.
+ * @param onListed - gets each record that the file lists without a proven content.
  * @throws as `auditExport`.
  */
 export async function verifyExport<Report>(
@@ -104,33 +110,35 @@ export async function verifyExport<Report>(
   audit: (
     scope: ExportScope & { readonly asOf?: number | undefined },
     checkpoints: readonly EarlierCheckpoint[],
-  ) => Promise<AuditedAppends<Report>>,
+  ) => Promise<AuditedWrites<Report>>,
   onProgress: (progress: { step: 'file' | 'records'; done: number; total: number }) => unknown,
   onRecord?: (record: OpenedRecord) => void,
+  onListed?: (record: ListedRecord) => void,
 ): Promise<ProvenExport & { readonly trail: Report }> {
   let lines = linesOf(await open())
   try {
     const header = await readHeader(lines)
     const { version, ...scope } = header
     requireScope(scope, options)
-    if (version !== 3 && (options.writerKeys ?? options.policyChain) !== undefined)
+    if (version < 3 && (options.writerKeys ?? options.policyChain) !== undefined)
       throw notSelfContained('so it has no keys of writers and no policy chain to compare')
     const onBytes = (done: number) => onProgress({ step: 'file', done, total: 0 })
-    const offline = version === 3 ? await matchLines(header, lines, options, { onProgress: onBytes }) : undefined
+    const offline = version >= 3 ? await matchLines(header, lines, options, { onProgress: onBytes }) : undefined
     const { asOf, exporter, checkpoints = [] } = offline?.matched ?? {}
     const { owed, trail, verdicts, createMap, settle } = await audit({ ...scope, asOf }, checkpoints)
     owed.requireCoverage(options.namespace !== undefined)
+    await owed.findSubject(settle)
     if (offline !== undefined) {
       lines = linesOf(await open())
       if ((await lines.next()).value?.text !== headerLine(header)) throw changedMeanwhile()
     }
-    /** By the index of an owed append. */
+    /** By the index of an owed write. */
     const listed = createMap<true>()
-    const appendAt = (position: string): OwedAppend | string => {
-      const append = owed.at(position)
-      return typeof append !== 'string' && listed.get(append.index) !== undefined ? 'is repeated' : append
+    const writeAt = (position: string): OwedWrite | string => {
+      const write = owed.at(position)
+      return typeof write !== 'string' && listed.get(write.index) !== undefined ? 'is repeated' : write
     }
-    const [records, trailer] = [new RecordLines(header, options, appendAt, createMap<string>()), new Trailer()]
+    const [records, trailer] = [new RecordLines(header, options, writeAt, createMap<string>()), new Trailer()]
     trailer.add(utf8(headerLine(header)))
     let [last, number, done] = [undefined as string | undefined, 1, 0]
     for await (const line of lines) {
@@ -143,10 +151,12 @@ export async function verifyExport<Report>(
       }
       trailer.add(line.bytes)
       if (kind !== undefined && offline !== undefined) continue
-      const { append, record } = records.see(line)
-      listed.set(append.index, true)
+      const { write, record, listed: unshown } = records.see(line)
+      // Only the trail excuses what the exporter calls erased or expired.
+      if (unshown?.because !== 'erased-or-expired') listed.set(write.index, true)
+      if (unshown !== undefined) onListed?.(unshown)
       if (record !== undefined) {
-        owed.seeShown(append)
+        owed.excuses.seeShown(write)
         onRecord?.(record)
       }
       await settle()
@@ -164,9 +174,16 @@ export async function verifyExport<Report>(
       throw new VerificationError('ERR_EXPORT_INCOMPLETE', message, { details: { line: number, missing: leftOut } })
     }
     if (found.unreadable > 0 && options.acceptUnreadable !== true) throw notAccepted(found)
-    const { restores, erasedPartitions } = owed
-    const partitionErasures = owed.partitionErasures.toSorted((a, b) => a.logTime - b.logTime)
-    const signed = offline && { asOf: asOf!, exporter: exporter! }
+    requireProven(found, options)
+    const [{ restores, withoutSubject }, { erasedPartitions }] = [owed, owed.excuses]
+    const numbers = offline?.matched.numbers
+    const partitionErasures = owed.excuses.partitionErasures.toSorted((a, b) => a.logTime - b.logTime)
+    const signed = offline && {
+      asOf: asOf!,
+      exporter: exporter!,
+      ...(numbers && { numbers: { first: numbers.first, last: numbers.last } }),
+      ...(withoutSubject && { withoutSubject }),
+    }
     return { ...scope, ...found, ...signed, erasedPartitions, partitionErasures, restores, verdicts, trail }
   } finally {
     await lines.return(undefined)
@@ -189,29 +206,29 @@ function notAccepted({
   return new PolicyError('ERR_EXPORT_UNREADABLE', message, { details: { unreadable, unreadableRecords } })
 }
 
-/** Accounts for the appends that the export does not list. */
+/** Accounts for the writes that the export does not list. */
 function accountForGaps(
-  owed: OwedAppends,
+  owed: OwedWrites,
   listed: WorkingMap<true>,
   asOf: number | undefined,
 ): Pick<ProvenExport, 'erased' | 'expired' | 'expiredAfterShown' | 'leftOut' | 'omissions'> {
   const counts = { erased: 0, expired: 0, expiredAfterShown: 0 }
   const leftOut: ProvenExport['leftOut'][number][] = []
   const omissions = new Map<string, Omission>()
-  let [missing, first] = [0, undefined as (OwedAppend & { readonly isContradicted: boolean }) | undefined]
+  let [missing, first] = [0, undefined as (OwedWrite & { readonly isContradicted: boolean }) | undefined]
   for (let index = 0; index < owed.count; index++) {
     if (listed.get(index) !== undefined) continue
-    const append = owed.get(index)
-    const excuse = owed.excuseOf(append)
+    const write = owed.get(index)
+    const excuse = owed.excuses.excuseOf(write)
     if (excuse === undefined || excuse === 'contradicted') {
       missing++
-      first ??= { ...append, isContradicted: excuse !== undefined }
+      first ??= { ...write, isContradicted: excuse !== undefined }
       continue
     }
     const because = excuse.because === 'expired' ? 'expired' : 'erased'
     counts[because]++
-    if (because === 'expired' && owed.followsShown(append)) counts.expiredAfterShown++
-    if (leftOut.length < listedMax) leftOut.push({ position: append.position, logTime: append.logTime, because })
+    if (because === 'expired' && owed.excuses.followsShown(write)) counts.expiredAfterShown++
+    if (leftOut.length < listedMax) leftOut.push({ position: write.position, logTime: write.logTime, because })
     const name = because === 'expired' ? because : `${excuse.because} ${excuse.logTime}`
     const { records = 0, logTime = 0 } = omissions.get(name) ?? {}
     if (records > 0 || omissions.size < listedMax)

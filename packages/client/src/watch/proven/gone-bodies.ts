@@ -242,5 +242,5 @@ const isOwn = (view: LogContext['view'], namespace: string): boolean =>
 const newSearch = (cursor: string | undefined): Search => ({ cursor, erased: new Map(), written: new Map() })
 
 /** The logs that have served one key follow each other, so their generations order them. */
-const isBefore = (a: Place, b: Place | undefined): boolean =>
+export const isBefore = (a: Place, b: Place | undefined): boolean =>
   b !== undefined && (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0

@@ -101,7 +101,7 @@ export async function* pastValues(
   const range = { since: Infinity, until: 0 }
   for (const { logTime } of chosen.values())
     [range.since, range.until] = [Math.min(range.since, logTime), Math.max(range.until, logTime + 1)]
-  const puts = openedEntries(whole, namespace, ({ position }) => chosen.has(position))
+  const puts = openedEntries(whole, [namespace], ({ position }) => chosen.has(position))
   for await (const entry of chosen.size === 0 ? [] : untilPresent(whole, puts, range, signal)) {
     const { position, logTime, client, name, partition, value, subjectId } = entry
     const write = chosen.get(position)!
@@ -141,7 +141,7 @@ export async function* pastValues(
   // A name is sealed together with its value, so only another write of that name reveals it.
   const mayName = ({ key }: StoredEntry): boolean => reader.names.areSeveral(namespace) || missing.has(toHex(key!))
   const since = [...missing.values()].reduce((first, { logTime }) => Math.min(first, logTime), Infinity)
-  const others = openedEntries(whole, namespace, (entry) => isWrite(entry) && mayName(entry))
+  const others = openedEntries(whole, [namespace], (entry) => isWrite(entry) && mayName(entry))
   for await (const entry of untilPresent(whole, others, { since }, signal)) if (hasName(entry)) seeName(entry)
   if (onMissing !== undefined) missing.forEach((each) => onMissing(each))
   else if (missing.size > 0) throw incomplete([...missing.values()])
@@ -166,7 +166,7 @@ export function writesSince(
 ): AsyncGenerator<StoredEntry> {
   const whole = contextOfPast(given)
   const isInScope = scope.partition === undefined ? () => true : keysIn(whole, scope)
-  const writes = openedEntries(whole, scope.namespace, (entry) => isWrite(entry) && isInScope(entry.key!))
+  const writes = openedEntries(whole, [scope.namespace], (entry) => isWrite(entry) && isInScope(entry.key!))
   return untilPresent(whole, writes, { since }, signal)
 }
 
@@ -181,16 +181,17 @@ function keysIn({ reader: { names } }: LogContext, { namespace, partition }: Nam
 }
 
 /** A proven reading that opens some entries, and asks why a body is gone only for those. */
-function openedEntries(
+export function openedEntries(
   whole: LogContext,
-  namespace: string,
+  namespaces: readonly string[] | undefined,
   isWanted: (entry: StoredEntry) => boolean,
 ): Reading<StoredEntry> {
-  const reading = provenReading(whole, [namespace])
+  const reading = provenReading(whole, namespaces)
   return {
     ...reading,
     async stepsOf(context, leaf, isLastResort, signal) {
-      const wanted = { ...leaf, isInRange: (entry: WatchEntry) => isWanted(entry as StoredEntry) }
+      const isInRange = (entry: WatchEntry) => leaf.isInRange?.(entry) !== false && isWanted(entry as StoredEntry)
+      const wanted = { ...leaf, isInRange }
       const entries = (await reading.stepsOf(context, wanted, isLastResort, signal)) as (SealedEntry & StoredEntry)[]
       return Promise.all(entries.map(async ({ open, ...entry }) => ({ ...entry, ...(await open?.()) })))
     },

@@ -112,6 +112,20 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
   }
 }
 
+/** Fetches the bodies of some commands of a proven leaf. Its reader compares them with the heads. */
+export async function withBodies(
+  { part, connection }: Pick<LeafSource, 'part' | 'connection'>,
+  proven: ProvenLeaf,
+  commands: readonly number[],
+  signal: AbortSignal,
+): Promise<ProvenLeaf> {
+  const { leaf } = proven
+  const range = { fromLeaf: leaf, lastLeaf: leaf, generation: part.generation, knownLeaves: [leaf] }
+  for await (const sent of connection.readLeaves({ ...range, namespace: undefined, bodies: { commands } }, signal))
+    return { ...proven, body: sent.body, withheld: sent.withheld, omitted: sent.omitted }
+  return proven
+}
+
 /** All records begin with their kind: a map, key 1, and a number below 24. */
 export const kindOf = ({ record }: WatchedLeaf): number | undefined => record[2]
 

@@ -12,7 +12,7 @@ import {
 } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { AcceptedLosses, lost, missingValues } from './accepted-losses.ts'
-import { GoneBodies } from './gone-bodies.ts'
+import { GoneBodies, type Claim } from './gone-bodies.ts'
 import type { ProvenLeaf } from './proven-leaves.ts'
 import { sharedLeaves } from './shared-leaves.ts'
 
@@ -21,8 +21,15 @@ export interface ProvenReading extends Reading<WatchEntry> {
   readonly wants: (bundle: CommandBundle) => boolean
 }
 
-/** @param namespaces - undefined: all. */
-export function provenReading(whole: LogContext, namespaces: readonly string[] | undefined): ProvenReading {
+/**
+ * @param namespaces - undefined: all.
+ * @param isKnownErased - may explain a missing body without a search of the later heads.
+ */
+export function provenReading(
+  whole: LogContext,
+  namespaces: readonly string[] | undefined,
+  isKnownErased?: (claim: Claim) => Promise<boolean>,
+): ProvenReading {
   const { selection, losses = new AcceptedLosses() } = whole
   const isRead = (namespace: string): boolean => namespaces?.includes(namespace) ?? true
   const isWanted = (head: CommandHead): boolean =>
@@ -64,6 +71,7 @@ export function provenReading(whole: LogContext, namespaces: readonly string[] |
           logTime,
           head: read.bundle!.heads[command]!,
         }
+        if (problem === erased && (await isKnownErased?.(claim)) === true) continue
         entries[i] = { ...entry, problem: await gone.problemOf(claim, signal) }
         if (entries[i].problem === lost && !isPublic(namespace) && !askedAgain.has(position)) {
           // The replica may have sent this leaf before the client got its grant, and there may be no other replica.

@@ -12,7 +12,7 @@ import type { Connection } from '../../transport/connection.ts'
 import { openBundle } from '../../verify/stored-command.ts'
 import { verifiedSize } from '../follow-log.ts'
 import type { LeafSource } from '../reading.ts'
-import { provenLeaves, unprovenMax, type Interest, type Passed, type ProvenLeaf } from './proven-leaves.ts'
+import { provenLeaves, unprovenMax, withBodies, type Interest, type Passed, type ProvenLeaf } from './proven-leaves.ts'
 
 /** The backlog at which a subscriber is dropped. It takes a burst, and subscribers hold the same leaves. */
 export const backlogBytesMax = 4 * 1024 * 1024
@@ -275,19 +275,14 @@ class SharedStream {
 
   /** Fetches the wanted bodies that the common filter cannot name. */
   async #completed(proven: ProvenLeaf, signal: AbortSignal): Promise<ProvenLeaf> {
-    const { leaf, bundle, omitted = [] } = proven
+    const { bundle, omitted = [] } = proven
     if (bundle === undefined || omitted.length === 0) return proven
     const filters = new Map<string, BodyFilter | undefined>()
     for (const each of this.#subscribers) if (each.wants(proven)) filters.set(each.filterKey, each.interest.bodies)
     const unwanted = Array.from(filters.values(), (filter) => new Set(omittedBy(filter, bundle.heads)))
     const commands = [...bundle.heads.keys()].filter((command) => unwanted.some((each) => !each.has(command)))
     if (!commands.some((command) => omitted.includes(command))) return proven
-    const { part, connection } = this.#source
-    const range = { fromLeaf: leaf, lastLeaf: leaf, generation: part.generation, knownLeaves: [leaf] }
-    // Each reader compares the bodies with the proven heads.
-    for await (const sent of connection.readLeaves({ ...range, namespace: undefined, bodies: { commands } }, signal))
-      return { ...proven, body: sent.body, withheld: sent.withheld, omitted: sent.omitted }
-    return proven
+    return withBodies(this.#source, proven, commands, signal)
   }
 
   #handOut(proven: ProvenLeaf): void {

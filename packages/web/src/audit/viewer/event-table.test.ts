@@ -6,7 +6,14 @@ import { chartOf } from './event-chart.ts'
 import { EventTable } from './event-table.ts'
 
 const all = { search: '', tags: [] }
-const plain: OpenedRecord = { position: 'log#1.0', logTime: 0, client: new Uint8Array(16), value: null }
+const plain: OpenedRecord = {
+  position: 'log#1.0',
+  logTime: 0,
+  client: new Uint8Array(16),
+  namespace: 'events',
+  op: 'append',
+  value: null,
+}
 
 function tableOf(records: readonly Partial<OpenedRecord>[]): EventTable {
   const table = new EventTable()

@@ -1,5 +1,4 @@
 /** `cipherlog export NS`: the contents of a namespace for other programs, as CSV, JSON Lines or JSON. */
-import { pipeline } from 'node:stream/promises'
 import type {
   Cipherlog,
   CounterReading,
@@ -14,35 +13,26 @@ import type {
 import { decimalText } from '@cipherlog/client/fields'
 import { csvTable, exportedFields, withTypes, type ExportedFields } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
-import { asUsageError, UsageError } from '@cipherlog/common/exit-codes'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream, requireWritable } from '@cipherlog/common/files'
 import { longLosses, shortPosition } from '@cipherlog/common/positions'
-import { parseMoment, parsePeriod } from '@cipherlog/common/units'
+import { parseMoment } from '@cipherlog/common/units'
 import { CipherlogError, counted } from '@cipherlog/core'
 import { acceptLossHelp, collect, integer, noteTimes, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { writePrivateFile } from '../../export/private-file.ts'
 import type { UnreadableRecords } from '../../export/unreadable-records.ts'
+import { writeTexts } from '../../export/write-texts.ts'
 import { readLines } from '../../import/lines.ts'
 import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
-import { forTerminal, warnOnce } from '../../terminal/output.ts'
-import { lacksHistory } from '../../session/lookups.ts'
+import { warnOnce } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
-import { appendLogOf, kvOf, readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
-import { rangeOf, withLongPositions } from './watch.ts'
+import { exportWithProof, requireKnownPartition, type ProofOptions } from './export-with-proof.ts'
+import { kvOf, readerOf, withPartitionAndTags, type TagOptions } from '../data/partition.ts'
+import { rangeOf, withLongPositions } from '../data/watch.ts'
 
-interface ExportOptions extends TagOptions {
-  readonly format?: SourceFormat
-  readonly out?: string
+interface ExportOptions extends ProofOptions {
   readonly after?: string
-  readonly since?: string
-  readonly until?: string
-  readonly proof?: true
-  readonly selfContained?: true
-  readonly skipUnreadable?: boolean
-  readonly allowEmpty?: true
-  readonly acceptLoss?: readonly string[]
   readonly cell?: readonly string[]
   readonly cells?: string
   readonly decimals?: number
@@ -75,9 +65,11 @@ export function addExport(program: CliCommand): void {
     program.command('export'),
     'log: only records with this tag, of --partition or else of no partition',
   )
-    .summary('write a namespace as CSV, JSON Lines or JSON')
-    .description('write the contents of a log, kv or counter as CSV, JSON Lines or JSON')
-    .argument('<namespace>', 'the namespace')
+    .summary('write a namespace as CSV or JSON, or records with their proofs')
+    .description(
+      'write the contents of a log, kv or counter as CSV, JSON Lines or JSON. With --self-contained, --name or --subject, an outsider can verify the file',
+    )
+    .argument('[namespace]', 'the namespace; leave it out with --subject')
     .option('--format <format>', `${sourceFormats.join(', ')}; default: by the file extension, or jsonl`, (text) =>
       oneOf(text, sourceFormats, 'format'),
     )
@@ -89,7 +81,20 @@ export function addExport(program: CliCommand): void {
       'log: stop before this time, or after this position; kv: write the values as they were at this time',
     )
     .option('--proof', 'log: write JSON Lines that `audit export` can verify to be complete')
-    .option('--self-contained', 'log: as --proof, and add the proof of each record, so that the file opens offline')
+    .option(
+      '--self-contained',
+      'log: as --proof, and add the proof of each record, so that the file can be verified offline',
+    )
+    .option('--name <name>', 'kv: write every version of this name, with who, when and why, and with its proof')
+    .option('--subject <subject>', 'write everything that was written with this subject, with its proof')
+    .option('--namespaces <name...>', 'with --subject: search only these namespaces')
+    .option(
+      '--withhold <position>',
+      'with --name or --subject: leave out the content of this record; may be repeated',
+      collect,
+    )
+    .option('--schema <file>', 'with --subject: stop at a value that this schema gives to another subject')
+    .option('--include <position>', 'with --schema: include such a value; may be repeated', collect)
     .option(
       '--skip-unreadable',
       'leave out records that this client cannot open, or values of --until that are no longer kept, instead of failing; with --proof, list those that nobody can open',
@@ -100,10 +105,11 @@ export function addExport(program: CliCommand): void {
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
     .onClosedPipe('stop')
-    .handle(async (context, namespace: string, options: ExportOptions) => {
+    .handle(async (context, namespace: string | undefined, options: ExportOptions) => {
       const { out } = options
       if (out !== undefined) await requireWritable(out)
-      if ((options.proof ?? options.selfContained) === true) return exportWithProof(context, namespace, options)
+      if (namespace === undefined || (options.proof ?? options.selfContained ?? options.name) !== undefined)
+        return exportWithProof(context, namespace, options)
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
@@ -151,81 +157,6 @@ export function addExport(program: CliCommand): void {
 async function nothingFound(): Promise<Found> {
   const { UnreadableRecords } = await import('../../export/unreadable-records.ts')
   return { records: 0, unreadable: new UnreadableRecords(), last: undefined }
-}
-
-/** The export of a misspelt partition would pass for that of an empty one. @throws CipherlogError `ERR_NOT_FOUND` */
-async function requireKnownPartition(
-  log: Cipherlog,
-  namespace: string,
-  { partition, allowEmpty }: ExportOptions,
-): Promise<void> {
-  if (partition === undefined || allowEmpty === true || !(await lacksHistory(log, [{ namespace, partition }]))) return
-  const message = `The partition ${partition} has never had data in ${namespace}, so nothing was exported. Check its spelling, or add --allow-empty.`
-  throw new CipherlogError('ERR_NOT_FOUND', message)
-}
-
-async function exportWithProof(context: Context, namespace: string, options: ExportOptions): Promise<void> {
-  const { out, partition, since, until, format = formatOfFile(out ?? '') ?? 'jsonl' } = options
-  const { tag, after, skipUnreadable, selfContained, cell, cells, decimals } = options
-  const flag = selfContained === true ? '--self-contained' : '--proof'
-  if (format !== 'jsonl') throw new UsageError(`An export with ${flag} is JSON Lines; name a file that ends in .jsonl.`)
-  if ((tag ?? after ?? cell ?? cells ?? decimals) !== undefined) {
-    throw new UsageError(
-      `An export with ${flag} has every record of its range; select only by --partition, --since and --until.`,
-    )
-  }
-  const range = { ...parsePeriod(since, until, Date.now()), allPartitions: partition === undefined }
-  noteTimes(context.output, { since: range.since, until: range.until })
-  const signal = context.stopSignal()
-  let [header, trailer] = ['', '']
-  async function* linesOf(log: Cipherlog): AsyncGenerator<string> {
-    const appends = appendLogOf(log, namespace, options)
-    await requireKnownPartition(log, namespace, options)
-    for await (const line of appends.exportWithProof({
-      ...range,
-      skipUnreadable,
-      selfContained,
-      acceptedLosses: await longLosses(log, options.acceptLoss),
-      onWarning: ({ message }) => context.output.warn(message),
-      signal,
-    })) {
-      header ||= line
-      yield (trailer = line)
-    }
-  }
-  const isRecord = (line: string): boolean => !/^\{"(tree|writer|leaf|end)":/.test(line)
-  await withReadOnlyLog(context, (log) => writeTexts(context, out, linesOf(log), isRecord)).catch((error: unknown) => {
-    if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
-    throw asUsageError(error)
-  })
-  const scope = JSON.parse(header) as { partitionId?: string; since: string; until: string }
-  const totals = JSON.parse(trailer) as { records: number; leftOut: number; unreadable?: number }
-  const { records, leftOut: erased, unreadable = 0 } = totals
-  const { output } = context
-  const summary = `${counted(records, 'record')} from ${scope.since} until ${scope.until}`
-  const result = {
-    file: out,
-    records,
-    erased,
-    unreadable,
-    partitionId: scope.partitionId,
-    since: scope.since,
-    until: scope.until,
-  }
-  if (erased > 0) output.warn(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
-  if (out === undefined) output.note(summary)
-  else output.result(result, `${summary} written to ${out}`)
-  if (unreadable > 0) {
-    output.warn(
-      `The export lists ${counted(unreadable, 'record')} that nobody can open. Its lines with "unreadable" name the writers. The verifier must accept them with --accept-unreadable.`,
-    )
-  }
-  const id = scope.partitionId === undefined ? '' : ` --partition-id ${scope.partitionId}`
-  const check = (step: string) => `cipherlog audit export ${out ?? 'FILE'} ${step} --policy trust-policy.cbor${id}`
-  if (selfContained === true) {
-    output.note(`To check its events offline: ${check('--events-only')}`)
-    output.note(`To verify that none is missing: ${check('TRAIL')}`)
-  } else output.note(`To verify it: ${check('TRAIL')}`)
 }
 
 async function rowsOf(
@@ -444,30 +375,4 @@ async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<Export
     }
     yield lineOf(row)
   }
-}
-
-async function writeTexts(
-  { stdout, output }: Context,
-  out: string | undefined,
-  texts: AsyncIterable<string>,
-  isRecord: (text: string) => boolean = () => true,
-) {
-  output.progress(undefined)
-  if (out === undefined) {
-    const shown = async function* (): AsyncGenerator<string> {
-      for await (const text of texts) yield forTerminal(stdout, text)
-    }
-    await pipeline(shown, stdout, { end: false })
-    return
-  }
-  let count = 0
-  const withProgress = async function* (): AsyncGenerator<string> {
-    for await (const text of texts) {
-      yield text
-      // The proofs of a self-contained export are no records.
-      if (!isRecord(text)) continue
-      if (++count % 100 === 0) output.progress(`${count} records`)
-    }
-  }
-  await writePrivateFile(out, withProgress()).finally(() => output.progress(undefined))
 }
