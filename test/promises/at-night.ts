@@ -64,6 +64,7 @@ export const atNight: readonly string[] = [
   'test/promises/integration/rolled-back.test.ts',
   'test/promises/integration/running-backup.test.ts',
   'test/promises/integration/self-contained-exports.test.ts',
+  'test/promises/integration/spliced-exports.test.ts',
   'test/promises/integration/served-trails.test.ts',
   'test/promises/integration/short-results.test.ts',
   'test/promises/integration/signature-tables.test.ts',

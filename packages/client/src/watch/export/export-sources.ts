@@ -15,10 +15,9 @@ import { notDisclosable } from '../../verify/disclosure/verify-disclosure.ts'
 import { findNamespace, refreshByQuorum } from '../../verify/namespaces.ts'
 import type { LogContext, StoredEntry } from '../log-entry.ts'
 import { firstCursorOf } from '../proven/first-cursor.ts'
-import { untilPresent } from '../proven/past-heads.ts'
 import { provenReading } from '../proven/proven-reading.ts'
 import { describeRecord } from '../unreadable.ts'
-import type { ExportContext } from './log-stamps.ts'
+import { untilTime, type ExportContext } from './log-stamps.ts'
 import { NumberedEvents, type Edges, type TimeRange } from './numbered-events.ts'
 import { selectedWrites } from './selected-writes.ts'
 import { withReceipts, type ExportedEntry } from './with-receipts.ts'
@@ -76,7 +75,7 @@ export async function eventsTarget(
       // An audit would blame the exporter for a record that one replica has left out.
       async function* proven(after?: string): AsyncGenerator<StoredEntry> {
         const rest = after === undefined ? range : { after, until: range.until }
-        for await (const entry of untilPresent(log, provenReading(log, [namespace]), rest, signal))
+        for await (const entry of untilTime(log, provenReading(log, [namespace]), rest, signal))
           if (entry.op === appendOperation && entry.verdict === verdicts.applied) yield entry as StoredEntry
       }
       const source = { scope: { namespace, partitionId, ...range } }
@@ -110,7 +109,7 @@ export async function historyTarget(whole: LogContext, scope: NameScope, name: s
       const first = () => firstCursorOf(log, { namespaces: [namespace] }, { signal })
       const after = await retryTransient(replicas, { signal }, first)
       async function* versions(): AsyncGenerator<StoredEntry> {
-        for await (const entry of untilPresent(log, reading, { after, until: range.until }, signal)) {
+        for await (const entry of untilTime(log, reading, { after, until: range.until }, signal)) {
           const isFaulty = entry.name !== undefined && !reader.names.isKeyOf(entry, entry.name, entry.key!)
           yield isFaulty ? { ...entry, problem: wrongName(entry).code } : entry
         }
@@ -161,7 +160,7 @@ export async function subjectTarget(
       const reading = selectedWrites(log, { namespaces: named, isWanted, onSearched })
       return {
         scope,
-        entries: withReceipts(untilPresent(log, reading, { until: range.until }, signal), signal),
+        entries: withReceipts(untilTime(log, reading, { until: range.until }, signal), signal),
         envelopes,
         notFound: () => notFound('No record has this subject'),
         requireOwn(entry) {

@@ -6,6 +6,8 @@ import { awaitPublished, fetchRecord, logTimeOf } from '../../verify/stored-comm
 import { ClientSession, type SessionOptions } from '../../write/session.ts'
 import type { LogContext } from '../log-entry.ts'
 import { leafAt } from '../log-time.ts'
+import type { Reading, Step } from '../reading.ts'
+import { followWith } from '../watch.ts'
 
 export interface ExportContext {
   readonly log: LogContext
@@ -69,4 +71,19 @@ export async function stamp({ view, replicas }: LogContext, { session, readMsMax
   const wanted = { index: leaf, waitMs: Math.min(readMsMax, waitMsMax) }
   const { record, receipt, checkpoint } = await replicas.read((connection) => fetchRecord(view, connection, wanted))
   return { now: logTimeOf(record), origin: checkpoint.origin, receipt }
+}
+
+/**
+ * Yields the steps of a range whose end each log has passed. The stream ends at a leaf of that time, and not where a replica says
+ * that the log ends. It throws if it is stopped, so that a part cannot pass for the whole.
+ */
+export async function* untilTime<S extends Step>(
+  log: LogContext,
+  reading: Reading<S>,
+  range: { readonly after?: string | undefined; readonly since?: number; readonly until: number },
+  signal: AbortSignal,
+): AsyncGenerator<S> {
+  yield* followWith(log, reading, range, signal, log.replicas.readMsMax) as AsyncGenerator<S>
+  log.replicas.connection()
+  signal.throwIfAborted()
 }

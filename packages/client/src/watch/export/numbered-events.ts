@@ -5,7 +5,7 @@
  *
  * Invariant: an event from the index is yielded only after its receipt has proven that it has the next number.
  */
-import { BoundedCache, errorCode, toHex } from '@cipherlog/core'
+import { BoundedCache, CipherlogError, toHex } from '@cipherlog/core'
 import { appendOperation, erasesPartition, isSelected, verdicts } from '@cipherlog/format'
 import type { NameScope } from '../../keys/names.ts'
 import { parsePosition } from '../../verify/positions.ts'
@@ -18,6 +18,7 @@ import { untilPresent } from '../proven/past-heads.ts'
 import { provenReading } from '../proven/proven-reading.ts'
 import { readLog } from '../read-log.ts'
 import type { Reading } from '../reading.ts'
+import { untilTime } from './log-stamps.ts'
 import { selectedHeads } from './selected-writes.ts'
 import { withReceipts, type ExportedEntry } from './with-receipts.ts'
 
@@ -32,8 +33,8 @@ export interface Edges {
   readonly after?: Receipt | undefined
 }
 
-/** A receipt has refuted what the replica has said of a leaf. */
-const refutations: ReadonlySet<string | undefined> = new Set(['ERR_VERIFY_ANSWER', 'ERR_VERIFY_BUNDLE'])
+/** Any other error may be the claim of one replica. If it is true, the proven stream meets it again. */
+const finalErrors: ReadonlySet<string> = new Set(['ERR_VERIFY_SPLIT_VIEW', 'ERR_VERIFY_BODY'])
 const envelopesMax = 4096
 
 export class NumberedEvents {
@@ -85,7 +86,7 @@ export class NumberedEvents {
       }
       isIndexRight = true
     } catch (error) {
-      if (!refutations.has(errorCode(error))) throw error
+      if (!(error instanceof CipherlogError) || finalErrors.has(error.code)) throw error
     }
     if (!isNumbered || !isIndexRight || !fits(this.edges))
       for await (const entry of withReceipts(proven(last?.position), this.#signal)) yield see(entry)
@@ -146,7 +147,7 @@ export class NumberedEvents {
         return stepsOf(context, opened, ...others)
       },
     }
-    for await (const entry of untilPresent(log, reading, this.#range, this.#signal))
+    for await (const entry of untilTime(log, reading, this.#range, this.#signal))
       if (entry.op === appendOperation) yield entry as StoredEntry
   }
 
