@@ -1,5 +1,5 @@
 /**
- * The commands of docs/operating/audit.md work against a default cluster, by its address, in a folder that has only the trust
+ * The commands of docs/operating/audit.md and verify.md work against a default cluster, by its address, in a folder that has only the trust
  * policy and the files that the auditor is given. A comment `# → text` gives a line that the block must print.
  */
 import { copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -37,10 +37,12 @@ test('an outsider follows the page from the trust policy to a complete export', 
   const log = await Cipherlog.open(cluster.directory, { passphrase })
   onTestFinished(() => log.close())
   const acme = log.log('activity', { partition: 'acme' })
-  const receipt = await (await acme.append({ action: 'sign up' })).receipt()
+  const first = await acme.append({ action: 'sign up' })
+  const receipt = await first.receipt()
   await acme.append({ action: 'login' }, { subject: 'ada' })
   await log.log('activity', { partition: 'zenith' }).append({ action: 'login' })
   await acme.append({ action: 'pay' })
+  await writeFile('events.jsonl', acme.exportWithProof({ selfContained: true }))
   await log.eraseSubject('ada')
   const { position } = await log.kv('consents').put('bob', { newsletter: true })
   const until = new Date(Date.now() + 1).toISOString()
@@ -48,6 +50,7 @@ test('an outsider follows the page from the trust policy to a complete export', 
   await copyFile(join(cluster.directory, 'trust-policy.cbor'), 'trust-policy.cbor')
   await writeFile('first.receipt', receipt.bytes)
   await writeFile('first.receipt.bundle', receipt.bundle)
+  await asOperator(`disclose ${first.position} --out first.disclosure`)
   await asOperator(`disclose ${position} --out consent.disclosure`)
   await asOperator(`export activity --partition acme --since ${since} --until ${until} --proof --out november.jsonl`)
   await asOperator('export activity --partition acme --self-contained --out acme.jsonl')
@@ -68,7 +71,7 @@ test('an outsider follows the page from the trust policy to a complete export', 
   const pattern = new RegExp(Object.keys(real).join('|'), 'g')
   const blocks = await codeBlocksOf('docs/operating/audit.md')
   expect(blocks.map(({ language }) => language)).toEqual(Array.from({ length: 6 }, () => 'sh'))
-  for (const { code } of blocks) {
+  for (const { code } of [...blocks, ...(await codeBlocksOf('docs/operating/verify.md'))]) {
     const text = code.replaceAll(pattern, (found) => real[found as keyof typeof real])
     const lines = text.replaceAll('\\\n', '').trimEnd().split('\n')
     let printed = ''

@@ -41,6 +41,7 @@ import { addTrustees } from './commands/polls/trustees.ts'
 import { addUndo } from './commands/data/undo.ts'
 import { addValues } from './commands/data/values.ts'
 import { addWatch } from './commands/data/watch.ts'
+import { addVerify } from './commands/audit/verify.ts'
 import { addWitness } from './commands/audit/witness.ts'
 import { addGlobalOptions, CliCommand, CommandEnded, type Io } from './session/context.ts'
 import { addCompletion } from './help/completion.ts'
@@ -80,7 +81,7 @@ const clusterCommands = [
 ]
 const accessCommands = [addClients, addJoin, addKeys, addKit, addOperators, addCeremony]
 const pollCommands = [addTrustees, addPolls]
-const otherCommands = [addDisclose, addReceipt, addAudit, addWitness, addDemo, addCompletion]
+const otherCommands = [addDisclose, addReceipt, addAudit, addVerify, addWitness, addDemo, addCompletion]
 
 interface ProgramOptions {
   /** Receives commander's complaints about the command line. */

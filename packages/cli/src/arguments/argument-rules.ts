@@ -258,4 +258,4 @@ export const harmlessCommands =
   namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups,
   cluster groups explain, cluster nodes, node fsck, clients list, keys list, kit check, operators list,
   operators key, operators sign, ceremony verify, polls list, polls result, receipt verify, audit verify, audit export,
-  audit page, audit policy, audit watch, audit evidence, files get, files list`.split(/,\s+/)
+  audit page, audit policy, audit watch, audit evidence, files get, files list, verify`.split(/,\s+/)

@@ -15,16 +15,19 @@ const overridable = ['--dir', '--passphrase-file']
 
 /** @returns warnings. @throws UsageError if ignoring an argument would change the result. */
 export function checkIgnored(command: Command, options: readonly GivenOption[]): string[] {
-  const given = new Set([
-    ...options.map(({ option }) => option.long!),
-    ...command.registeredArguments.slice(0, command.args.length).map((each) => each.name().toUpperCase()),
-  ])
-  const path = wordsOf(command).join(' ')
+  const flags = options.map(({ option }) => option.long!)
   return [
     ...options.flatMap((each) => checkRepeated(command, each)),
-    ...(given.has('--request') ? checkRequest(path) : []),
-    ...(argumentRules[path] ?? []).flatMap((rule) => checkRule(rule, given)),
+    ...(flags.includes('--request') ? checkRequest(wordsOf(command).join(' ')) : []),
+    ...checkRules(command, flags, command.args.length),
   ]
+}
+
+/** As {@link checkIgnored}, for the rules of the command alone. */
+export function checkRules(command: Command, flags: readonly string[], argumentCount: number): string[] {
+  const names = command.registeredArguments.slice(0, argumentCount).map((each) => each.name().toUpperCase())
+  const given = new Set([...flags, ...names])
+  return (argumentRules[wordsOf(command).join(' ')] ?? []).flatMap((rule) => checkRule(rule, given))
 }
 
 /**

@@ -223,6 +223,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog polls result lunch --node https://10.0.0.1:7443 --policy trust-policy.cbor',
   ],
 
+  'cipherlog verify': ['cipherlog verify acme.jsonl https://10.0.0.1:7443 --known first.disclosure'],
   'cipherlog disclose': ['cipherlog disclose 17.0 --out consent.disclosure'],
   'cipherlog receipt': ['cipherlog receipt verify order.receipt'],
   'cipherlog receipt verify': [

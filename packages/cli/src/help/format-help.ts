@@ -29,7 +29,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
     'Connect other programs': ['agent', 'bridge'],
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],
     'Manage access and keys': ['clients', 'join', 'keys', 'kit', 'operators'],
-    Verify: ['disclose', 'receipt', 'audit', 'witness', 'demo'],
+    Verify: ['verify', 'disclose', 'receipt', 'audit', 'witness', 'demo'],
     'Only for polls': ['trustees', 'polls'],
     'Only for Groth16 circuits': ['circuits', 'ceremony'],
   },

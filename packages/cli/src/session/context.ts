@@ -3,8 +3,10 @@ import { join, resolve } from 'node:path'
 import { chooseCluster, folderOf } from '@cipherlog/client/choose-cluster'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { exitCodes, type ExitCode } from '@cipherlog/common/exit-codes'
+import { readTrustPolicy } from '@cipherlog/common/files'
+import type { TrustPolicy } from '@cipherlog/format'
 import { Command, type Option, type ParseOptionsResult } from 'commander'
-import { checkIgnored, checkMissingValues, type GivenOption } from '../arguments/ignored-arguments.ts'
+import { checkIgnored, checkMissingValues, checkRules, type GivenOption } from '../arguments/ignored-arguments.ts'
 import { createOutput, type Output, type Streams } from '../terminal/output.ts'
 import { readPassphrase } from '../terminal/passphrase.ts'
 
@@ -25,6 +27,8 @@ export interface Context extends Io {
   readonly givenDirectory: string | undefined
   /** The file for a request that operators sign elsewhere. */
   readonly requestFile: string | undefined
+  /** Reads the file of `--policy`, or else the trust policy of the cluster directory. */
+  readonly readPolicy: (file: string | undefined) => Promise<TrustPolicy>
   /** @param confirm - ask twice, for a new keyring. @throws CipherlogError `ERR_PASSPHRASE` */
   passphrase(confirm?: boolean): Promise<string>
 }
@@ -53,6 +57,7 @@ export class CliCommand extends Command {
   /** The whole command line, as it was typed. */
   #line: readonly string[] = []
   #closedPipeAction: ClosedPipeAction = 'fail'
+  #handler: ((context: Context, ...args: unknown[]) => Promise<void>) | undefined
 
   constructor(name: string | undefined, io: Io) {
     super(name)
@@ -92,6 +97,7 @@ export class CliCommand extends Command {
    * run if it would ignore an argument that changes the result, or if it is in doubt which cluster is meant.
    */
   handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
+    this.#handler = handler as (context: Context, ...args: unknown[]) => Promise<void>
     return this.action(async (...args) => {
       const { dryRun, plan } = this.opts()
       this.io.setClosedPipeAction?.(dryRun === true || plan === true ? 'finish' : this.#closedPipeAction)
@@ -108,6 +114,13 @@ export class CliCommand extends Command {
       }
       finish()
     })
+  }
+
+  /** Lets another command run this one with parsed arguments. @throws UsageError if one of them would be ignored. */
+  prepare({ output }: Context, args: readonly unknown[], given: object): (context: Context) => Promise<void> {
+    const flags = this.options.filter((option) => option.attributeName() in given).map(({ long }) => long!)
+    for (const warning of checkRules(this, flags, args.filter(Boolean).length)) output.warn(warning)
+    return (context) => this.#handler!(context, ...args, { ...this.opts(), ...given })
   }
 }
 
@@ -157,6 +170,7 @@ export function contextOf(command: Command, io: Io): Context & { readonly finish
     directory: resolve(dir),
     givenDirectory,
     requestFile: request,
+    readPolicy: (file) => readTrustPolicy(file ?? join(resolve(dir), clusterFiles.trustPolicy)),
     finish() {
       if (passphraseFile !== undefined && passphrase === undefined)
         output.warn('--passphrase-file has no effect, because the command has opened no keyring.')

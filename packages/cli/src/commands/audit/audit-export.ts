@@ -1,9 +1,6 @@
 /** `cipherlog audit export`: verifies that an export with proofs is complete, or checks only its events, offline. */
-import { join } from 'node:path'
 import type { MatchOptions } from '@cipherlog/client/verify/export-events'
-import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { readTrustPolicy } from '@cipherlog/common/files'
 import { shortPosition } from '@cipherlog/common/positions'
 import { parseMoment } from '@cipherlog/common/units'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
@@ -82,10 +79,10 @@ export function addAuditExport(audit: CliCommand): void {
     .option('--archived', 'as for `audit verify`')
     .option('--machines-dir <folder>', "also recompute the verdicts of the application's own state machines")
     .onClosedPipe('finish')
-    .handle(async ({ output, directory }, file: string, trail: string | undefined, options: ExportOptions) => {
+    .handle(async ({ output, readPolicy }, file: string, trail: string | undefined, options: ExportOptions) => {
       const { partitionId, namespace, since, until, trustWriter, allowUnproven, writerKey: writerKeys } = options
       noteTimes(output, { since, until })
-      const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
+      const trustPolicy = await readPolicy(options.policy)
       const policyChain = options.policyChain === undefined ? undefined : await readPolicyChain(options.policyChain)
       const scope = { partitionId, namespace, since, until }
       const demands = { ...scope, trustPolicy, trustWriter, allowUnproven, writerKeys, policyChain }

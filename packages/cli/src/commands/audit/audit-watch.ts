@@ -91,9 +91,9 @@ export function addAuditWatch(audit: CliCommand): void {
     .argument('<file>', 'the evidence that `audit watch` or a witness wrote')
     .option('--policy <file>', 'the trust policy of the log; without it, check the printed cluster yourself')
     .onClosedPipe('finish')
-    .handle(async ({ output }, file: string, { policy }: { readonly policy?: string }) => {
+    .handle(async ({ output, readPolicy }, file: string, { policy }: { readonly policy?: string }) => {
       const { describeSplitView, verifySplitView } = await import('@cipherlog/registry')
-      const trustPolicy = policy === undefined ? undefined : await readTrustPolicy(policy)
+      const trustPolicy = policy === undefined ? undefined : await readPolicy(policy)
       const found = verifySplitView(await readText(file), { trustPolicy })
       const { origin, cluster, logKeys, checkpoints } = found
       const signers = cluster === undefined ? `signed by ${logKeys.join(', ')}` : `cluster ${toHex(cluster)}`

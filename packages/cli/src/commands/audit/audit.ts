@@ -4,8 +4,7 @@ import { join, resolve } from 'node:path'
 import type { AcceptedGaps, AuditReport } from '@cipherlog/audit'
 import { checkpointAge, formatAge, servedAgeMsMax } from '@cipherlog/audit/checkpoint-age'
 import { timelineLines } from '@cipherlog/audit/timeline-entries'
-import { clusterFiles, nodeFiles } from '@cipherlog/cluster/layout'
-import { readTrustPolicy } from '@cipherlog/common/files'
+import { nodeFiles } from '@cipherlog/cluster/layout'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseDuration } from '@cipherlog/common/units'
 import { CipherlogError } from '@cipherlog/core'
@@ -88,13 +87,13 @@ export function addAudit(program: CliCommand): void {
     .option('--accept-loss <position>', acceptLossHelp, collect)
     .option('--files-only', 'check signatures, tree and digests of every log, without recomputing verdicts and sums')
     .onClosedPipe('finish')
-    .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
+    .handle(async ({ output, directory, readPolicy }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
         import('@cipherlog/recovery/replay/trails'),
         import('@cipherlog/recovery/replay/kept-store'),
         import('@cipherlog/storage'),
       ])
-      const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
+      const trustPolicy = await readPolicy(options.policy)
       const { older, group, archived, verifyCertificate, maxAge } = options
       const onWait = (text: string): void => output.progress(text)
       const warn = (text: string): void => output.warn(text)

@@ -1,8 +1,6 @@
 /** `cipherlog receipt verify`: verifies offline that a leaf is in the log, or what a disclosed record says. */
-import { join } from 'node:path'
-import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { readBytes, readTrustPolicy, writeNew } from '@cipherlog/common/files'
+import { readBytes, writeNew } from '@cipherlog/common/files'
 import { CipherlogError, DecodeError, PolicyError, toHex } from '@cipherlog/core'
 import {
   appendOperation,
@@ -72,7 +70,7 @@ export function addReceipt(program: CliCommand): void {
       'save the value of a valid disclosure in a new file: bytes and texts as they are, other values as JSON',
     )
     .onClosedPipe('finish')
-    .handle(async ({ output, directory }, file: string, options: VerifyOptions) => {
+    .handle(async ({ output, readPolicy }, file: string, options: VerifyOptions) => {
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
       }
@@ -80,7 +78,7 @@ export function addReceipt(program: CliCommand): void {
       const { verdictTexts } = await import('@cipherlog/format/verdict-texts')
       const { beginsAsDisclosure, disclosureBytesMax } = await import('@cipherlog/format/disclosure')
       const bytes = await readBytes(file, disclosureBytesMax)
-      const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
+      const trustPolicy = await readPolicy(options.policy)
       if (beginsAsDisclosure(bytes)) return showDisclosure(output, bytes, trustPolicy, options)
       if (options.requireSignature === true || options.writerKey !== undefined) {
         const message = `${file} is not a disclosure, and only a disclosure proves the writer's signature. Ask for one, or leave out --require-signature and --writer-key.`

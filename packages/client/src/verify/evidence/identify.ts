@@ -25,7 +25,12 @@ export type KnownFile = { readonly damage?: Damage } & (
       readonly is: 'receipt' | 'bundle' | 'disclosure' | 'policy' | 'evidence' | 'other'
       readonly bytes: Uint8Array
     }
-  | { readonly is: 'export'; readonly version: number; readonly isSelfContained: boolean }
+  | {
+      readonly is: 'export'
+      readonly version: number
+      readonly isSelfContained: boolean
+      readonly isOfSubject: boolean
+    }
   /** A checkpoint, a report of the page, or the state of a monitor. */
   | { readonly is: 'checkpoint'; readonly seen: readonly EarlierCheckpoint[] }
   /** The file was deleted meanwhile, or is a folder that was given as a file. */
@@ -52,7 +57,7 @@ export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
   const text = String.fromCharCode(...start.filter((byte) => byte !== 0))
   const version = /^.{0,8}"cipherlogExport": ?(\d*)/s.exec(text)?.[1]
   // An export has any size.
-  if (version !== undefined) return identifyExport(file, Number(version))
+  if (version !== undefined) return identifyExport(file, Number(version), text.includes(',"subjects":'))
   if (file.size > Math.max(disclosureBytesMax, reportBytesMax)) return undefined
   const bytes = await bytesIn(file)
   if (bytes === undefined) return { is: 'unreadable' }
@@ -70,8 +75,8 @@ export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
   return seen instanceof CipherlogError ? { is: 'other', bytes } : { is: 'checkpoint', seen }
 }
 
-async function identifyExport(file: Blob, version: number): Promise<KnownFile> {
-  const found = { is: 'export', version, isSelfContained: version >= 3 } as const
+async function identifyExport(file: Blob, version: number, isOfSubject: boolean): Promise<KnownFile> {
+  const found = { is: 'export', version, isSelfContained: version >= 3, isOfSubject } as const
   const lines = linesOf(piecesOf(file))
   try {
     await readHeader(lines)
