@@ -100,7 +100,7 @@ async function warmPages(context: BenchContext, versions: readonly Software[]): 
 }
 
 async function provenExport(context: BenchContext, [software]: readonly Software[]): Promise<Table> {
-  const exported = context.quick ? 1000 : 100_000
+  const exported = context.quick ? 1000 : 200_000
   const commands = await measureExport(context, software!, exported)
   return {
     title: `An export of ${short(exported)} events with proofs, in a heap of ${heapMegabytes} MB`,
@@ -113,6 +113,7 @@ async function provenExport(context: BenchContext, [software]: readonly Software
 async function measureExport(context: BenchContext, software: Software, size: number) {
   context.say(`an export of ${short(size)} events`)
   const [directory, file] = [join(context.folder, 'cluster'), join(context.folder, 'export.jsonl')]
+  const whole = join(context.folder, 'self-contained.jsonl')
   const figures = await alone(context, async ({ scope }) => {
     const { owner } = await withAuditLog(software, directory, scope)
     const events = owner.log('audit', { partition: 'tenant' })
@@ -131,9 +132,30 @@ async function measureExport(context: BenchContext, software: Software, size: nu
     return [
       await run('export --proof', 'export', 'audit', '--partition', 'tenant', '--proof', '--out', file),
       await run('audit export', 'audit', 'export', file, owner.replicas.preferred, '--partition-id', id),
+      await run(
+        'export --self-contained',
+        'export',
+        'audit',
+        '--partition',
+        'tenant',
+        '--self-contained',
+        '--out',
+        whole,
+      ),
+      await run(
+        'audit export of that, offline',
+        'audit',
+        'export',
+        whole,
+        '--namespace',
+        'audit',
+        '--partition-id',
+        id,
+      ),
+      await run('audit export of that', 'audit', 'export', whole, owner.replicas.preferred, '--partition-id', id),
     ]
   })
-  for (const path of [directory, file]) await rm(path, { recursive: true })
+  for (const path of [directory, file, whole]) await rm(path, { recursive: true })
   return figures
 }
 

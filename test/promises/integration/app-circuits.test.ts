@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Keyring } from '@cipherlog/client'
 import { Operator, signRequest } from '@cipherlog/client/operator'
+import { matchExportedEvents } from '@cipherlog/client/verify'
 import { encodeCircuitFile, type CircuitFile } from '@cipherlog/format/own-circuit'
 import { buildCircuit } from '@cipherlog/prover'
 import { connectToNewCluster, startTestCluster } from '@cipherlog/testkit/cluster'
@@ -39,6 +40,16 @@ test('a temporary cluster enforces the rule of a schema, and refuses a changed r
   expect((await stock.get('sku'))?.by).toBe('staff-7')
   await expect(stock.put('sku', { inStock: 9, sold: 51 })).rejects.toMatchObject({ code: 'ERR_RULE_BROKEN' })
   expect((await stock.get('sku'))?.value).toEqual({ inStock: 60, sold: 0 })
+
+  // No key discloses a value under a rule, so its export is a claim, which the reader must accept.
+  const [lines, listed] = [await Array.fromAsync(stock.exportHistory('sku')), [] as unknown[]]
+  const demands = { trustPolicy: app.trustPolicy, onListed: (record: unknown) => listed.push(record) }
+  expect(await matchExportedEvents(lines, { ...demands, allowUnproven: true })).toMatchObject({
+    records: 0,
+    unproven: 1,
+  })
+  expect(listed).toMatchObject([{ claimed: '{"name":"sku","by":"staff-7","value":{"inStock":60,"sold":0}}' }])
+  await expect(matchExportedEvents(lines, demands)).rejects.toMatchObject({ code: 'ERR_EXPORT_UNPROVEN' })
 
   for (const same of [{}, { provingKey: new Uint8Array(32) }])
     expect((await planSchema(app, schemaWith(same))).steps).toEqual([])

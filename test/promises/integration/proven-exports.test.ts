@@ -368,7 +368,7 @@ describe('the audit of an export', () => {
       },
     }
     const trails = await openTrails({ trail: file('bare') }, log.trustPolicy)
-    const checks = { trustPolicy: log.trustPolicy, machines: [], onProgress() {}, observer }
+    const checks = { trustPolicy: log.trustPolicy, machines: [], onProgress() {}, observer, allowMissingBodies: true }
     const report = await auditTrails(new ReplayStore(memoryTables), trails, checks)
     expect([report.valid, owed.areRecomputed(report)]).toEqual([true, false])
     expect(() => owed.requireCoverage(true)).toThrow(expect.objectContaining(failure('ERR_VERIFY_WRITER')) as Error)
