@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs'
 import { makeEvidenceVectors } from '../test/conformance/verifier/evidence-vectors.ts'
 import { makeExportVectors } from '../test/conformance/verifier/live-cluster.ts'
+import { makeNumberedVectors } from '../test/conformance/verifier/numbered-vectors.ts'
 import { makeProofVectors } from '../test/conformance/verifier/proof-vectors.ts'
 import { makeTrailVectors } from '../test/conformance/verifier/trail-vectors.ts'
 import { pathOf, vectorFiles } from '../test/conformance/verifier/vectors.ts'
@@ -19,6 +20,7 @@ try {
     exports: () => makeExportVectors(cluster!),
     trails: makeTrailVectors,
     evidence: makeEvidenceVectors,
+    numbered: makeNumberedVectors,
   }
   const vectors = await makers[name]()
   writeFileSync(pathOf(name), `${JSON.stringify(vectors, undefined, 2)}\n`)

@@ -11,7 +11,7 @@ const check: Check = checksOf('exports')
 export type Scope = { namespace: string; partitionId: string | undefined; since: number; until: number }
 /** Compared from left to right. */
 export type Order = readonly [number, number, number]
-type Range = { from: Buffer; to?: Buffer }
+export type Range = { from: Buffer; to?: Buffer }
 
 export interface Append {
   /** Generation, leaf and command. */
@@ -19,11 +19,14 @@ export interface Append {
   readonly logTime: number
   readonly client: Buffer
   readonly head: format.CommandHead
+  /** Its entry in `numbers` of the leaf record, unless that is 0. */
+  readonly number: number | undefined
 }
 
 export const isBefore = (a: Order, b: Order): boolean => (a[0] - b[0] || a[1] - b[1] || a[2] - b[2]) < 0
-const contains = ({ from, to }: Range, key: Buffer): boolean => from.compare(key) <= 0 && (!to || key.compare(to) < 0)
-const routingKey = (namespace: string, key: Buffer = Buffer.alloc(0)): Buffer =>
+export const contains = ({ from, to }: Range, key: Buffer): boolean =>
+  from.compare(key) <= 0 && (!to || key.compare(to) < 0)
+export const routingKey = (namespace: string, key: Buffer = Buffer.alloc(0)): Buffer =>
   Buffer.concat([Buffer.from(`${namespace}\0`), key])
 const add = <T>(lists: Map<string, T[]>, key: string, item: T) => lists.set(key, [...(lists.get(key) ?? []), item])
 const nameOf = ({ key }: format.CommandHead, subject?: Buffer): string =>
@@ -248,7 +251,7 @@ export class Appends {
     origin,
     generation,
     index,
-    record: { logTime, verdicts },
+    record: { logTime, verdicts, numbers },
     signed,
   }: Extract<Leaf, { record: unknown }>): void {
     const [bytes, signature] = decode(format.signedCommandBundle, signed)
@@ -265,7 +268,13 @@ export class Appends {
         this.#erasePartition(head.namespace, head.key!, [generation, index, command])
       if (head.op !== 'append' || head.namespace !== namespace || logTime < since || logTime >= until) continue
       if (partitionId !== undefined && partitionId !== head.key?.toString('hex')) continue
-      this.owed.set(`${origin}#${index}.${command}`, { order: [generation, index, command], logTime, client, head })
+      this.owed.set(`${origin}#${index}.${command}`, {
+        order: [generation, index, command],
+        logTime,
+        client,
+        head,
+        number: numbers?.[command] || undefined,
+      })
     }
   }
 

@@ -18,7 +18,7 @@ export interface ExportOptions extends EvidenceOptions {
 export function verifyExport(file: Buffer, trails: Trails, options: ExportOptions) {
   const lines = new Lines(file, options)
   const { version, ...scope } = lines.header
-  const needsEvidence = version === 3 || options.writerKeys || options.policyChain
+  const needsEvidence = version >= 3 || options.writerKeys || options.policyChain
   const offline = needsEvidence ? matchEvents(file, trails.trustPolicy, options) : undefined
   const appends = new Appends(trails, scope, options.directory ?? [], offline?.asOf)
   for (const checkpoint of offline?.checkpoints ?? []) trails.verifyExtends(checkpoint)
@@ -31,8 +31,10 @@ export function verifyExport(file: Buffer, trails: Trails, options: ExportOption
     const position = positionIn(line)
     const append = unshown.get(position)
     check(append, 'A record is repeated, or is no applied append of this export.')
+    const content = lines.compare(line, append, trails.chain.trust.cluster)
+    if (content === 'erased-or-expired') return
     unshown.delete(position)
-    if (!lines.compare(line, append, trails.chain.trust.cluster)) {
+    if (content === 'unreadable') {
       check(
         options.acceptUnreadable,
         `The record at ${position} is withheld. To accept that, pass --accept-unreadable.`,

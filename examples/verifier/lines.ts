@@ -5,6 +5,7 @@ import { type Check, checksOf, fromBase64, Refusal, sha256 } from './primitives.
 import { openValue, toJson } from './value.ts'
 
 const check: Check = checksOf('exports')
+const checkVersion4: Check = checksOf('version-4')
 
 export interface LineOptions {
   readonly namespace: string
@@ -19,6 +20,8 @@ export const positionIn = (line: string): string => line.split('"', 4)[3] ?? ''
 export class Lines {
   readonly header: ReturnType<typeof parseHeader>
   readonly shown = { records: 0, unreadable: 0, binding: 'committed' }
+  /** The lines that call their record erased or expired. */
+  erasedOrExpired = 0
   /** Of the lines before the current one. */
   digest: Buffer = Buffer.alloc(32)
   readonly #file: Buffer
@@ -53,8 +56,10 @@ export class Lines {
     return number
   }
 
-  /** @returns whether the line shows the content, instead of calling it unreadable. */
-  compare(line: string, { order, logTime, client, head }: Append, cluster: Buffer): boolean {
+  /** @returns what the line says about the content. */
+  compare(line: string, append: Append, cluster: Buffer): 'shown' | 'unreadable' | 'erased-or-expired' {
+    const { order, logTime, client, head, number } = append
+    const isOfVersion4 = this.header.version === 4
     const position = positionIn(line)
     const log = this.header.partitionId === undefined ? order[0] : 0
     check(
@@ -62,19 +67,29 @@ export class Lines {
       `The record at ${position} is repeated or out of order.`,
     )
     this.#latest.set(log, order)
-    const fields = { position, time: new Date(logTime), client }
+    const named = isOfVersion4 ? { namespace: head.namespace, op: head.op, number } : {}
+    const fields = { position, time: new Date(logTime), client, ...named }
     if (this.header.version > 1 && line === toJson({ ...fields, unreadable: true })) {
       this.shown.unreadable++
-      return false
+      return 'unreadable'
     }
+    if (isOfVersion4 && line === toJson({ ...fields, withheld: 'erased-or-expired' })) {
+      this.erasedOrExpired++
+      return 'erased-or-expired'
+    }
+    checkVersion4(!line.endsWith(',"withheld":"by-exporter"}'), `The exporter has withheld the record at ${position}.`)
     const proofAt = line.lastIndexOf(',"proof":"')
     check(proofAt >= 0, `The record at ${position} has no proof.`)
     const proof = line.slice(proofAt + ',"proof":"'.length, -2)
     const bytes = fromBase64(proof)
     const sealed = { messageKey: bytes.subarray(0, 32), ciphertext: bytes.subarray(32) }
-    const { partition, tags, value } = openValue({ cluster, client, head }, sealed, this.#options.trustWriter)
+    const { partition, tags, by, reason, value } = openValue(
+      { cluster, client, head },
+      sealed,
+      this.#options.trustWriter,
+    )
     check(
-      line === toJson({ ...fields, partition, tags, value, proof }),
+      line === toJson({ ...fields, partition, tags, ...(isOfVersion4 && { by, reason }), value, proof }, isOfVersion4),
       `The record at ${position} shows another text than the log has.`,
     )
     const id = head.key?.toString('hex')
@@ -85,13 +100,13 @@ export class Lines {
     this.#partitions.set(id, partition)
     if (head.valueFormat !== 2) this.shown.binding = 'writer'
     this.shown.records++
-    return true
+    return 'shown'
   }
 }
 
 function parseHeader(line: string, { namespace, partitionId }: LineOptions) {
   const [, digit, from = '', to = ''] =
-    /^\{"cipherlogExport":([123]),.*"since":"(.*)","until":"(.*)"/.exec(line.slice(0, 1024)) ?? []
+    /^\{"cipherlogExport":([1-4]),.*"since":"(.*)","until":"(.*)"/.exec(line.slice(0, 1024)) ?? []
   const [version, since, until] = [Number(digit), new Date(from), new Date(to)]
   check(
     since < until && /^[0-9a-f]{32}$/.test(partitionId ?? '0'.repeat(32)),

@@ -112,7 +112,16 @@ function reportEvents(file: string, policy: Buffer, args: string[]): Report {
     'that the log still has the records',
     result.binding === 'writer' && secondContent,
     result.unreadable > 0 && 'that the withheld records are unreadable',
+    result.statedLeftOut > 0 && 'that the records that are left out were erased or have expired',
+    result.checkedForMissing && 'that the quorum has numbered the events rightly, which only a replay checks',
   ]
+  if (result.checkedForMissing) {
+    const withheld = result.statedLeftOut + result.unreadable
+    const conclusion = result.isComplete
+      ? 'No event is missing.'
+      : `No event is missing, but the file withholds ${withheld}.`
+    return { facts: withDates(result), notChecked, conclusion }
+  }
   const found =
     result.records > 0 ? 'The events match a cosigned log.' : 'A file without events proves nothing offline.'
   return { facts: withDates(result), notChecked, conclusion: `Not checked for missing events. ${found}` }

@@ -86,6 +86,8 @@ const keysOf = ({ quorum, recovery }: Operators): Buffer[] => [...quorum.keys, .
 export class PolicyChain {
   readonly trust: TrustPolicy
   readonly name: string
+  /** Those of the genesis. */
+  readonly rulesVersion: number
   readonly witnesses: readonly NoteKey[]
   readonly stages: Stage[] = []
   /** The holder and purpose of every key so far, by the key in hex. */
@@ -99,6 +101,7 @@ export class PolicyChain {
     check(sha256(bytes).equals(trust.cluster) && trust.group.equals(rootGroup), 'The trust policy names another log.')
     const genesis = decode(format.genesis, bytes)
     this.name = genesis.name
+    this.rulesVersion = genesis.rulesVersion
     this.#add(this.#verifyGenesis(genesis, possessions))
     for (const link of links) {
       const last = this.stages.at(-1)!

@@ -25,7 +25,7 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer): Receipt {
 }
 
 /**
- * Also returns the checkpoint, and a function that proves other leaves under it.
+ * Also returns the checkpoint, for a group its entry with the root log's checkpoint, and a function that proves other leaves under it.
  * @param choose - gets the receipt's own policy chain, and returns the one that counts.
  */
 export function openReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: PolicyChain) => own) {
@@ -34,7 +34,7 @@ export function openReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: Po
   const own = new PolicyChain(receipt.policyChain, trustPolicy)
   const chain = choose(own)
   const { index, path, note } = parseTlogProof(receipt.tlogProof)
-  const entry = ofGroup && verifyEntry(chain, ofGroup)
+  const { entry, rootNote } = (ofGroup && verifyEntry(chain, ofGroup)) ?? {}
   const end = entry ? entry.successors && entry.recorded : endOf(chain, note)
   const tail = tailOf(chain, note.origin)
   const isEndOfRescue: boolean = isSameTree(note, end) && isSameTree(note, tail?.end) && hasRescueLine(note)
@@ -49,8 +49,7 @@ export function openReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: Po
     check(!needsWitnesses || isSameTree(note, entry.recorded), 'No witness has seen this checkpoint of the group.')
   } else {
     if (!isRescued) verifyRootCheckpoint(chain, note, isSameTree(note, end) ? 0 : chain.trust.generation)
-    const isKept = !tail || [tail.end, ...tail.checkpoints].some((tree) => isSameTree(note, tree))
-    keptSize = isKept ? (end?.treeSize ?? Infinity) : tail.cosigned
+    keptSize = isLostTree(chain, note) ? tail!.cosigned : (end?.treeSize ?? Infinity)
   }
   const prove = (record: Buffer, leafIndex: number, hashes: readonly Buffer[]): Receipt => {
     check(leafIndex < keptSize, 'A restore has removed the leaf.')
@@ -60,7 +59,7 @@ export function openReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: Po
     check(leaf.group.equals(entry?.group ?? format.rootGroup), 'The leaf names another group.')
     return { position: `${note.origin}#${leafIndex}`, leaf, rescued: isRescued, chain: own }
   }
-  return { receipt: prove(receipt.leafRecord, index, path), note, prove }
+  return { receipt: prove(receipt.leafRecord, index, path), note, entry, rootNote, prove }
 }
 
 export function verifyRootCheckpoint(
@@ -87,7 +86,7 @@ export function verifyRootCheckpoint(
   check(!known.some((tree) => isFork(note, tree)), 'Another root is known for this size.')
 }
 
-function verifyEntry(chain: PolicyChain, receipt: ReturnType<typeof format.groupReceipt>): format.GroupEntry {
+function verifyEntry(chain: PolicyChain, receipt: ReturnType<typeof format.groupReceipt>) {
   const { index, path, note } = parseTlogProof(receipt.rootTlogProof)
   verifyRootCheckpoint(chain, note, chain.trust.generation)
   check(index === note.treeSize - 1, 'The batch record is not the last leaf of its checkpoint.')
@@ -97,13 +96,23 @@ function verifyEntry(chain: PolicyChain, receipt: ReturnType<typeof format.group
   const proof = receipt.entry
   const entry = decode(format.groupEntry, proof.entry)
   verifyInclusion(proof.entry, entry.number, proof.path, { treeSize: proof.entryCount, rootHash: stateRoot[1] })
-  return entry
+  return { entry, rootNote: note }
 }
 
 const endOf = ({ starts }: PolicyChain, { origin }: Note) => starts.find(({ oldOrigin }) => oldOrigin === origin)?.end
 
 export const tailOf = ({ starts }: PolicyChain, origin: string) =>
   starts.flatMap(({ rescue }) => rescue?.logs ?? []).find((log) => log.origin === origin)
+
+/** A rescue has ended the log, and has not kept this tree. */
+export function isLostTree(chain: PolicyChain, note: Note): boolean {
+  const tail = tailOf(chain, note.origin)
+  return (
+    tail !== undefined &&
+    note.treeSize > tail.cosigned &&
+    ![tail.end, ...tail.checkpoints].some((tree) => isSameTree(note, tree))
+  )
+}
 
 /** Operators have signed this end when they restored the group alone, and its last members have not. */
 const isLostEnd = ({ starts, name }: PolicyChain, entry: format.GroupEntry, note: Note): boolean =>

@@ -172,18 +172,19 @@ function readNumber(reader: Reader): number | bigint {
 
 const escaped = /[\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/g
 
-/** The text of a value in an export (docs/reference/verification.md "JSON of values"). */
-export function toJson(value: Value): string {
+/** The text of a value in an export (docs/reference/verification.md "JSON of values"). @param isExact - from version 4 on. */
+export function toJson(value: Value, isExact = false): string {
   if (typeof value === 'string')
     return JSON.stringify(value).replaceAll(escaped, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
   if (Object.is(value, -0)) return '-0'
+  if (isExact && Number.isInteger(value) && Math.abs(value as number) < 1e21) return String(BigInt(value as number))
   if (typeof value === 'number' && !Number.isFinite(value)) return toJson(String(value))
   if (value === null || typeof value !== 'object') return String(value)
   if (Buffer.isBuffer(value)) return toJson(hex(value))
   if (value instanceof Date) return toJson(value.toISOString())
-  if (Array.isArray(value)) return `[${value.map(toJson).join(',')}]`
+  if (Array.isArray(value)) return `[${value.map((item) => toJson(item, isExact)).join(',')}]`
   const fields = Object.entries(value).flatMap(([name, item]) =>
-    item === undefined ? [] : `${toJson(name)}:${toJson(item)}`,
+    item === undefined ? [] : `${toJson(name)}:${toJson(item, isExact)}`,
   )
   return `{${fields.join(',')}}`
 }

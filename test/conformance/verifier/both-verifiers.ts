@@ -113,7 +113,9 @@ export async function expectOfflineOutcome(file: ExportVectors, vector: ExportVe
       product.matchExportedEvents(text, { ...demands, trustPolicy: product.decodeTrustPolicy(policy) }),
     ),
   ]
-  expect(outcomes).toMatchObject(refused?.map((refusal) => ({ refusal, line: line?.toString() })) ?? [result, result])
+  expect(outcomes).toMatchObject(
+    refused?.map((refusal) => ({ refusal, ...(line && { line: String(line) }) })) ?? [result, result],
+  )
 }
 
 export async function expectExportOutcome(file: ExportVectors, vector: ExportVector): Promise<void> {

@@ -16,8 +16,11 @@ import { withRestore } from './trail-vectors.ts'
 import type { ExportVector, ExportVectors, Refused } from './vectors.ts'
 
 type Files = Record<string, Uint8Array>
-type Case = Omit<ExportVector, 'name' | 'options' | 'files'> & { options?: ExportVector['options']; trails?: Files }
-type Cases = Record<string, Case>
+export type Case = Omit<ExportVector, 'name' | 'options' | 'files'> & {
+  options?: ExportVector['options']
+  trails?: Files
+}
+export type Cases = Record<string, Case>
 type World = Awaited<ReturnType<typeof startWorld>>
 
 const ofEvidence = (code: string): Refused => ['evidence-in-exports', `ERR_EXPORT_${code}`]
@@ -26,13 +29,13 @@ const incomplete: Refused = ['exports', 'ERR_EXPORT_INCOMPLETE']
 const ofNamespace = { namespace: 'events' }
 
 /** Both checks refuse the file. @param line - the line that they name, from 1, or backwards from −1. */
-const refusedAt = (line: number, refused: Refused, lines: string[]): Case => ({
+export const refusedAt = (line: number, refused: Refused, lines: string[]): Case => ({
   lines,
   refused,
   offline: { refused, line: line < 0 ? lines.length + 1 + line : line },
 })
 
-function matching(lines: string[], records: number, gaps: Partial<Case['result']> = {}): Case {
+export function matching(lines: string[], records: number, gaps: Partial<Case['result']> = {}): Case {
   const result = { records, erased: 0, expired: 0, unreadable: 0, ...gaps }
   const statedLeftOut = result.erased + result.expired
   return { lines, result, offline: { result: { records, statedLeftOut, unreadable: result.unreadable } } }
@@ -295,7 +298,7 @@ function ofHonestFiles({ body, honest, header, sign, shared, own, evidence }: Wo
 
 export async function makeEvidenceVectors(): Promise<ExportVectors> {
   const world = await startWorld()
-  const cases: Cases = {
+  return packed(world, {
     ...ofHonestFiles(world),
     group: await ofGroup(),
     'erased-event': await ofErasedRecord(),
@@ -305,7 +308,11 @@ export async function makeEvidenceVectors(): Promise<ExportVectors> {
     ...ofRestores(world),
     ...cutsOf(world),
     ...(await ofLaterEvents()),
-  }
+  })
+}
+
+/** Stores each line and file once. @param world - has the trails of the cases without their own. */
+export async function packed(world: Pick<World, 'cluster' | 'root'>, cases: Cases): Promise<ExportVectors> {
   const names = new Map<string, string>()
   const partOf = (kind: string, bytes: Uint8Array): string => {
     const text = toBase64(bytes)
@@ -318,7 +325,9 @@ export async function makeEvidenceVectors(): Promise<ExportVectors> {
     name,
     options: { namespace: 'events', partitionId: acme },
     lines: lines.map((line) =>
-      line.replace(/^\{"(tree|end|writer|leaf|records)":.*\n/, (_, kind: string) => partOf(kind, utf8(line))),
+      line.replace(/^\{"(tree|end|writer|leaf|before|after|records)":.*\n/, (_, kind: string) =>
+        partOf(kind, utf8(line)),
+      ),
     ),
     ...rest,
     ...(trails && { remove: 'trail/', files: Object.fromEntries(inParts(trails)) }),

@@ -11,7 +11,7 @@ import { idOf, opaque, seededRandom, seedOf } from '@cipherlog/testkit/paper-key
 import { encodeContent } from '../../../packages/client/src/model/content.ts'
 import { evidenceLine, type LeafLine, type Totals } from '../../../packages/client/src/verify/export/evidence-lines.ts'
 import type { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
-import { auditPath } from '../../../packages/registry/src/example-cluster.fixture.ts'
+import { auditPath, rootOf } from '../../../packages/registry/src/example-cluster.fixture.ts'
 import { resigned } from '../../support/forged-export.ts'
 import { noteOf, plainLeaf } from '../audit/rich-trail.ts'
 import { startLog, treeOf } from './paper-trails.ts'
@@ -21,7 +21,7 @@ export const acme = toHex(idOf('acme'))
 export const until = createdAt + 5000
 
 interface Event {
-  readonly value: string
+  readonly value: string | number
   readonly tenant?: string
   readonly namespace?: string
   readonly envelope?: Uint8Array
@@ -39,23 +39,39 @@ export const chainOf = ({ ledger }: LedgerDriver): Uint8Array => ledger.registry
 /**
  * The lines of evidence under a checkpoint of a log, as it is now.
  * @param changes.root - the root log, if `log` is a group.
+ * @param changes.entry - replaces the entry of that group, in a last batch record that a quorum has forged.
  */
 export function evidenceOf(
   log: LedgerDriver,
-  changes: { leaves?: ReturnType<typeof plainLeaf>[]; policyChain?: Uint8Array; root?: LedgerDriver } = {},
+  changes: {
+    leaves?: ReturnType<typeof plainLeaf>[]
+    policyChain?: Uint8Array
+    root?: LedgerDriver
+    entry?: format.GroupEntry
+  } = {},
 ) {
   const { root, leaves = log.leaves.map(plainLeaf), policyChain = chainOf(root ?? log) } = changes
-  const { origin } = log.ledger
+  const { entry } = changes
+  const origin = entry
+    ? log.ledger.origin.replace(/\w+\/\d+$/, `${toHex(entry.group)}/${entry.generation}`)
+    : log.ledger.origin
   const recordsOf = (all: readonly { record: Uint8Array }[]) => all.map(({ record }) => record)
   const proofOf = (name: string, all: readonly { record: Uint8Array }[], index: number): string => {
     const checkpoint = noteOf(name, treeOf(all), { cosigners: ['r1', 'r2'] })
     return formatTlogProof({ index, proof: auditPath(recordsOf(all), index), checkpoint })
   }
-  const entries = root?.ledger.directory!.entries.map((entry) => encode(format.groupEntry, entry)) ?? []
+  const entries =
+    root?.ledger.directory!.entries.map((each, at) => encode(format.groupEntry, (at === 1 && entry) || each)) ?? []
+  const forged =
+    root &&
+    entry &&
+    encode(format.batchRecord, { ...root.batchRecord, stateRoot: [root.batchRecord.stateRoot![0], rootOf(entries)] })
+  // The forged record makes the tree larger, so that it is no split view.
+  const rootLeaves = [...(root?.leaves ?? []), ...(forged ? [{ record: forged }] : [])]
   const attestation = root && {
     entry: { entry: entries[1]!, entryCount: entries.length, path: auditPath(entries, 1) },
-    rootBatchRecord: root.leaves.at(-1)!.record,
-    rootTlogProof: proofOf(root.ledger.origin, root.leaves, root.leaves.length - 1),
+    rootBatchRecord: rootLeaves.at(-1)!.record,
+    rootTlogProof: proofOf(root.ledger.origin, rootLeaves, rootLeaves.length - 1),
   }
   const receiptLine = (kind: 'tree' | 'end', index: number): string => {
     const common = { leafRecord: leaves[index]!.record, tlogProof: proofOf(origin, leaves, index), policyChain }
@@ -76,8 +92,8 @@ export function evidenceOf(
 }
 
 /** A log whose namespace `events` keeps records for a minute. `alice` writes, and `bob` erases and exports. */
-export async function startExporter() {
-  const { cluster, root, alice, envelope: withoutSubject } = await startLog(7)
+export async function startExporter(rulesVersion = 7) {
+  const { cluster, root, alice, envelope: withoutSubject } = await startLog(rulesVersion)
   const decide = (operation: format.KeyOperation) => root.apply(keyEvent(cluster.event(operation)))
   const keep = (keepMs: number) => decide({ type: 'setRetention', namespace: 'events', retention: { keepMs } })
   await decide(cluster.addClient('bob', [{ namespaces: '*', operations: ['erase'] }]))
@@ -94,7 +110,7 @@ export async function startExporter() {
     const context = labelledHash(labels.context, format.contextBytes(cluster.id, writer.id, head))
     const sealing = { contentKey: opaque('content key', 32), context, valueFormat: 2 } as const
     const content = encodeContent('', value, tenant)
-    const ciphertext = sealValue({ ...sealing, content, random: seededRandom(value) })
+    const ciphertext = sealValue({ ...sealing, content, random: seededRandom(String(value)) })
     const body = { sha256: sha256(ciphertext), bytes: ciphertext.length }
     return {
       command: { head: { ...head, ciphertext: body }, bodies: { ciphertext } },

@@ -38,7 +38,13 @@ export interface ExportVector {
   readonly offline?: {
     refused?: Refused
     line?: number
-    result?: { records: number; statedLeftOut: number; unreadable: number }
+    result?: {
+      records: number
+      statedLeftOut: number
+      unreadable: number
+      checkedForMissing?: boolean
+      isComplete?: boolean
+    }
   }
   /** Changes of the trails: the files below a path are removed, or the lowest bit of one byte is flipped. */
   readonly remove?: string
@@ -59,7 +65,7 @@ export interface ExportVectors {
   readonly vectors: ExportVector[]
 }
 
-export const vectorFiles = ['proofs', 'exports', 'trails', 'evidence'] as const
+export const vectorFiles = ['proofs', 'exports', 'trails', 'evidence', 'numbered'] as const
 type VectorFile = (typeof vectorFiles)[number]
 
 export const pathOf = (name: VectorFile): string => join(import.meta.dirname, `../vectors/${name}.json`)
@@ -80,7 +86,7 @@ export function splitParts(file: Buffer, parts: Record<string, Uint8Array>): str
 }
 
 export const publishedExports = () =>
-  (['exports', 'trails', 'evidence'] as const).flatMap((name) => {
+  (['exports', 'trails', 'evidence', 'numbered'] as const).flatMap((name) => {
     const file = readVectors(name) as ExportVectors
     return file.vectors.map((vector) => ({ name: vector.name, file, vector }))
   })

@@ -24,6 +24,7 @@ import {
   withBuffers,
 } from '../../../conformance/verifier/both-verifiers.ts'
 import { makeEvidenceVectors } from '../../../conformance/verifier/evidence-vectors.ts'
+import { makeNumberedVectors } from '../../../conformance/verifier/numbered-vectors.ts'
 import { makeProofVectors } from '../../../conformance/verifier/proof-vectors.ts'
 import { makeTrailVectors } from '../../../conformance/verifier/trail-vectors.ts'
 import {
@@ -38,7 +39,7 @@ import {
 
 const root = join(import.meta.dirname, '../../../..')
 const [proofs, exports] = [readVectors('proofs') as ProofVectors, readVectors('exports') as ExportVectors]
-const evidence = readVectors('evidence') as ExportVectors
+const [evidence, numbered] = [readVectors('evidence') as ExportVectors, readVectors('numbered') as ExportVectors]
 const inputs = proofs.vectors.map((vector) => ({ ...vector, file: joinParts(proofs, vector) }))
 
 describe('the vectors', () => {
@@ -52,6 +53,7 @@ describe('the vectors', () => {
 
   test('for self-contained exports are those that scripts/verifier-vectors.ts writes', async () => {
     expect(evidence).toEqual(await makeEvidenceVectors())
+    expect(numbered).toEqual(await makeNumberedVectors())
   })
 
   test('name sections of the reference as their steps', () => {
@@ -85,6 +87,10 @@ describe('both verifiers', () => {
 
   test.each(evidence.vectors)('give the stated outcome offline for the export $name', (vector) =>
     expectOfflineOutcome(evidence, vector),
+  )
+
+  test.each(numbered.vectors)('give the stated outcome offline for the export of version 4 $name', (vector) =>
+    expectOfflineOutcome(numbered, vector),
   )
 
   test('accept the same contents after a change of one byte', () => {
@@ -170,6 +176,12 @@ describe('the example verifier', () => {
     writeFileSync(join(cwd, 'policy'), policy)
     expect(run(`events export policy --namespace events --partition-id ${options.partitionId}`)).toMatch(
       /^0 .*"records":3[^]*\nNot checked for missing events\. The events match a cosigned log\.\n$/,
+    )
+    const complete = exportInputOf(numbered, numbered.vectors[0]!)
+    writeFileSync(join(cwd, 'export'), complete.text)
+    writeFileSync(join(cwd, 'policy'), complete.policy)
+    expect(run(`events export policy --namespace events --partition-id ${options.partitionId}`)).toMatch(
+      /^0 .*"isComplete":true[^]*\nNo event is missing\.\n$/,
     )
     for (const { name, file, trustPolicy } of inputs.filter((each) => ['one-log', 'version-1'].includes(each.name))) {
       writeFileSync(join(cwd, name), file)
