@@ -127,6 +127,8 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'putOwned',
     'changeOwner',
     'copyDuringErasure',
+    'historyExport',
+    'subjectExport',
     'putAfterRead',
     'putUnread',
     'declare',

@@ -237,3 +237,34 @@ export const changedIdentities: Scenario = {
     ...identities,
   ],
 }
+
+const exportsOfPeople: Step[] = [
+  { op: 'historyExport', by: 'veteran', version: 0 },
+  { op: 'subjectExport', by: 'fresh', subject: 'ada', shares: true },
+]
+
+/** The exports of two people and of their records meet a changed owner, files, a circuit, a new name key, groups and a restore. */
+export const exportedPeople: Scenario = {
+  nodes: 1,
+  steps: [
+    { op: 'putOwned', namespace: 'people', name: 'cy', owner: 'ada', isPermanent: true },
+    { op: 'changeOwner', value: 0, owner: 'bob', call: 'update' },
+    ...exportsOfPeople,
+    { op: 'putFile', by: 'admin', name: 'ada', size: 5000, subject: 'ada' },
+    { op: 'underRule', by: 'admin', call: 'put', name: 'ada', subject: 'ada' },
+    { op: 'tenantAppend', by: 'admin', namespace: 'events', partition: 'acme', subject: 'ada' },
+    { op: 'rotateNames' },
+    { op: 'split', at: 'prices' },
+    { op: 'changeOwner', value: 0, owner: 'ada', call: 'transaction' },
+    { op: 'attribute', by: 'admin', namespace: 'people', name: 'cy', call: 'transaction', author: 'staff-7' },
+    { op: 'backup' },
+    put('people', 'cy', { subject: 'ada' }),
+    { op: 'restore' },
+    { op: 'delete', by: 'admin', namespace: 'people', name: 'cy' },
+    ...exportsOfPeople,
+    { op: 'subjectExport', by: 'admin', subject: 'ada', erases: true },
+    { op: 'subjectExport', by: 'veteran', subject: 'bob', erases: true },
+    { op: 'historyExport', by: 'fresh', version: 0 },
+    { op: 'provenExport', by: 'fresh', namespace: 'events', partition: 'acme' },
+  ],
+}

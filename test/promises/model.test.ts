@@ -9,6 +9,7 @@ import {
   changedIdentities,
   changingOwners,
   erasureOnFollower,
+  exportedPeople,
   followedChanges,
   groupsOnThreeNodes,
   lostCopies,
@@ -128,6 +129,11 @@ describe('the model', () => {
     [
       'no backup has a copy that has lost against an erasure, through a split, a merge and a rescue',
       lostCopies,
+      tookEachStep,
+    ],
+    [
+      'the export of a person holds exactly what her erasure then takes, and nothing of another',
+      exportedPeople,
       tookEachStep,
     ],
     ['a follower serves no value from before a split right after its erasure', erasureOnFollower, tookEachStep],

@@ -6,7 +6,7 @@ import type { Cipherlog, MissingValue, PastValue } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
 import { matchExportedEvents } from '@cipherlog/client/verify'
 import { partitionedAppendsSince } from '@cipherlog/registry'
-import { resigned, withoutRecord } from '../../support/forged-export.ts'
+import { asWithheld, resigned, withoutRecord } from '../../support/forged-export.ts'
 import type { Command, Write } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { backUp } from './backups.ts'
@@ -29,14 +29,17 @@ export const exporting = {
     async (scene, step) => {
       for (const namespace of kvNamespaces) await exportAtTimes(scene, await scene.handle('veteran'), namespace)
       const audit = await provenExport(scene, await scene.handle(step.by), step)
-      // A node need not have every log, but a backup does.
-      if (scene.cluster.shape.nodes === 1 && !scene.taken.includes('addNode')) {
-        return audit((await readProfile(scene.cluster.directory)).endpoints[0]!)
-      }
-      await backUp(scene)
-      await audit(scene.kept.backups.at(-1)!.path)
+      await audit(await trailOf(scene))
     },
   ),
+}
+
+/** A trail with everything so far. A node need not have every log, but a backup does. */
+export async function trailOf(scene: Scene): Promise<string> {
+  if (scene.cluster.shape.nodes === 1 && !scene.taken.includes('addNode'))
+    return (await readProfile(scene.cluster.directory)).endpoints[0]!
+  await backUp(scene)
+  return scene.kept.backups.at(-1)!.path
 }
 
 /** Compares a `kv` namespace with the model, just after its middle write and just after its last one. */
@@ -103,7 +106,8 @@ export async function provenExport(
   for await (const line of handle.exportWithProof({ allPartitions, acceptedLosses, selfContained })) lines.push(line)
   const listed = lines
     .filter((line) => line.startsWith('{"position":'))
-    .map((line) => JSON.parse(line) as Write & { position: string })
+    .map((line) => JSON.parse(line) as Write & { position: string; number?: number; withheld?: string })
+    .filter(({ withheld }) => withheld === undefined)
   const rows = listed.filter(({ position }) => !acceptedLosses.includes(position))
   const appends = scene.model.stored.commands.filter(
     (each) => each.namespace === namespace && (allPartitions || each.partition === handle.partition),
@@ -116,26 +120,41 @@ export async function provenExport(
   const expected = appends.filter((each) => isOwed(each) || (!each.isErased && isShown(each.position)))
   assert.deepEqual(factsOf(rows), factsOf(expected), 'an export with proofs')
 
+  // The bundle of an event may have a readable name. It is then omitted, and only a trail proves the event.
+  const omitted = new Set(lines.flatMap((line) => /^\{"omitted":"([^"]+)"/.exec(line)?.[1] ?? []))
+  const provable = expected.filter(({ position }) => !omitted.has(position.replace(/\.\d+$/, '')))
+  const partitionId = allPartitions ? undefined : await handle.partitionId()
   const matchOffline = async (file: readonly string[]) => {
     const events: (Write & { position: string })[] = []
     const onEvent = (event: unknown) => events.push(event as (typeof events)[number])
-    const { statedLeftOut } = await matchExportedEvents(file, {
-      trustPolicy: log.trustPolicy,
-      trustWriter: true,
-      onEvent,
-    })
+    const demands = { trustPolicy: log.trustPolicy, namespace, partitionId, trustWriter: true }
+    const matched = await matchExportedEvents(file, { ...demands, allowUnproven: omitted.size > 0, onEvent })
+    const { statedLeftOut, checkedForMissing, isComplete } = matched
     assert.equal(statedLeftOut, appends.length - listed.length, 'the records that an exporter states to have left out')
+    if (scene.cluster.shape.rules === undefined && !allPartitions && omitted.size === 0) {
+      const verdict = [checkedForMissing, isComplete]
+      assert.deepEqual(verdict, [true, rows.length === appends.length], 'the offline verdict on numbered events')
+    }
     return factsOf(events)
   }
-  if (selfContained) assert.deepEqual(await matchOffline(lines), factsOf(expected), 'the events of an export, offline')
+  if (selfContained) assert.deepEqual(await matchOffline(lines), factsOf(provable), 'the events of an export, offline')
 
-  const id = allPartitions ? [] : ['--partition-id', await handle.partitionId()]
-  const owed = appends.find(isOwed)?.position
-  const rest = withoutRecord(lines, (line) => line.startsWith(`{"position":"${owed}"`))
-  const cut = selfContained ? resigned(rest, log.identity, log.cluster) : rest
+  const id = partitionId === undefined ? [] : ['--partition-id', partitionId]
+  const owed = (selfContained ? provable : appends).find(isOwed)?.position
+  const isOfOwed = (line: string): boolean => line.startsWith(`{"position":"${owed}"`)
+  const rest = withoutRecord(lines, isOfOwed)
+  let cut = selfContained ? resigned(rest, log.identity, log.cluster) : rest
   if (selfContained && owed !== undefined) {
-    const others = expected.filter(({ position }) => position !== owed)
-    assert.deepEqual(await matchOffline(cut), factsOf(others), 'an export that is cut and signed again, offline')
+    if (allPartitions || listed.find(({ position }) => position === owed)!.number === undefined) {
+      const others = provable.filter(({ position }) => position !== owed)
+      assert.deepEqual(await matchOffline(cut), factsOf(others), 'an export that is cut and signed again, offline')
+    } else {
+      if (omitted.size === 0)
+        await assert.rejects(matchOffline(cut), { code: 'ERR_EXPORT_INCOMPLETE' }, 'numbered events with a gap')
+      // Only a trail refutes the exporter who calls the event erased.
+      const forged = lines.map((line) => (isOfOwed(line) ? asWithheld(line) : line))
+      cut = resigned(forged, log.identity, log.cluster)
+    }
   }
   return async (trail, isErased = false) => {
     const file = join(scene.folder, 'proven-export')

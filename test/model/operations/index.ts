@@ -9,6 +9,7 @@ import { disclosing } from './disclosing.ts'
 import { dishonest } from './dishonest.ts'
 import { erasing } from './erasing.ts'
 import { exporting } from './exporting.ts'
+import { recordExports } from './record-exports.ts'
 import { files } from './files.ts'
 import { followedBackups } from './followed-backups.ts'
 import { following } from './following.ts'
@@ -67,7 +68,7 @@ const ofApplications = [
   agent,
   undoing,
 ]
-const ofOutsiders = [disclosing, exporting, dishonest]
+const ofOutsiders = [disclosing, exporting, recordExports, dishonest]
 const ofOperators = [
   keys,
   schema,
