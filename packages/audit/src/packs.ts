@@ -114,7 +114,7 @@ export async function openPack(
 }
 
 /** Splits `leaves` leaves into runs [from, to) whose data is read at once. */
-export function runsOf(packs: readonly Pack[], leaves: number): [from: number, to: number][] {
+export function runsOf(packs: readonly Pick<Pack, 'offsets'>[], leaves: number): [from: number, to: number][] {
   const runs: [number, number][] = []
   const bytesOf = (from: number, to: number): number =>
     packs.reduce((sum, { offsets }) => sum + offsets[to]! - offsets[from]!, 0)
@@ -141,6 +141,26 @@ export async function readRun(
   return Array.from({ length: to - from }, (_, i) =>
     bytes.subarray(offsets[from + i]! - start, offsets[from + i + 1]! - start),
   )
+}
+
+/**
+ * The signed bytes of the leaves [from, to) of a pack that may be growing. Only its table and their data are read.
+ * @throws {@link DecodeError} `ERR_AUDIT_PACK`
+ */
+export async function* readSigned(
+  from: number,
+  to: number,
+  read: (start: number, length: number) => Promise<{ readonly bytes: Uint8Array; readonly fileBytes: number }>,
+): AsyncGenerator<Uint8Array> {
+  const { bytes: table, fileBytes } = await read(0, packTableBytes)
+  if (table.length < packTableBytes) throw malformed('its table is truncated')
+  const limits = { fileBytes, leaves: to, slotBytesMax: slotBytesMax.bundle }
+  const offsets = parsePackTable(tableUpTo(table, fileBytes), limits).offsets.slice(from)
+  for (const [first, end] of runsOf([{ offsets }], to - from)) {
+    const [start, length] = [offsets[first]!, offsets[end]! - offsets[first]!]
+    const bytes = length === 0 ? emptyBytes : (await read(start, length)).bytes
+    for (let i = first; i < end; i++) yield bytes.subarray(offsets[i]! - start, offsets[i + 1]! - start)
+  }
 }
 
 function malformed(problem: string): DecodeError {

@@ -78,10 +78,12 @@ describe('audit watch', () => {
     expect((await watch.look()).replicas).toMatchObject([{ size: rich.transitionSize + 3 }])
   })
 
-  test.each(['checkpoints', 'records'] as const)('follows a log that grows, by its %s', async (depth) => {
-    const first = await watchOf({ a: younger!, b: younger! }, undefined, depth).look()
+  test.each(['checkpoints', 'records', 'events'] as const)('follows a log that grows, by its %s', async (depth) => {
+    const atBatchEnd = await published(rich.leaves, rich.transitionSize)
+    const first = await watchOf({ a: atBatchEnd, b: atBatchEnd }, undefined, depth).look()
     expect(problemsOf(first)).toEqual([undefined, undefined])
     const later = await watchOf({ a: younger!, b: rich.files }, first.state, depth).look()
+    expect(later.unread).toEqual([])
     expect(problemsOf(later)).toEqual([undefined, undefined])
     expect([first.state!.size < later.state!.size, later.state!.size]).toEqual([true, rich.size])
     expect(later.replicas[1]).toMatchObject({ witnessedSize: rich.transitionSize })

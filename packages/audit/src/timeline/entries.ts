@@ -43,7 +43,7 @@ export interface RevocationEntry extends TimelineFacts {
 }
 
 /**
- * The erasures of one kind that one client has made in one namespace on one day (UTC), with the position and the time of the last.
+ * The erasures of one kind that one client has made in one namespace on one day (UTC), with the position and the time of the first.
  * A subject is erased in all namespaces of a keyset. Without `client`, a restore or a rescue has listed them, and its subjects
  * may name no namespace, because they are erased in all.
  */
@@ -52,8 +52,8 @@ export interface ErasureEntry extends TimelineFacts {
   readonly erases: 'name' | 'subject' | 'partition'
   /** The number of different blinded ids. A name or a subject has one for each version of the name key. */
   readonly count: number
-  /** The log time of the first of them. */
-  readonly since: number
+  /** The log time of the last of them. */
+  readonly until: number
   /** The ids of up to 100 of the partitions, in hex. */
   readonly partitionIds: readonly string[]
 }
@@ -96,8 +96,8 @@ export function timelineLines(entries: readonly TimelineEntry[], countMax = entr
     : [`${older} older ${older === 1 ? 'entry is' : 'entries are'} only in the JSON.`, ...lines]
 }
 
-/** A restore can name a time that no `Date` holds. */
-function timeOf(ms: number): string {
+/** To the second. A restore can name a time that no `Date` holds. */
+export function timeOf(ms: number): string {
   const date = new Date(ms)
   return Number.isNaN(date.getTime()) ? `${ms} ms` : date.toISOString().replace(/\.\d+/, '')
 }

@@ -5,7 +5,7 @@
  * - The entries do not depend on the order in which the logs are read. So labels and namespaces are resolved at the end.
  * - Memory grows with the key events, and with the days on which a client erases in a namespace, but not with the commands.
  */
-import { BoundedCache, counted, decode, toHex } from '@cipherlog/core'
+import { BoundedCache, counted, decode, fromHex, toHex } from '@cipherlog/core'
 import {
   erasuresOf,
   leafKinds,
@@ -26,13 +26,22 @@ import {
   shownName,
   type PolicyView,
 } from '@cipherlog/registry'
-import type { ErasureEntry, RevocationEntry, TimelineClient, TimelineEntry, TimelineFacts } from './entries.ts'
-import { keyEventNaming, labelIn, nameIn } from './key-event-words.ts'
+import {
+  timeOf,
+  type ErasureEntry,
+  type RevocationEntry,
+  type TimelineClient,
+  type TimelineEntry,
+  type TimelineFacts,
+} from './entries.ts'
+import { keyEventInWords, keyEventNaming, labelIn, nameIn } from './key-event-words.ts'
 
 type Moment = Pick<TimelineFacts, 'position' | 'logTime'>
 
 interface Namespace {
   readonly keyset: string
+  /** The number and the log time of the key event that has created it. */
+  readonly event: number
   readonly createdAt: number
   /** It has an application's own machine, in which the names of built-in operations mean nothing. */
   readonly isOwn: boolean
@@ -49,6 +58,10 @@ export interface TimelineState {
   readonly namespaces: readonly (readonly [name: string, Namespace])[]
   readonly written: readonly (readonly [client: string, readonly (readonly [namespace: string, Written])[]])[]
   readonly revocations: readonly (readonly [client: string, Revocation])[]
+  /** The revoked clients whose entries had a partial count. */
+  readonly partlyCounted: readonly string[]
+  /** The newest erasures that have been counted. */
+  readonly counted: readonly string[]
   /** The generation of the newest restore that has its entry. */
   readonly generation: number
 }
@@ -59,7 +72,7 @@ interface CountedErasures {
   set(name: string, value: true): void
 }
 
-interface Erasures extends Moment, Pick<ErasureEntry, 'erases' | 'count' | 'since' | 'partitionIds'> {
+interface Erasures extends Moment, Pick<ErasureEntry, 'erases' | 'count' | 'until' | 'partitionIds'> {
   readonly client: string | undefined
   readonly namespace: string | undefined
   readonly keyset: string | undefined
@@ -70,6 +83,8 @@ const partitionIdsMax = 100
 const namesSaidMax = 5
 /** Without a table. Beyond it, a repeated erasure can count again, and none is left out. */
 const erasuresRememberedMax = 100_000
+/** In the state of a monitor, whose run can end between the groups that erase one subject. */
+const erasuresSavedMax = 256
 const writesNoRecord = new Set(['envelope', 'erase', checkOperation, claimOperation, countOperation])
 
 /** Stands for the label of an id until all logs are read. No quoted text has a control character. */
@@ -81,7 +96,9 @@ export class Timeline {
   readonly #written: Map<string, Map<string, Written>>
   readonly #revocations: Map<string, Revocation>
   #generation: number
+  readonly #partlyCounted: Set<string>
   readonly #counted: CountedErasures
+  readonly #newestCounted = new Set<string>()
 
   /** The entries since the last {@link take}, with placeholders for labels. */
   #drafts: { readonly entry: TimelineEntry; readonly keyset?: string | undefined }[] = []
@@ -94,8 +111,10 @@ export class Timeline {
     this.#namespaces = new Map(state?.namespaces)
     this.#written = new Map(state?.written.map(([client, counts]) => [client, new Map(counts)]))
     this.#revocations = new Map(state?.revocations)
+    this.#partlyCounted = new Set(state?.partlyCounted)
     this.#generation = state?.generation ?? 0
     this.#counted = counted ?? new BoundedCache<string, true>(erasuresRememberedMax)
+    for (const name of state?.counted ?? []) this.#count(name)
   }
 
   get state(): TimelineState {
@@ -104,6 +123,8 @@ export class Timeline {
       namespaces: [...this.#namespaces],
       written: [...this.#written].map(([client, counts]) => [client, [...counts]]),
       revocations: [...this.#revocations],
+      partlyCounted: [...this.#partlyCounted],
+      counted: [...this.#newestCounted],
       generation: this.#generation,
     }
   }
@@ -177,7 +198,7 @@ export class Timeline {
     const keyset = 'keyset' in operation ? toHex(operation.keyset) : undefined
     if (isNamespace) {
       const isOwn = operation.application !== undefined
-      this.#namespaces.set(operation.name, { keyset: keyset!, createdAt: at.logTime, isOwn })
+      this.#namespaces.set(operation.name, { keyset: keyset!, event, createdAt: at.logTime, isOwn })
     }
     const entry: TimelineEntry = {
       kind: 'key event',
@@ -188,8 +209,7 @@ export class Timeline {
       ...('client' in operation && { client: { id: toHex(operation.client) } }),
       says: keyEventNaming(operation, placeholderOf),
     }
-    // A new keyset has no namespace yet, although one may follow within the same millisecond.
-    this.#drafts.push({ entry, keyset: isNamespace || operation.type === 'createKeyset' ? undefined : keyset })
+    this.#drafts.push({ entry, keyset: isNamespace ? undefined : keyset })
   }
 
   #seeErasure(at: Moment, erased: Uint8Array, by: Pick<Erasures, 'erases' | 'client' | 'namespace' | 'keyset'>): void {
@@ -200,25 +220,38 @@ export class Timeline {
     const [ownName, key] = [`${name} ${namespace}`, `${day} ${client} ${erases} ${keyset} ${namespace}`]
     const isKnownBuiltIn = namespace === undefined || this.#namespaces.get(namespace)?.isOwn === false
     const isNew = this.#counted.get(name) === undefined && this.#counted.get(ownName) === undefined
-    this.#counted.set(isKnownBuiltIn ? name : ownName, true)
-    const found = { ...at, ...by, since: at.logTime, count: isNew ? 1 : 0 }
+    this.#count(isKnownBuiltIn ? name : ownName)
+    const found = { ...at, ...by, until: at.logTime, count: isNew ? 1 : 0 }
     const partitionIds = erases === 'partition' ? [id] : []
     this.#erasures.set(key, merged(this.#erasures.get(key), { ...found, partitionIds }))
   }
 
+  #count(name: string): void {
+    this.#counted.set(name, true)
+    if (this.#newestCounted.add(name).size > erasuresSavedMax)
+      this.#newestCounted.delete(this.#newestCounted.values().next().value!)
+  }
+
   /**
-   * The entries since the last call, oldest first. A revocation is repeated if further writes of its client were read.
+   * The entries since the last call, oldest first. A revocation is repeated if further writes of its client were read, and once its
+   * count is no longer partial.
    * @param isCountPartial - some logs were not read.
    */
   take(isCountPartial: boolean): TimelineEntry[] {
+    const revoked = [...this.#changed.union(isCountPartial ? new Set<string>() : this.#partlyCounted)].filter((id) =>
+      this.#revocations.has(id),
+    )
+    if (isCountPartial) for (const id of revoked) this.#partlyCounted.add(id)
+    else this.#partlyCounted.clear()
     const entries = [
       ...this.#drafts.map(({ entry, keyset }) => ({
         ...entry,
-        ...(keyset !== undefined && { namespaces: this.#namespacesOf(keyset, entry.logTime) }),
+        ...(keyset !== undefined &&
+          'event' in entry && { namespaces: this.#namespacesOf(keyset, ({ event }) => event < entry.event) }),
         ...(entry.client && { client: this.#clientOf(entry.client.id) }),
         says: entry.says.replaceAll(/\p{Cc}(\w+)\p{Cc}/gu, (_, id: string) => nameIn(this.#labels, id)),
       })),
-      ...[...this.#changed].flatMap((client) => this.#revocationOf(client, isCountPartial) ?? []),
+      ...revoked.map((client) => this.#revocationOf(client, isCountPartial)),
       ...this.#takeErasures(),
     ]
     this.#drafts = []
@@ -226,17 +259,17 @@ export class Timeline {
     return entries.sort((a, b) => compareMoments(a, b) || rankOf(a) - rankOf(b) || (a.says < b.says ? -1 : 1))
   }
 
-  #revocationOf(id: string, isCountPartial: boolean): RevocationEntry | undefined {
-    const revocation = this.#revocations.get(id)
-    if (revocation === undefined) return undefined
+  #revocationOf(id: string, isCountPartial: boolean): RevocationEntry {
+    const revocation = this.#revocations.get(id)!
     const written = [...(this.#written.get(id) ?? [])]
       .map(([namespace, counts]) => ({ namespace, records: counts[this.#namespaces.get(namespace)?.isOwn ? 1 : 0] }))
       .filter(({ records }) => records > 0)
       .sort((a, b) => (a.namespace < b.namespace ? -1 : 1))
     const counts = written.map(({ namespace, records }) => `${counted(records, 'record')} in ${shownName(namespace)}`)
     const client = this.#clientOf(id)
-    const revokes = keyEventNaming({ type: 'revokeClient', client: new Uint8Array(), reason: revocation.reason }, () =>
-      nameIn(this.#labels, id),
+    const revokes = keyEventInWords(
+      { type: 'revokeClient', client: fromHex(id), reason: revocation.reason },
+      this.#labels,
     )
     const it = isCountPartial ? 'In the logs that were read, it' : 'It'
     const says = `${revokes} ${it} had written ${counts.length === 0 ? 'no record' : listed(counts)}.`
@@ -257,11 +290,15 @@ export class Timeline {
     const fresh = [...byKeyset.values()].filter(({ count }) => count > 0)
     return fresh.map(({ client, namespace, keyset, ...facts }) => {
       // The command that erases a subject names any one namespace of its keyset.
-      const ofKeyset = keyset === undefined ? [] : this.#namespacesOf(keyset, facts.logTime)
+      const ofKeyset =
+        keyset === undefined ? [] : this.#namespacesOf(keyset, ({ createdAt }) => createdAt <= facts.until)
       const namespaces = [...new Set([namespace ?? [], ofKeyset].flat())].sort()
       const who = client === undefined ? 'A restore' : nameIn(this.#labels, client)
-      const where = namespaces.length === 0 ? 'all namespaces' : listed(namespaces.map((name) => shownName(name)))
-      const says = `${who} erased ${counted(facts.count, facts.erases)} of ${where}.`
+      const where =
+        namespaces.length === 0 ? 'in all namespaces' : `of ${listed(namespaces.map((name) => shownName(name)))}`
+      const last =
+        facts.count > 1 && timeOf(facts.until) !== timeOf(facts.logTime) ? `, until ${timeOf(facts.until)}` : ''
+      const says = `${who} erased ${counted(facts.count, facts.erases)} ${where}${last}.`
       return { kind: 'erasure', ...facts, namespaces, ...(client && { client: this.#clientOf(client) }), says }
     })
   }
@@ -271,8 +308,8 @@ export class Timeline {
     return label === undefined ? { id } : { id, label }
   }
 
-  #namespacesOf(keyset: string, logTime: number): string[] {
-    const found = [...this.#namespaces].filter(([, each]) => each.keyset === keyset && each.createdAt <= logTime)
+  #namespacesOf(keyset: string, existed: (namespace: Namespace) => boolean): string[] {
+    const found = [...this.#namespaces].filter(([, each]) => each.keyset === keyset && existed(each))
     return found.map(([name]) => name).sort()
   }
 }
@@ -280,8 +317,8 @@ export class Timeline {
 function merged(a: Erasures | undefined, b: Erasures): Erasures {
   if (a === undefined) return b
   return {
-    ...(compareMoments(a, b) > 0 ? a : b),
-    since: Math.min(a.since, b.since),
+    ...(compareMoments(a, b) < 0 ? a : b),
+    until: Math.max(a.until, b.until),
     count: a.count + b.count,
     partitionIds: [...new Set([...a.partitionIds, ...b.partitionIds])].sort().slice(0, partitionIdsMax),
   }

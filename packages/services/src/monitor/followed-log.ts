@@ -6,8 +6,9 @@
  * - A split view is reported only with evidence that verifies by itself. Damaged files are a fault of one host.
  */
 import { CipherlogError, equalBytes, fromBase64, toBase64, VerificationError } from '@cipherlog/core'
+import type { Seen } from '@cipherlog/format'
 import { CompactRange, consistencyProof, rootFromTiles, tileWidth, type ReadTile } from '@cipherlog/merkle/tree'
-import { leafHash, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
+import { leafHash, parseCheckpoint, parseNote, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
 import {
   describeSplitView,
   formatSplitView,
@@ -18,8 +19,34 @@ import {
 } from '@cipherlog/registry'
 import type { RemoteTrail } from './remote-trail.ts'
 
-/** `checkpoints`: signatures, and that each tree extends the others; `records`: also the hash of every record. */
-export type WatchDepth = 'checkpoints' | 'records'
+/**
+ * `checkpoints`: signatures, and that each tree extends the others; `records`: also the hash of every record; `events`: also the
+ * signed bytes of every leaf, which say who did what.
+ */
+export type WatchDepth = 'checkpoints' | 'records' | 'events'
+
+/** Logs that are followed at one time. */
+export const atOnceMax = 8
+
+/** A log whose end is verified, and the hosts that may have its leaves, with the sizes of their checkpoints if those are known. */
+export interface LogToRead {
+  readonly origin: string
+  readonly end: Seen
+  readonly hasEnded: boolean
+  readonly hosts: readonly { readonly trail: RemoteTrail; readonly size?: number }[]
+}
+
+/** @param end - where the log has ended. A restore has lost any later leaves. */
+export function logToRead(origin: string, shown: readonly ShownLog[], end: Seen, hasEnded: boolean): LogToRead {
+  const hosts = shown.map(({ trail, published }) => ({ trail, size: published.checkpoint.size }))
+  return { origin, end, hasEnded, hosts: hosts.toSorted((a, b) => b.size - a.size) }
+}
+
+/** The tree of a checkpoint that was accepted. */
+export function endOf({ checkpoint }: Pick<SeenLog, 'checkpoint'>): Seen {
+  const { size: treeSize, rootHash } = parseCheckpoint(parseNote(checkpoint).text)
+  return { treeSize, rootHash }
+}
 
 /** A verified checkpoint, and what anybody needs to verify it. */
 export interface View {
@@ -113,7 +140,7 @@ async function accept(
   }
   for (const view of [known?.view ?? [], views].flat())
     if (view.checkpoint.size <= size) await checkExtends(view, published, trail)
-  const records = depth === 'records' ? await readRecords(known?.records, size, trail) : undefined
+  const records = depth === 'checkpoints' ? undefined : await readRecords(known?.records, size, trail)
   if (records !== undefined && !equalBytes(records.root(), rootHash)) {
     throw fault('serves other records than its tree has; run `cipherlog audit verify` on a copy')
   }

@@ -18,14 +18,7 @@ import {
 } from '@cipherlog/core'
 import { entryProof, splitOrigin, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
 import { CompactRange, inclusionProof, tileHeight } from '@cipherlog/merkle/tree'
-import {
-  formatTlogProof,
-  leafHash,
-  noteBytesMax,
-  parseCheckpoint,
-  parseNote,
-  tileWidthMax,
-} from '@cipherlog/merkle/verify'
+import { formatTlogProof, leafHash, noteBytesMax, tileWidthMax } from '@cipherlog/merkle/verify'
 import {
   hasDirectory,
   isLostTree,
@@ -40,13 +33,17 @@ import {
   type PolicyView,
 } from '@cipherlog/registry'
 import {
+  atOnceMax,
+  endOf,
   fault,
   followLog,
+  logToRead,
   recordingFaults,
   tilesOf,
   type Faults,
   type GroupWord,
   type KnownLog,
+  type LogToRead,
   type SeenLog,
   type ShownLog,
   type View,
@@ -77,9 +74,6 @@ export interface GroupReport {
   /** By the URL of the trail. */
   readonly problems: Readonly<Record<string, string>>
 }
-
-/** Groups that are followed at one time. */
-const atOnceMax = 8
 
 /**
  * @returns undefined if the root log says that there are no groups, and for other bytes: a static host may answer every question with
@@ -143,6 +137,13 @@ export interface GroupLogsOptions {
   readonly depth: WatchDepth
 }
 
+interface FollowedGroups {
+  readonly reports: readonly GroupReport[]
+  readonly seen: Readonly<Record<string, SeenLog>>
+  /** Those whose end is known. */
+  readonly logs: readonly LogToRead[]
+}
+
 /**
  * Looks at every group of a list.
  * @param seen - by origin, from before.
@@ -152,26 +153,30 @@ export async function followGroups(
   list: GroupList,
   seen: Readonly<Record<string, SeenLog>>,
   options: GroupLogsOptions,
-): Promise<{ readonly reports: readonly GroupReport[]; readonly seen: Readonly<Record<string, SeenLog>> }> {
+): Promise<FollowedGroups> {
   const now = { ...seen }
   const groups = list.entries.slice(1)
   const reports: GroupReport[] = []
+  const logs: LogToRead[] = []
   for (let at = 0; at < groups.length; at += atOnceMax) {
     const some = groups.slice(at, at + atOnceMax).map(async (entry): Promise<GroupReport> => {
       const origin = originOfGroup(list.policy, entry)
       const problems: Faults = new Map()
-      const log = await followGroup(list, { entry, origin, known: seen[origin] }, options, problems)
+      const { log, shown } = await followGroup(list, { entry, origin, known: seen[origin] }, options, problems)
       if (log !== undefined) now[origin] = log
+      const ended = entry.successors !== undefined
+      const end = (ended ? entry.recorded : undefined) ?? (log && endOf(log))
+      if (end !== undefined) logs.push(logToRead(origin, shown, end, ended))
       return {
         group: toHex(entry.group),
         size: log?.size,
-        ended: entry.successors !== undefined,
+        ended,
         problems: Object.fromEntries(problems),
       }
     })
     reports.push(...(await Promise.all(some)))
   }
-  return { reports, seen: now }
+  return { reports, seen: now, logs }
 }
 
 interface FollowedGroup {
@@ -185,12 +190,9 @@ async function followGroup(
   { entry, origin, known }: FollowedGroup,
   { trails, trustPolicy, depth }: GroupLogsOptions,
   problems: Faults,
-): Promise<SeenLog | undefined> {
+): Promise<{ readonly log: SeenLog | undefined; readonly shown: readonly ShownLog[] }> {
   const log = splitOrigin(origin).folder
-  const isLost = (note: string): boolean => {
-    const { size: treeSize, rootHash } = parseCheckpoint(parseNote(note).text)
-    return isLostTree(tailOf(list.policy, origin), { treeSize, rootHash })
-  }
+  const isLost = (checkpoint: string): boolean => isLostTree(tailOf(list.policy, origin), endOf({ checkpoint }))
   if (known !== undefined && isLost(known.checkpoint)) {
     const message = `A rescue has lost leaves of ${origin} that this monitor has seen. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`
     throw new PolicyError('ERR_POLICY_RESTORED', message, { details: { origin, knownCheckpoint: known.checkpoint } })
@@ -212,10 +214,11 @@ async function followGroup(
   }
   const shownBy = async (peers: Iterable<string>): Promise<ShownLog[]> =>
     (await Promise.all(hostsOf(peers, list, trails).map(ask))).filter((each) => each !== undefined)
-  const shown = await shownBy(entry.members.members.map(({ peerId }) => toHex(peerId)))
+  const ofMembers = await shownBy(entry.members.members.map(({ peerId }) => toHex(peerId)))
   // The trail of an ended group moves with its successors.
-  const hasMoved = shown.length === 0 && entry.successors !== undefined
-  return followLog(hasMoved ? await shownBy(list.addresses.keys()) : shown, depth, problems)
+  const hasMoved = ofMembers.length === 0 && entry.successors !== undefined
+  const shown = hasMoved ? await shownBy(list.addresses.keys()) : ofMembers
+  return { log: await followLog(shown, depth, problems), shown }
 }
 
 /** These nodes where the list says they are, and copies that the user has named. */

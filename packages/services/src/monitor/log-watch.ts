@@ -2,14 +2,18 @@
  * Follows a cluster from outside: the root log, and the logs of its groups if there are any. Each is compared with what other
  * replicas show and with what was seen before ({@link followLog}).
  */
+import type { TimelineEntry } from '@cipherlog/audit'
 import { fromBase64, PolicyError, utf8ToString } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
 import { isLostTree, openPolicyChain, tailOf, type PolicyView } from '@cipherlog/registry'
+import { followEvents, type EventsState, type UnreadLeaves } from './followed-events.ts'
 import {
+  endOf,
   fault,
   followLog,
+  logToRead,
   recordingFaults,
   type Faults,
   type KnownLog,
@@ -37,6 +41,8 @@ interface Replica {
 /** The state that is saved between runs: the root log, and the groups by the origins of their logs. */
 export interface WatchState extends SeenLog {
   readonly groups?: Readonly<Record<string, SeenLog>>
+  /** Absent until the first run at the depth `events`, which then reads every leaf. */
+  readonly events?: EventsState | undefined
 }
 
 export interface ReplicaReport {
@@ -57,6 +63,9 @@ export interface WatchReport {
   readonly groups: readonly GroupReport[]
   /** The cluster has groups, but no replica lists them, so they are not followed. */
   readonly lacksGroups: boolean
+  /** What the leaves say that were read for the first time. Report these entries before you save `state`. */
+  readonly timeline: readonly TimelineEntry[]
+  readonly unread: readonly UnreadLeaves[]
 }
 
 export interface LogWatchOptions {
@@ -107,20 +116,37 @@ export class LogWatch {
       others: [witnessed ?? [], lists[i]?.view ?? []].flat(),
       known: () => this.#knownTo(policy),
     }))
-    const { groups = {} } = this.#state ?? {}
+    const { groups = {}, events } = this.#state ?? {}
     const root = await followLog(shown, depth, faults)
-    if (root !== undefined) this.#state = { ...root, groups }
+    if (root !== undefined) this.#state = { ...root, groups, ...(events && { events }) }
     // The newest list names all groups that an older one names. It must belong to the log that was accepted.
     const [list] = lists
       .filter((each) => each !== undefined && each.view.checkpoint.size <= (root?.size ?? 0))
       .toSorted((a, b) => b!.view.checkpoint.size - a!.view.checkpoint.size)
     const followed = list && (await followGroups(list, groups, { trails, trustPolicy, depth }))
     if (followed !== undefined && this.#state !== undefined) this.#state = { ...this.#state, groups: followed.seen }
+    const lacksGroups = root !== undefined && list === undefined && (await this.#areGroups(root, present, faults))
+    const accepted = root && present.find(({ published }) => published.signed.checkpoint === root.checkpoint)
+    const read =
+      depth === 'events' && root !== undefined
+        ? await followEvents(
+            {
+              policy: accepted!.policy,
+              root: logToRead(root.origin, shown, endOf(root), false),
+              groups: followed?.logs ?? [],
+              lacksGroups: lacksGroups || followed?.logs.length !== followed?.reports.length,
+            },
+            events,
+          )
+        : undefined
+    if (read !== undefined) this.#state = { ...this.#state!, events: read.state }
     return {
       state: this.#state,
       replicas: trails.map(({ url }, i) => reportOf(url, asked[i], faults.get(url))),
       groups: followed?.reports ?? [],
-      lacksGroups: root !== undefined && list === undefined && (await this.#areGroups(root, present, faults)),
+      lacksGroups,
+      timeline: read?.timeline ?? [],
+      unread: read?.unread ?? [],
     }
   }
 

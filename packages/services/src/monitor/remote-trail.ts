@@ -3,12 +3,20 @@
  * Everything that comes is verified, so by default any certificate will do.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fetchWhole, isAbsent, type HttpTrailOptions } from '@cipherlog/audit/fetch-file'
+import { fetchRange, fetchWhole, isAbsent, type HttpTrailOptions } from '@cipherlog/audit/fetch-file'
 import { mirrorIndex } from '@cipherlog/audit/mirror'
+import { readSigned } from '@cipherlog/audit/packs'
 import { fetchWithAnyCertificate, fetchWithKnownCertificate } from '@cipherlog/common/trail-fetch'
 import { CipherlogError, fromBase64 } from '@cipherlog/core'
 import { tileBytes, type ReadTile } from '@cipherlog/merkle/tree'
-import { entriesPath, entryBytesMax, parseEntryBundle, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import {
+  bundlePath,
+  entriesPath,
+  entryBytesMax,
+  parseEntryBundle,
+  tilePath,
+  tileWidthMax,
+} from '@cipherlog/merkle/verify'
 
 const answerMsMax = 10_000
 const retryMs = 100
@@ -24,6 +32,8 @@ export interface RemoteTrail {
   readonly readTile: ReadTile
   /** The first `width` records of an entry bundle. */
   readEntries(index: number, width: number): Promise<readonly Uint8Array[]>
+  /** The signed bytes of the leaves [from, to) of a tile, not verified. */
+  readSigned(index: number, from: number, to: number): AsyncIterable<Uint8Array>
   /** A `GetGroupsResponse`, which a copy on a static host lacks. @throws CipherlogError `ERR_UNAVAILABLE` */
   groups(): Promise<Uint8Array | undefined>
   /** Another log on the same host. @param log - the end of its origin: cluster, group and generation. */
@@ -70,6 +80,16 @@ function trailAt(url: string, isMirror: boolean, newFetch: () => typeof fetch): 
       const bytes = await grown((partial) => entriesPath(index, partial), width, tileWidthMax * (2 + entryBytesMax))
       return parseEntryBundle(bytes).slice(0, width)
     },
+    readSigned: (index, from, to) =>
+      readSigned(from, to, async (start, length) => {
+        const path = bundlePath(index)
+        const { status, bytes, fileBytes } = await briefly(base + path, newFetch(), (options) =>
+          fetchRange(base, path, { start, length }, options),
+        )
+        if (status === 200) return { bytes: bytes.subarray(start, start + length), fileBytes: bytes.length }
+        if (status === 206 && fileBytes !== undefined) return { bytes, fileBytes }
+        throw unavailable(`${base}${path} ${isAbsent(status, isMirror) ? 'is missing' : `answers ${status}`}`)
+      }),
     groups: async () =>
       base.endsWith('/trail/') ? getIn(base.slice(0, -'trail/'.length), groupsPath, groupsBytesMax) : undefined,
     beside: (log) => trailAt(base + log, false, newFetch),

@@ -1,6 +1,7 @@
 /** Judges the reports of a watch, and keeps its state and its evidence in files. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { timelineLines } from '@cipherlog/audit/timeline-entries'
 import { replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -10,7 +11,7 @@ import type { WatchReport, WatchState } from './log-watch.ts'
 const silentMsMax = 600_000
 
 /** Returns an error if no replica shows a recent checkpoint of some log. */
-export function silenceOf({ replicas, groups, lacksGroups }: WatchReport): CipherlogError | undefined {
+export function silenceOf({ replicas, groups, lacksGroups, unread }: WatchReport): CipherlogError | undefined {
   const newest = Math.max(...replicas.map(({ cosignedAt, problem }) => (problem === undefined ? (cosignedAt ?? 0) : 0)))
   if (newest === 0) return new CipherlogError('ERR_UNAVAILABLE', 'No replica shows a checkpoint that can be accepted.')
   const ageMs = Date.now() - newest
@@ -26,11 +27,30 @@ export function silenceOf({ replicas, groups, lacksGroups }: WatchReport): Ciphe
     return new CipherlogError('ERR_UNAVAILABLE', `${what}; name a node, such as https://10.0.0.1:7443.`)
   }
   const silent = groups.find(({ size, ended }) => size === undefined && !ended)
-  if (silent === undefined) return undefined
+  if (silent === undefined) {
+    // An ended log may be gone for good, which must not fail every later check.
+    const withheld = unread.find(({ hasEnded }) => !hasEnded)
+    const remedy = 'name a node, or follow the logs without their events with --depth records'
+    return (
+      withheld &&
+      new CipherlogError('ERR_UNAVAILABLE', `No host serves the signed bytes of ${withheld.origin}; ${remedy}.`)
+    )
+  }
   return new CipherlogError(
     'ERR_UNAVAILABLE',
     `No replica shows a checkpoint of group ${silent.group} that can be accepted.`,
   )
+}
+
+/** The entries and the gaps of the timeline, in words. */
+export function eventLines({
+  timeline,
+  unread,
+}: Pick<WatchReport, 'timeline' | 'unread'>): [entries: string[], gaps: string[]] {
+  const gaps = unread.map(
+    ({ origin, from, count, problem }) => `NOT READ: leaves ${from} to ${from + count - 1} of ${origin} (${problem})`,
+  )
+  return [timelineLines(timeline, Infinity), gaps]
 }
 
 /** Writes the evidence in an error to a file, which the new error names. */

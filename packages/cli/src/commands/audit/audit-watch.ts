@@ -21,20 +21,24 @@ interface WatchOptions {
   readonly verifyCertificate?: true
 }
 
-const depths = ['checkpoints', 'records'] as const
+const depths = ['checkpoints', 'records', 'events'] as const
 
 export function addAuditWatch(audit: CliCommand): void {
   audit
     .command('watch')
     .summary('monitor a cluster for split views')
     .description(
-      'monitor all logs of a cluster from outside. If one shows two histories, the command writes a file of evidence and exits with code 1',
+      'monitor all logs of a cluster from outside, and print who did what. If a log shows two histories, the command writes a file of evidence and exits with code 1',
     )
     .argument('[url...]', 'replicas or copies of the trail; default: the endpoints of --dir')
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--state <file>', 'the file that keeps the verified state; default: audit-watch.json beside the policy')
     .addOption(new Option('--every <time>', 'time between two checks').argParser(parseDuration).default(10_000, '10s'))
-    .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
+    .option(
+      '--depth <depth>',
+      'checkpoints; records, which also hashes them; or events, which also prints them',
+      'events',
+    )
     .option('--verify-certificate', 'as for `audit verify`')
     .option('--once', 'check once and exit')
     .handle(async (context, urls: readonly string[], options: WatchOptions) => {
@@ -52,7 +56,8 @@ export function addAuditWatch(audit: CliCommand): void {
         import('@cipherlog/services/monitor/log-watch'),
         import('@cipherlog/services/monitor/remote-trail'),
       ])
-      const { readState, silenceOf, withEvidence } = await import('@cipherlog/services/monitor/watch-results')
+      const { eventLines, readState, silenceOf, withEvidence } =
+        await import('@cipherlog/services/monitor/watch-results')
       const stop = stopSignal()
       const watch = new LogWatch({
         trails: endpoints.map((url) => remoteTrail(url, options.verifyCertificate)),
@@ -68,15 +73,18 @@ export function addAuditWatch(audit: CliCommand): void {
         } catch (error) {
           throw await withEvidence(error, dirname(stateFile))
         }
-        const { state, replicas, groups } = report
-        if (state !== undefined) await replaceContent(stateFile, JSON.stringify(state))
+        const { state, replicas, groups, timeline, unread } = report
+        const [entries, gaps] = eventLines(report)
         const silence = silenceOf(report)
-        const lines = [...replicas.map(formatReplica), ...formatGroups(report)]
+        const lines = [...replicas.map(formatReplica), ...formatGroups(report), ...gaps]
         const text = [...lines, ...(silence === undefined ? [] : [silence.message])].join('\n')
-        if (text !== printed) {
+        if (text !== printed || entries.length > 0) {
           const { origin, size } = state ?? {}
-          output.result({ time: new Date(), origin, size, replicas, groups, silent: silence !== undefined }, text)
+          const found = { time: new Date(), origin, size, replicas, groups, silent: silence !== undefined }
+          output.result({ ...found, timeline, unread }, [...entries, text].join('\n'))
         }
+        // After a crash, an entry is better printed twice than never.
+        if (state !== undefined) await replaceContent(stateFile, JSON.stringify(state))
         printed = text
         if (options.once === true) {
           if (silence !== undefined) throw silence

@@ -29,7 +29,8 @@ With --out, a successor gets the same label, grants, keys and idempotency keys.
 Both secrets work until --finish revokes the old one, and rotates its keys.
 
 With --stolen, it first revokes the client, rotates every key that the thief
-has, and replaces the name key. Older values stay disclosed.
+has, and replaces the name key. Older values stay disclosed. At the end, it reads
+the whole log, and prints how many records the client has written.
 
 For the client of your own keyring, it also replaces your operator key and the
 passphrase. It shows the key events since --since, and asks before it removes
@@ -134,7 +135,7 @@ async function replaceSecret(context: Context, line: readonly Uint8Array[], opti
         ? ['If that keyring had the key of an operator, remove it now: `cipherlog operators change --remove KEY`.']
         : []
     const wrote = out === undefined ? '' : ` Wrote the new secret to ${shown(out)}.`
-    report(context, { ...done, secretFile: out }, wrote, [successor, ...operators])
+    await report(context, [...others, done.client], { ...done, secretFile: out }, wrote, [successor, ...operators])
   })
 }
 
@@ -170,7 +171,8 @@ async function replaceKeyring(outer: Context, client: Uint8Array, options: Repla
     const nodes = (await listNodes(directory)).length > 0
     await (await import('@cipherlog/cluster/theft/own-keyring')).forgetTheft(directory)
     const removed = done.removed.length === 0 ? '' : ` Removed ${done.removed.map(describeAddition).join(', ')}.`
-    report(context, { client: theft.client, ...done }, `${removed} This keyring has new keys.`, [
+    const stolen = [theft.client, ...theft.otherClients].map(fromHex)
+    await report(context, stolen, { client: theft.client, ...done }, `${removed} This keyring has new keys.`, [
       ...done.closed.map(
         (keyset) =>
           `Revoked ${describeKeyset(view.current.registry, keyset)}, which was made after the theft. Nobody can write under it until one of its readers rotates it.`,
@@ -229,14 +231,23 @@ const workOf = ({ rotated, indexes }: Pick<ReplacedClient, 'rotated' | 'indexes'
   `Rotated ${counted(rotated.length, 'key')}${indexes.map(({ namespace, index }) => `, and the key of the index ${index} of ${namespace}`).join('')}.`
 
 /** @throws CommandEnded with `--request`, because nothing is left to sign. */
-function report(
-  { output, requestFile }: Context,
+async function report(
+  context: Context,
+  stolen: readonly Uint8Array[],
   { needsSignatures: _, ...result }: ReplacedClient & Readonly<Record<string, unknown>>,
   more: string,
   next: readonly string[],
-): void {
-  output.result(result, `The stolen keys neither write nor open new values. ${workOf(result)}${more}`)
+): Promise<void> {
+  const { output, requestFile } = context
+  const { entriesOfTheft } = await import('@cipherlog/services/monitor/revocations')
+  const read = async () => entriesOfTheft(await liveProfile(context), stolen, output)
+  // Reading a long history takes time, so a person gets the next steps first.
+  output.result(
+    { ...result, timeline: output.json ? await read() : [] },
+    `The stolen keys neither write nor open new values. ${workOf(result)}${more}`,
+  )
   for (const step of next) output.note(step)
   output.note('Make a backup now, so that a restore keeps all this. Treat older values as read by the thief.')
+  if (!output.json) for (const { says } of await read()) output.result(undefined, says)
   if (requestFile !== undefined) throw new CommandEnded()
 }
