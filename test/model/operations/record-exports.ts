@@ -81,7 +81,11 @@ async function writeTogether(scene: Scene, log: Cipherlog): Promise<void> {
     writes.map((write) => kvOf(log, write).put(write.name, write.value as Value, stated({ subject: write.subject }))),
   )
   scene.cluster.wire.take()
-  for (const [i, { position }] of done.entries()) {
+  // With indexes, the writes can overtake each other.
+  const inOrder = [...done.entries()].toSorted(([, a], [, b]) =>
+    a.position.localeCompare(b.position, 'en', { numeric: true }),
+  )
+  for (const [i, { position }] of inOrder) {
     scene.model.apply(writes[i]!, position)
     scene.kept.concurrent.add(position)
   }
