@@ -92,6 +92,10 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
       findings.filter(({ code }) => code !== 'replayed before'),
     ]
     assert.deepEqual(outcomeOf(continued), outcomeOf(whole), 'an audit with the store of the backups')
+    const ofFiles = await cluster.command<AuditReport>(...audit, '--files-only')
+    for (const { timeline } of [continued, ofFiles]) assert.deepEqual(timeline, whole.timeline, 'the timeline')
+    const restores = whole.timeline.filter((entry) => entry.kind === 'restore' && entry.group === undefined)
+    assert.equal(restores.length, older.length, 'the restores in the timeline')
     assert.ok(continued.leavesReplayed < whole.leavesReplayed, 'an audit does not use the store of the backups')
     if (auditor === undefined) return
     const words = [auditor, '--dir', cluster.directory, '--json', ...audit]

@@ -388,12 +388,13 @@ type ReplayRoot = (
 
 /** Only a replay of the root log knows the groups. A check of files therefore replays the heads of a root log that has groups. */
 function rootReplay(tools: ReplayTools, isFilesOnly: boolean, hasGroups: boolean): ReplayRoot {
-  return async (reader, { checkpoint, policy: { cluster } }, options) => {
-    if (!isFilesOnly) return replay(reader, checkpoint, tools, { ...options, cluster })
+  return async (reader, { checkpoint, policy: { cluster } }, { files, older, size, onLeaf }) => {
+    const start = { cluster, older, size, onLeaf }
+    if (!isFilesOnly) return replay(reader, checkpoint, tools, { ...start, files })
     if (!hasGroups) return undefined
     // A state without sums must not enter a store that is kept.
-    const files: CheckedFiles = { ...options.files, store: new ReplayStore(options.files.store.scratch) }
-    return replay(reader, checkpoint, { ...tools, headsOnly: true }, { ...options, files, cluster })
+    const inScratch: CheckedFiles = { ...files, store: new ReplayStore(files.store.scratch) }
+    return replay(reader, checkpoint, { ...tools, headsOnly: true }, { ...start, files: inScratch })
   }
 }
 

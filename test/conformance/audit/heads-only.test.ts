@@ -3,7 +3,7 @@ import { trailFiles } from '@cipherlog/audit'
 import { OwedWrites } from '@cipherlog/audit/owed-writes'
 import { httpTrail } from '@cipherlog/audit/http-trail'
 import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
-import { emptyBytes, decode, encode } from '@cipherlog/core'
+import { emptyBytes, decode, encode, toHex } from '@cipherlog/core'
 import {
   commandArguments,
   entryKinds,
@@ -140,7 +140,7 @@ test('replicas cannot excuse an append by applying an erasure without its grant'
 })
 
 test.each([
-  ['activity', { because: 'subject erased', logTime: expect.any(Number) }],
+  ['activity', { because: 'subject erased', logTime: expect.any(Number), eraser: { id: toHex(idOf('alice')) } }],
   ['own', undefined],
 ])('an applied erase in the namespace %s gives the excuse %s', async (name, excuse) => {
   const { driver, write, erase } = await scene({

@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { GetGroupsResponseSchema } from '@cipherlog/api'
 import { auditTrail, trailFiles, type AuditOptions, type TimelineEntry } from '@cipherlog/audit'
+import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
 import { timelineLines } from '@cipherlog/audit/timeline-entries'
 import { run } from '@cipherlog/cli'
 import { encode, readU32, toHex, utf8 } from '@cipherlog/core'
@@ -66,6 +67,7 @@ async function history() {
   await submit({ type: 'revokeClient', client: idOf('alice'), reason: 'stolen' }, ...halves)
   await submit({ type: 'backup' }, ...halves)
 
+  const endedAt = root.ledger.logTime
   const erasures = { names: [], subjects: [utf8('bob')] }
   const start = cluster.groupStart(root.ledger, endOf(root), newReplicas, { groups: endsOf(halves), erasures })
   const next = await root.restored(start)
@@ -82,6 +84,7 @@ async function history() {
   })
   const [ofOld, ofNew] = [logOf(), logOf(newReplicas.slice(0, 2))]
   const logs = await Promise.all([ofOld(root), ofNew(next), ...[group, ...halves].map(ofOld), ...behind.map(ofNew)])
+  const ends = [root, next, group, ...halves, ...behind].map((log) => ({ origin: log.ledger.origin, ...endOf(log) }))
   const { leaf, size } = next.closed.at(-1)!
   const list = create(GetGroupsResponseSchema, {
     checkpoint: noteOf(next, { replicas: newReplicas.slice(0, 2) }),
@@ -89,11 +92,18 @@ async function history() {
     proof: pathOf(next, size - 1),
     entries: next.ledger.directory!.entries.map((entry) => encode(groupEntry, entry)),
   })
-  return { trustPolicy: policyOf(cluster), logs, list: toBinary(GetGroupsResponseSchema, list), now: next.now }
+  return {
+    trustPolicy: policyOf(cluster),
+    logs,
+    list: toBinary(GetGroupsResponseSchema, list),
+    now: next.now,
+    ends,
+    endedAt,
+  }
 }
 
 /** The logs are the old root log, the new one, and five groups. */
-const { trustPolicy, logs, list, now } = await history()
+const { trustPolicy, logs, list, now, ends, endedAt } = await history()
 const whole = logs.map(({ files }) => files)
 
 function audit([older, root, ...groups]: readonly (Files | undefined)[] = whole, more: Partial<AuditOptions> = {}) {
@@ -264,4 +274,41 @@ test('a monitor reports leaves that no host serves, and fails only if their log 
     const report = await look(whole.with(log, damagedFrom(whole[log]!, 0)))
     expect(silenceOf(report)).toMatchObject({ code: 'ERR_UNAVAILABLE' })
   }
+})
+
+/** What the trails say about an export of the versions of a name in `orders`, which the lower half has. */
+async function owedFor(range: { since?: number; asOf: number; origins: string[] }) {
+  const [older, root, ...groups] = whole.map((files) => trailFiles(files))
+  const scope = {
+    namespace: 'orders',
+    partitionId: undefined,
+    keys: [toHex(opaque('key c', 33))],
+    since: 0,
+    until: range.asOf,
+  }
+  const { owed } = await auditAppends({ ...scope, ...range }, memoryTables, (store, ofHeads) =>
+    auditInto(store, root!, { trustPolicy, verifier, olderGenerations: [older!], groups, ...ofHeads }),
+  )
+  return owed
+}
+const restoredAt = timeline.find(({ kind }) => kind === 'restore')!.logTime
+
+test('a restore that is dated back to the end of an older export is noticed, and so is one before its range', async () => {
+  const [ofOldLogs, ofNewGroup] = [[logs[0]!.origin, logs[3]!.origin], [logs[5]!.origin]]
+  expect((await owedFor({ asOf: restoredAt, origins: ofOldLogs })).backdatedRestore).toBe(restoredAt)
+  expect((await owedFor({ asOf: restoredAt - 1, origins: ofOldLogs })).backdatedRestore).toBeUndefined()
+  expect((await owedFor({ asOf: restoredAt, origins: ofNewGroup })).backdatedRestore).toBeUndefined()
+  // No replica has dated a batch of the new root log, so the restore may have come at any later time.
+  expect((await owedFor({ since: restoredAt + 1, asOf: restoredAt + 2, origins: ofNewGroup })).restores).toEqual([
+    restoredAt,
+  ])
+})
+
+test('an earlier checkpoint binds the history of an export only in its own log, and up to its own size', async () => {
+  const afterRestore = await owedFor({ asOf: restoredAt + 1, origins: [logs[5]!.origin] })
+  expect(afterRestore.isBoundBy([ends[5]!])).toBe(true)
+  expect(afterRestore.isBoundBy(ends.toSpliced(5, 1))).toBe(false)
+  expect(afterRestore.isBoundBy([{ ...ends[5]!, treeSize: 2 }])).toBe(false)
+  const beforeRestore = await owedFor({ asOf: endedAt, origins: [logs[3]!.origin] })
+  expect([3, 4, 5, 6].map((log) => beforeRestore.isBoundBy([ends[log]!]))).toEqual([true, false, true, false])
 })

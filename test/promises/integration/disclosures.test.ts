@@ -169,5 +169,5 @@ test('audit verify --earlier ties a disclosure to the trail of its log, also of 
   const later = await disclosed('later')
   expect(await audit(trail, ofRoot, '--earlier', ofGroup)).toEqual([])
   expect(await audit(trail, later)).toEqual(['ERR_AUDIT_ROLLED_BACK'])
-  expect(await audit(trail, ofGroup, '--files-only')).toEqual(['ERR_AUDIT_MISSING'])
+  expect(await audit(trail, ofGroup, '--files-only')).toEqual([])
 })

@@ -206,6 +206,11 @@ describe('the command', () => {
 
   test('warns of another history, unless earlier evidence binds it or the file is of an older version', async () => {
     expect((await cipherlog(againstTrail())).out).toContain(`valid and complete against this trail\n${otherHistory}`)
+    expect(await jsonOf(againstTrail())).toMatchObject({
+      isHistoryBound: false,
+      writers: [{ records: expect.any(Number) as number }],
+    })
+    expect((await cipherlog(offline())).out).toContain('it is unknown whether a writer was revoked')
     await cipherlog(`append activity 1 --receipt ${file('receipt')}`)
     await (await tenant('other').append(1)).receipt({ published: true })
     expect((await cipherlog(`${againstTrail()} --earlier ${file('receipt')}`)).out).not.toContain(otherHistory)

@@ -1,6 +1,7 @@
 /** The part of an export's verification that reads the trail: step 2 of docs/reference/protocol.md "Exports with proofs". */
 import { CipherlogError } from '@cipherlog/core'
 import { notValid, type AuditReport } from '../report.ts'
+import type { TimelineEntry } from '../timeline/entries.ts'
 import type { ExportRange } from './excuses.ts'
 import { OwedWrites } from './owed-writes.ts'
 import { ReplayStore } from './replay-store.ts'
@@ -9,6 +10,8 @@ import { TableMap, type Tables } from './tables.ts'
 export interface AuditedWrites {
   readonly owed: OwedWrites
   readonly trail: AuditReport
+  /** The entries of the timeline about the export and these writers, whose ids are in hex. */
+  readonly timelineFor: (writers: ReadonlySet<string>) => TimelineEntry[]
   readonly verdicts: 'recomputed' | 'signed'
   readonly createMap: <T>() => TableMap<T>
   readonly settle: () => Promise<void>
@@ -28,7 +31,27 @@ export async function auditAppends(
   const trail = await audit(new ReplayStore(tables), { observer: owed, headsOnly: true })
   if (!trail.valid) throw range.asOf !== undefined && isOnlyShorter(trail) ? lacksExported(trail) : notValid(trail)
   const verdicts = owed.areRecomputed(trail) ? 'recomputed' : 'signed'
-  return { owed, trail, verdicts, createMap: () => new TableMap(tables.create()), settle: () => tables.settle() }
+  const timelineFor = (writers: ReadonlySet<string>) => trail.timeline.filter((entry) => isAbout(entry, range, writers))
+  return {
+    owed,
+    trail,
+    timelineFor,
+    verdicts,
+    createMap: () => new TableMap(tables.create()),
+    settle: () => tables.settle(),
+  }
+}
+
+function isAbout(entry: TimelineEntry, range: ExportRange, writers: ReadonlySet<string>): boolean {
+  const { partitionId, subjects } = range
+  const namespaces = subjects === undefined ? [range.namespace] : range.namespaces
+  const isOfNamespace = entry.namespaces.some((name) => namespaces?.includes(name) ?? true)
+  if (entry.kind === 'restore' || entry.kind === 'quarantine') return true
+  if (entry.kind !== 'erasure') return entry.client === undefined ? isOfNamespace : writers.has(entry.client.id)
+  const { erases, count, partitionIds, namespaces: erasedIn } = entry
+  // An entry lists only the first of many partitions.
+  const mayBeOwn = partitionId === undefined || partitionIds.includes(partitionId) || count > partitionIds.length
+  return (isOfNamespace || erasedIn.length === 0) && (erases !== 'partition' || mayBeOwn)
 }
 
 const isOnlyShorter = ({ problems }: AuditReport): boolean =>

@@ -3,7 +3,7 @@
  *
  * Invariant: an erasure takes all that it covers, so it excuses nothing under a stored key of which the export shows such a write.
  */
-import { decode, DecodeError, equalBytes, toHex } from '@cipherlog/core'
+import { decode, DecodeError, equalBytes, fromHex, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
@@ -25,18 +25,23 @@ import {
 import { kindOfExport, whyOutside, type ExportScope } from '@cipherlog/format/export-scope'
 import { envelopeOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
 import { decodeKeyEvent, judgeBody, rangeContains, RetentionPeriods, routingKeyOf } from '@cipherlog/registry'
+import type { TimelineClient } from '../timeline/entries.ts'
 import type { AuditEnd } from '../watch.ts'
 import { TableMap, type Tables } from './tables.ts'
 
 export interface ExportRange extends ExportScope {
   /** Erasures and retention count only up to this log time. Otherwise a check that comes late enough would forgive any cut. */
   readonly asOf?: number | undefined
+  /** The logs of which the export has a checkpoint. It was made after each of them had begun. */
+  readonly origins?: readonly string[] | undefined
 }
 
 /** Why an export may lack a write. The time is that of the erasure, or of the expired write. */
 export interface Excuse {
   readonly because: 'subject erased' | 'partition erased' | 'name erased' | 'expired'
   readonly logTime: number
+  /** The client that has erased. Undefined for retention, and for the list of a restore or a rescue. */
+  readonly eraser?: TimelineClient | undefined
 }
 
 /** Compared from left to right. */
@@ -53,9 +58,11 @@ interface Erasure {
   readonly at: Order
   /** That of its own leaf, which an exporter's later leaf follows even in the same batch. */
   readonly logTime: number
+  /** The id of the client, in hex. */
+  readonly client?: string | undefined
 }
 
-type Covering = Excuse & { readonly coversShown: boolean }
+type Covering = Excuse & Pick<Erasure, 'client'> & { readonly coversShown: boolean }
 
 /** The erasures that a restore has carried over, for the keys in a range. */
 interface Listed extends Pick<GroupEntry, 'from' | 'to' | 'generation'> {
@@ -94,7 +101,7 @@ export class Excuses {
   readonly #listed: Listed[] = []
   readonly #generations: number[] = []
   /** The subjects that the open batch erases. Each log is read to its end, which is a batch record. */
-  readonly #erasedInBatch = new Map<string, number>()
+  readonly #erasedInBatch = new Map<string, Omit<Erasure, 'at'>>()
   #end: AuditEnd | undefined
 
   constructor(range: ExportRange, tables: Tables) {
@@ -117,8 +124,8 @@ export class Excuses {
     if (batch.logTime <= asOf) this.#retention.seeBatch(batch)
     else this.#retention.seeTime(asOf)
     const at = [batch.logTime, generation, index]
-    for (const [subject, logTime] of this.#erasedInBatch)
-      this.#erasures.set(subject, [...(this.#erasures.get(subject) ?? []), { at, logTime }])
+    for (const [subject, erasure] of this.#erasedInBatch)
+      this.#erasures.set(subject, [...(this.#erasures.get(subject) ?? []), { at, ...erasure }])
     this.#erasedInBatch.clear()
   }
 
@@ -128,14 +135,15 @@ export class Excuses {
     if (kind === leafKinds.keyEvent && logTime <= asOf && decided.every((each) => each === verdicts.applied))
       this.#retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
     const { names, subjects, partitions, listed } = erasuresOf(leaf)
+    const by = { logTime, client: bundle && toHex(bundle.client) }
     // The lists of restores name no keyset, and are taken at the end.
     for (const { namespace, key, command = 0 } of listed === undefined ? partitions : [])
-      this.#seeErasedPartition(namespace, key, { at: [generation, index, command], logTime })
+      this.#seeErasedPartition(namespace, key, { at: [generation, index, command], ...by })
     for (const { namespace, key, command = 0 } of listed === undefined ? names : [])
-      this.#seeErasedName(namespace, key, { at: [generation, index, command], logTime })
+      this.#seeErasedName(namespace, key, { at: [generation, index, command], ...by })
     for (const { namespace = ofRescue.name, keyset, subject } of subjects) {
       const name = keyset && `${namespace} ${toHex(keyset)}/${toHex(subject)}`
-      if (name !== undefined && !this.#erasedInBatch.has(name)) this.#erasedInBatch.set(name, logTime)
+      if (name !== undefined && !this.#erasedInBatch.has(name)) this.#erasedInBatch.set(name, by)
     }
     for (const [command, head] of bundle?.heads.entries() ?? []) {
       if (decided[command] !== verdicts.applied) continue
@@ -267,7 +275,11 @@ export class Excuses {
       retention: this.#retention,
       hasGroups: this.#end!.ledger.directory !== undefined,
     })
-    if (verdict === 'erased') return { because: first!.because, logTime: first!.logTime }
+    if (verdict === 'erased') {
+      const { because, logTime: erasedAt, client: id } = first!
+      const label = id && this.#end!.ledger.registry.client(fromHex(id))?.label
+      return { because, logTime: erasedAt, ...(id && { eraser: { id, ...(label && { label }) } }) }
+    }
     if (verdict === 'expired') return { because: verdict, logTime }
     return erasures.length > 0 ? 'contradicted' : undefined
   }
@@ -287,7 +299,7 @@ export class Excuses {
     const after = (name: string, because: Excuse['because']): Covering[] =>
       (this.#erasedKeys.get(name) ?? [])
         .filter(({ at }) => isBefore(order, at))
-        .map(({ at, logTime }) => ({ because, logTime, coversShown: isBefore(shown, at) }))
+        .map(({ at, ...erasure }) => ({ because, ...erasure, coversShown: isBefore(shown, at) }))
     const partition = partitionOfKey(head.key)
     return [
       ...(partition === undefined ? [] : after(partitionName(head.namespace, partition), 'partition erased')),
@@ -311,7 +323,7 @@ export class Excuses {
     const ofBatches = [ofRescue, ...builtIn]
       .flatMap(({ name }) => this.#erasures.get(`${name} ${keyset}/${subject}`) ?? [])
       .filter((erasure) => isBefore(at, erasure.at))
-      .map((erasure) => ({ logTime: erasure.logTime, coversShown: isBefore([logTime, ...order], erasure.at) }))
+      .map(({ at: end, ...erasure }) => ({ ...erasure, coversShown: isBefore([logTime, ...order], end) }))
     return [...ofRestores, ...ofBatches].map((erasure) => ({ because: 'subject erased', ...erasure }))
   }
 

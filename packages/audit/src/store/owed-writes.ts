@@ -25,7 +25,6 @@ import {
   leafKinds,
   leafRecord,
   signedCommandBundle,
-  successorStart,
   verdictName,
   verdicts,
   verifyLeaf,
@@ -34,13 +33,13 @@ import {
   type GroupEntry,
 } from '@cipherlog/format'
 import { kindOfExport, outsideExport, whyOutside } from '@cipherlog/format/export-scope'
-import { restoredSuccessor } from '@cipherlog/machine'
 import { hasSigned, originOfGroup, rangeContains, routingKeyOf, type Registry } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { remarksMax, type AuditReport } from '../report.ts'
 import type { TrailLeaf } from '../trail-leaves.ts'
 import type { AuditEnd, AuditObserver } from '../watch.ts'
 import { Excuses, type ExportRange, type PlacedWrite } from './excuses.ts'
+import { LogTimes, type Restore } from './log-times.ts'
 import { TableList, TableMap, type Tables } from './tables.ts'
 
 /** An applied write that the export covers. */
@@ -61,6 +60,7 @@ const reasons = { prepared: 'only prepares a transaction', ...outsideExport }
 export class OwedWrites implements AuditObserver {
   readonly excuses: Excuses
   readonly #range: ExportRange
+  readonly #times: LogTimes
   readonly #owed: TableList<StoredWrite>
   /** The writes that a subject may have. Newer logs are read first, so an envelope can come after its writes. */
   readonly #candidates: TableList<StoredWrite>
@@ -83,6 +83,7 @@ export class OwedWrites implements AuditObserver {
   constructor(range: ExportRange, tables: Tables) {
     this.excuses = new Excuses(range, tables)
     this.#range = range
+    this.#times = new LogTimes(range)
     this.#owed = new TableList(tables.create())
     this.#candidates = new TableList(tables.create())
     this.#bundles = new TableMap(tables.create())
@@ -99,6 +100,7 @@ export class OwedWrites implements AuditObserver {
       if (kindOf(bytes) === leafKinds.batchRecord) {
         const batch = decode(batchRecord, bytes)
         log.logTime = batch.logTime
+        this.#times.seeBatch(origin, index, batch.logTime)
         if (unreplayed !== undefined && batch.registryHead.number > unreplayed.head.number) this.#aheadOfRoot ??= origin
         return this.excuses.seeBatch(batch, generation, index)
       }
@@ -186,15 +188,26 @@ export class OwedWrites implements AuditObserver {
 
   /** The log times of the restores that may have lost writes of the range. Call it after {@link requireCoverage}. */
   get restores(): number[] {
-    const { policy, ledger } = this.#end!
-    const ofGroups = (ledger.directory?.entries ?? []).flatMap((entry) => {
-      const restored = this.#mayHold(entry) ? restoredSuccessor(ledger.registry, entry.group) : undefined
-      return restored === undefined ? [] : [decode(successorStart, restored.start)]
-    })
-    return [...policy.groupStarts.map(({ start }) => start), ...ofGroups]
-      .map(({ startedAt }) => startedAt)
-      .filter((time) => time >= this.#range.since)
-      .toSorted((a, b) => a - b)
+    const inRange = this.#restores().filter(({ latest, isBackdated }) => isBackdated || latest >= this.#range.since)
+    return inRange.map(({ startedAt }) => startedAt).toSorted((a, b) => a - b)
+  }
+
+  /** The time that a restore claims although it follows the export. No later erasure or retention can be dated then. */
+  get backdatedRestore(): number | undefined {
+    return this.#restores().find(({ isBackdated }) => isBackdated)?.startedAt
+  }
+
+  #restores(): Restore[] {
+    return this.#times.restores(this.#end!, (entry) => this.#mayHold(entry))
+  }
+
+  /** As {@link LogTimes.areBoundBy}. */
+  isBoundBy(earlier: Parameters<LogTimes['areBoundBy']>[0]): boolean {
+    return this.#times.areBoundBy(earlier, this.#end!, (entry) => this.#mayHold(entry))
+  }
+
+  labelOf(client: Uint8Array): string | undefined {
+    return this.#end!.ledger.registry.client(client)?.label
   }
 
   /**

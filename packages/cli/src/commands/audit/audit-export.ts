@@ -126,7 +126,7 @@ async function showVerdict(
   options: ExportOptions,
 ): Promise<void> {
   const { auditExportAt } = await import('../../export/audit-export.ts')
-  const { exportText, otherHistory } = await import('@cipherlog/client/verify/export-text')
+  const { exportText } = await import('@cipherlog/client/verify/export-text')
   const { older, group, archived, verifyCertificate, acceptUnreadable } = options
   const earlier = await readEarlier(options.earlier, demands.trustPolicy)
   const verified = await auditExportAt(
@@ -149,8 +149,7 @@ async function showVerdict(
     },
   )
   const { since, until, asOf } = verified
-  const { facts, verdict } = exportText(verified, shortPosition)
-  const isUnbound = asOf !== undefined && demands.trustPolicy.witnessesRequired === 0 && earlier.length === 0
+  const { facts, verdict, caveat } = exportText(verified, shortPosition)
   output.result(
     {
       valid: true,
@@ -164,7 +163,7 @@ async function showVerdict(
       partitionErasures: verified.partitionErasures.map(withDate),
       restores: verified.restores.map((at) => new Date(at)),
     },
-    [...factLines(facts), verdict, ...(isUnbound ? [otherHistory] : [])].join('\n'),
+    [...factLines(facts), verdict, ...(caveat === undefined ? [] : [caveat])].join('\n'),
   )
 }
 

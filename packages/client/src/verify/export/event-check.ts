@@ -33,6 +33,13 @@ import { GroupEnds } from './group-ends.ts'
 import { RecordLines, type ProvenWrite, type SeenRecord, type ShownRecords } from './record-lines.ts'
 import { claimIn } from './write-lines.ts'
 
+/** A client with two keys is listed twice, each time with the number of all its records. */
+interface Writer {
+  readonly client: Uint8Array
+  readonly key: Uint8Array
+  readonly label: string | undefined
+}
+
 /** What a self-contained export shows offline: each of its records is on a log that the cluster has signed. */
 export interface MatchedEvents extends ExportScope, ShownRecords {
   /** True if the numbers of a partition's events show that the file lists all of the range. Otherwise only a trail shows that. */
@@ -55,7 +62,7 @@ export interface MatchedEvents extends ExportScope, ShownRecords {
   /** The client that has signed the file. Any client that operators have ever registered could do so, even a revoked one. */
   readonly exporter: { readonly client: Uint8Array; readonly key: Uint8Array; readonly label: string | undefined }
   /** The keys that have signed the events, each once. */
-  readonly writers: readonly { readonly client: Uint8Array; readonly key: Uint8Array }[]
+  readonly writers: readonly (Writer & { readonly records: number })[]
   /** The restores and rescues before the export. Operators alone sign each, so they could have invented it with its events. */
   readonly restores: readonly DisclosedRestore[]
   /** The operators that the file names after those of the genesis. */
@@ -81,9 +88,9 @@ export class EventCheck {
   readonly #trees = new Map<string, ReceiptTree>()
   readonly #leaves = new Map<string, Leaf>()
   readonly #largest = new Map<string, EarlierCheckpoint>()
-  readonly #writers: MatchedEvents['writers'][number][] = []
+  readonly #writers: Writer[] = []
   /** Only the keys that have signed a leaf, because unused or repeated lines could hide one in a long list. */
-  readonly #signers = new Map<string, MatchedEvents['writers'][number]>()
+  readonly #signers = new Map<string, Writer>()
   readonly #operatorChanges = new Map<string, BundleSigner['operatorChanges'][number]>()
   /** The ids of the envelopes of a subject. */
   readonly #envelopes = new Set<string>()
@@ -231,7 +238,7 @@ export class EventCheck {
     const signer = this.#keyOf(line)
     const { writerKeys } = this.#options
     if (writerKeys !== undefined) checkWriterKey(writerKeys, signer)
-    this.#writers.push({ client: line.client, key: signer.key.slice() })
+    this.#writers.push({ client: line.client, key: signer.key.slice(), label: signer.label })
   }
 
   /** @param position - `origin#leaf`. */
@@ -348,7 +355,10 @@ export class EventCheck {
       statedLeftOut: last.leftOut,
       asOf,
       exporter: { client: last.exporter, key: key.slice(), label },
-      writers: [...this.#signers.values()],
+      writers: [...this.#signers.values()].map((writer) => ({
+        ...writer,
+        records: this.#records.writtenBy.get(toHex(writer.client)) ?? 0,
+      })),
       restores: restoresOf(chain),
       operatorChanges: operatorChangesOf(chain, { operatorChanges: [...this.#operatorChanges.values()] }),
       checkpoints: [...this.#largest.values(), ...(isLargest ? [] : [ofAsOf])],

@@ -1,8 +1,8 @@
 /** A verified export in words, for the command and the page. */
-import { counted, PolicyError, toHex } from '@cipherlog/core'
+import { counted, fromHex, PolicyError, toHex } from '@cipherlog/core'
 import { valueText } from '../disclosure/disclosure-text.ts'
 import type { MatchedEvents } from './event-check.ts'
-import type { ProvenExport } from './verify-export.ts'
+import type { ExportWriter, ProvenExport } from './verify-export.ts'
 
 type Fact = readonly [label: string, text: string]
 
@@ -12,6 +12,8 @@ export interface ExportText {
   readonly verdict: string
   /** Whether the verdict has no condition. */
   readonly isPlain: boolean
+  /** {@link otherHistory}, if it applies. Show it after the verdict. */
+  readonly caveat: string | undefined
 }
 
 /** The offline verdict. It never says "valid", and its headline says what was proven. */
@@ -22,9 +24,11 @@ export interface EventsText {
 }
 
 const leftOutShownMax = 10
+const entriesShownMax = 50
 
-/** For a self-contained export, unless witnesses or the user's earlier evidence bind the history. */
-export const otherHistory = "Whoever holds the nodes' and writers' keys could have made another history."
+/** For a self-contained export, unless `isWitnessed` or `isHistoryBound` is true. */
+export const otherHistory =
+  "Whoever holds the nodes' and writers' keys could have made another history. To rule that out, require witnesses in your trust policy, or check the export against a trail and the state of your own `audit watch` from after the export."
 
 const nouns = { events: 'event', history: 'version', subject: 'record' } as const
 
@@ -93,6 +97,7 @@ export function eventsText(matched: MatchedEvents): EventsText {
   const { exporter, asOf, writers } = matched
   const sentences = [
     ...offlineBasis(matched),
+    ...(writers.length === 0 ? [] : ['Without a trail, it is unknown whether a writer was revoked.']),
     ...(matched.restores.length === 0
       ? []
       : [
@@ -109,7 +114,7 @@ export function eventsText(matched: MatchedEvents): EventsText {
       ['exporter', `${exporterText(exporter, 'client')}, as of ${time(asOf)}`],
       ...writers
         .slice(0, leftOutShownMax)
-        .map(({ client, key }): Fact => ['writer', `client ${toHex(client)}, with the key ${toHex(key)}`]),
+        .map((writer): Fact => ['writer', `${writerText(writer)}, with the key ${toHex(writer.key)}`]),
       ...further(writers.length - leftOutShownMax, 'further key', 'writer'),
       ...matched.restores.map(({ startedAt }) => restoreFact(startedAt)),
       ...matched.operatorChanges.map(({ event, threshold, keys }): Fact => [
@@ -133,8 +138,27 @@ export function notComplete(matched: MatchedEvents): PolicyError {
   )
 }
 
-const exporterText = ({ client, label }: MatchedEvents['exporter'], noun: string): string =>
+const exporterText = ({ client, label }: Pick<ExportWriter, 'client' | 'label'>, noun: string): string =>
   `${noun} ${toHex(client)}${label === undefined ? '' : ` (${valueText(label)})`}`
+
+function writerText(writer: ExportWriter): string {
+  const { records, revocation } = writer
+  const revoked =
+    revocation && `; REVOKED at ${time(revocation.logTime)}, with the reason ${valueText(revocation.reason)}`
+  return `${exporterText(writer, 'client')}: ${counted(records, 'record')}${revoked ?? ''}`
+}
+
+function historyFacts({ writers, timeline }: ProvenExport): Fact[] {
+  const shown = writers.filter(({ revocation }, i) => revocation !== undefined || i < leftOutShownMax)
+  return [
+    ...shown.map((writer): Fact => ['writer', writerText(writer)]),
+    ...further(writers.length - shown.length, 'further client', 'writer'),
+    ...(timeline.length > entriesShownMax
+      ? [['timeline', `the newest ${entriesShownMax} of ${timeline.length} entries:`] as const]
+      : []),
+    ...timeline.slice(-entriesShownMax).map(({ logTime, says }): Fact => ['timeline', `${time(logTime)}  ${says}`]),
+  ]
+}
 
 const further = (count: number, noun: string, label = 'left out'): Fact[] =>
   count > 0 ? [[label, counted(count, noun)]] : []
@@ -164,14 +188,15 @@ function scopeFacts(found: MatchedEvents | ProvenExport): Fact[] {
   ]
 }
 
-function omissionFact({ because, logTime, records }: ProvenExport['omissions'][number]): Fact {
+function omissionFact({ because, logTime, records, eraser }: ProvenExport['omissions'][number]): Fact {
   const cause = {
     'subject erased': `their subject was erased at ${time(logTime)}`,
     'partition erased': `their partition was erased at ${time(logTime)}`,
     'name erased': `their name was erased at ${time(logTime)}`,
     expired: `they were past their retention, and the newest is of ${time(logTime)}`,
   }[because]
-  return ['cause', `${counted(records, 'record')}: ${cause}`]
+  const by = eraser ? exporterText({ client: fromHex(eraser.id), label: eraser.label }, 'client') : 'a restore'
+  return ['cause', `${counted(records, 'record')}: ${cause}${because === 'expired' ? '' : `, by ${by}`}`]
 }
 
 const completeFor = { events: '', history: ' for these stored keys', subject: ' for these ids' }
@@ -191,12 +216,7 @@ export function exportText(
   const plain = exporter === undefined ? 'valid' : `valid and complete against this trail${completeFor[verified.scope]}`
   const verdict = verified.binding === 'committed' ? plain : `${plain}, if its writers were honest`
   const signed: Fact[] =
-    exporter === undefined
-      ? []
-      : [
-          ['exporter', `${exporterText(exporter, 'client')}, as of ${time(asOf!)}`],
-          ...verified.omissions.map(omissionFact),
-        ]
+    exporter === undefined ? [] : [['exporter', `${exporterText(exporter, 'client')}, as of ${time(asOf!)}`]]
   const { expiredAfterShown, erasedPartitions } = verified
   const erasures = verified.partitionErasures.slice(0, leftOutShownMax)
   const gaps = [
@@ -218,6 +238,7 @@ export function exportText(
         ? []
         : [['limit', `There are records without a subject in ${withoutSubject.join(', ')}.`] as const]),
       ...signed,
+      ...verified.omissions.map(omissionFact),
       ...verified.leftOut.slice(0, leftOutShownMax).map((each) => leftOut(each, each.because)),
       ...further(erased + expired - leftOutShownMax, 'further record'),
       ...verified.unreadableRecords.map((each) =>
@@ -230,11 +251,13 @@ export function exportText(
       ]),
       ...further(erasedPartitions - erasures.length, 'further partition', 'erasure'),
       ...verified.restores.map(restoreFact),
+      ...historyFacts(verified),
       ['trail', `${trail.origin}, cosigned ${time(trail.cosignedAt! * 1000)}`],
       ['verdicts', verified.verdicts === 'recomputed' ? 'recomputed' : 'as the replicas have signed them'],
     ],
     verdict: gaps.length === 0 ? verdict : `${verdict}, but ${gaps.join(', and ')}`,
     isPlain: gaps.length === 0 && verdict === plain,
+    caveat: exporter === undefined || verified.isHistoryBound ? undefined : otherHistory,
   }
 }
 

@@ -75,6 +75,8 @@ export class RecordLines<Write extends ProvenWrite> {
   readonly #last = new Map<string, ProvenWrite['order']>()
   readonly #unreadableRecords: ShownRecords['unreadableRecords'][number][] = []
   readonly #listed = { 'erased-or-expired': 0, unreadable: 0, 'by-exporter': 0, unproven: 0, 'needs-trail': 0 }
+  /** The number of records with a proven content, by the id of their client in hex. */
+  readonly writtenBy = new Map<string, number>()
   #records = 0
   #partition: string | undefined
   #name: string | undefined
@@ -168,6 +170,8 @@ export class RecordLines<Write extends ProvenWrite> {
     }
     if ((partitionId ?? this.#header.keys) !== undefined) this.#partition = partition
     this.#records++
+    const writer = toHex(write.client)
+    this.writtenBy.set(writer, (this.writtenBy.get(writer) ?? 0) + 1)
     const sealed = {
       ...(!isAppend && { name }),
       ...(partition !== undefined && { partition }),

@@ -4,7 +4,7 @@
  *
  * Invariant: the working maps hold no content of a record and no key.
  */
-import { CipherlogError, counted, equalBytes, PolicyError, utf8, VerificationError } from '@cipherlog/core'
+import { CipherlogError, counted, equalBytes, fromHex, PolicyError, utf8, VerificationError } from '@cipherlog/core'
 import type { ExportScope } from '@cipherlog/format/export-scope'
 import type { EarlierCheckpoint } from '../evidence/earlier.ts'
 import { describeRecord, headerLine, malformed, Trailer } from '../export-lines.ts'
@@ -22,6 +22,37 @@ export type { ListedRecord, OpenedRecord }
 export interface ExportDemands extends EventDemands {
   /** Also accepts records that the exporter lists as unreadable. It could hide any record in that way. */
   readonly acceptUnreadable?: boolean | undefined
+  /** The user's own earlier checkpoints, which the audit of the trail gets too. They decide `isHistoryBound`. */
+  readonly earlier?: readonly EarlierTree[] | undefined
+}
+
+/** Without an origin, it is of the newest root log. */
+type EarlierTree = Pick<EarlierCheckpoint, 'treeSize' | 'rootHash'> & { readonly origin?: string | undefined }
+
+/** A client that has written records of an export. */
+export interface ExportWriter {
+  readonly client: Uint8Array
+  readonly label: string | undefined
+  /** The number of its records whose content the file proves. */
+  readonly records: number
+  /** Set if operators have revoked it, before or after the export. A routine replacement is a revocation too. */
+  readonly revocation?: { readonly logTime: number; readonly reason: string }
+}
+
+/** An entry of the audit's timeline. `TimelineEntry` of `cipherlog/audit` has all its facts. */
+export interface ExportEntry {
+  readonly kind: string
+  readonly position: string
+  readonly logTime: number
+  readonly says: string
+  readonly client?: NamedClient
+  readonly reason?: string
+}
+
+/** The id is in hex. */
+interface NamedClient {
+  readonly id: string
+  readonly label?: string
 }
 
 export interface ProvenExport extends ExportScope, ShownRecords {
@@ -53,7 +84,13 @@ export interface ProvenExport extends ExportScope, ShownRecords {
   readonly asOf?: number
   /** Only for a self-contained export: the client that has signed it. */
   readonly exporter?: MatchedEvents['exporter']
-  /** The log times of the restores since the start of the range. Records that a restore has lost are in no export. */
+  /** The revoked ones come first. */
+  readonly writers: readonly ExportWriter[]
+  /** The entries about the export's namespaces, partition and writers, and all restores and quarantines, oldest first. */
+  readonly timeline: readonly ExportEntry[]
+  /** Witnesses, or the user's earlier checkpoints, cover every log that may hold its records, up to the end of the export. */
+  readonly isHistoryBound: boolean
+  /** The times that operators give for the restores that may be later than the start of the range. Records that those have lost are in no export. */
   readonly restores: readonly number[]
   /** `signed` if the verdicts of some writes or erasures may rest on the signatures of the replicas, instead of a replay. */
   readonly verdicts: 'recomputed' | 'signed'
@@ -62,6 +99,8 @@ export interface ProvenExport extends ExportScope, ShownRecords {
 interface Excuse {
   readonly because: 'subject erased' | 'partition erased' | 'name erased' | 'expired'
   readonly logTime: number
+  /** Undefined for retention, and if a restore or a rescue has listed the erasure. */
+  readonly eraser?: NamedClient | undefined
 }
 
 type Omission = Excuse & { readonly records: number }
@@ -81,6 +120,9 @@ interface OwedWrites extends Pick<ProvenExport, 'restores'> {
   readonly excuses: Excuses
   readonly count: number
   readonly withoutSubject: readonly string[] | undefined
+  readonly backdatedRestore: number | undefined
+  isBoundBy(earlier: readonly EarlierTree[]): boolean
+  labelOf(client: Uint8Array): string | undefined
   requireCoverage(trustsNamespace: boolean): void
   findSubject(settle: () => Promise<void>): Promise<void>
   at(position: string): OwedWrite | string
@@ -90,6 +132,7 @@ interface OwedWrites extends Pick<ProvenExport, 'restores'> {
 interface AuditedWrites<Report> extends Pick<ProvenExport, 'verdicts'> {
   readonly owed: OwedWrites
   readonly trail: Report
+  readonly timelineFor: (writers: ReadonlySet<string>) => readonly ExportEntry[]
   readonly createMap: <T>() => WorkingMap<T>
   readonly settle: () => Promise<void>
 }
@@ -108,7 +151,7 @@ export async function verifyExport<Report>(
   open: () => ExportChunks | Promise<ExportChunks>,
   options: ExportDemands,
   audit: (
-    scope: ExportScope & { readonly asOf?: number | undefined },
+    scope: ExportScope & { readonly asOf?: number | undefined; readonly origins?: readonly string[] },
     checkpoints: readonly EarlierCheckpoint[],
   ) => Promise<AuditedWrites<Report>>,
   onProgress: (progress: { step: 'file' | 'records'; done: number; total: number }) => unknown,
@@ -125,7 +168,11 @@ export async function verifyExport<Report>(
     const onBytes = (done: number) => onProgress({ step: 'file', done, total: 0 })
     const offline = version >= 3 ? await matchLines(header, lines, options, { onProgress: onBytes }) : undefined
     const { asOf, exporter, checkpoints = [] } = offline?.matched ?? {}
-    const { owed, trail, verdicts, createMap, settle } = await audit({ ...scope, asOf }, checkpoints)
+    const origins = checkpoints.map(({ origin }) => origin)
+    const { owed, trail, timelineFor, verdicts, createMap, settle } = await audit(
+      { ...scope, asOf, origins },
+      checkpoints,
+    )
     owed.requireCoverage(options.namespace !== undefined)
     await owed.findSubject(settle)
     if (offline !== undefined) {
@@ -166,6 +213,7 @@ export async function verifyExport<Report>(
     if (last === undefined) throw malformed(`The export is cut off after line ${number}`, number)
     const found = { ...records.shown, ...accountForGaps(owed, listed, asOf) }
     const leftOut = found.erased + found.expired
+    if (leftOut > 0 && owed.backdatedRestore !== undefined) throw undated(leftOut, owed.backdatedRestore)
     if (offline === undefined) {
       if (last !== trailer.line(found.records, leftOut, version === 1 ? undefined : found.unreadable))
         throw malformed('The last line does not match the others, so the file was changed', number)
@@ -184,10 +232,34 @@ export async function verifyExport<Report>(
       ...(numbers && { numbers: { first: numbers.first, last: numbers.last } }),
       ...(withoutSubject && { withoutSubject }),
     }
-    return { ...scope, ...found, ...signed, erasedPartitions, partitionErasures, restores, verdicts, trail }
+    const timeline = timelineFor(new Set(records.writtenBy.keys()))
+    const isHistoryBound = options.trustPolicy.witnessesRequired > 0 || owed.isBoundBy(options.earlier ?? [])
+    const history = { writers: writersOf(records.writtenBy, owed, timeline), timeline, isHistoryBound }
+    return { ...scope, ...found, ...signed, ...history, erasedPartitions, partitionErasures, restores, verdicts, trail }
   } finally {
     await lines.return(undefined)
   }
+}
+
+function writersOf(
+  counts: ReadonlyMap<string, number>,
+  owed: OwedWrites,
+  timeline: readonly ExportEntry[],
+): ExportWriter[] {
+  const revocations = new Map(
+    timeline.filter(({ kind }) => kind === 'revocation').map((entry) => [entry.client!.id, entry]),
+  )
+  const writers = [...counts].map(([id, records]): ExportWriter => {
+    const [client, entry] = [fromHex(id), revocations.get(id)]
+    const revoked = entry && { revocation: { logTime: entry.logTime, reason: entry.reason! } }
+    return { client, label: owed.labelOf(client), records, ...revoked }
+  })
+  return writers.sort((a, b) => Number(a.revocation === undefined) - Number(b.revocation === undefined))
+}
+
+function undated(missing: number, startedAt: number): VerificationError {
+  const message = `The export lacks ${counted(missing, 'record')}. It was made before a restore, which operators have dated back to ${new Date(startedAt).toISOString()}, so the trail cannot show that an erasure or retention came first. Ask the operators why, and ask for a new export.`
+  return new VerificationError('ERR_EXPORT_INCOMPLETE', message, { details: { missing, startedAt } })
 }
 
 const changedMeanwhile = (): CipherlogError =>
@@ -229,7 +301,7 @@ function accountForGaps(
     counts[because]++
     if (because === 'expired' && owed.excuses.followsShown(write)) counts.expiredAfterShown++
     if (leftOut.length < listedMax) leftOut.push({ position: write.position, logTime: write.logTime, because })
-    const name = because === 'expired' ? because : `${excuse.because} ${excuse.logTime}`
+    const name = because === 'expired' ? because : `${excuse.because} ${excuse.logTime} ${excuse.eraser?.id}`
     const { records = 0, logTime = 0 } = omissions.get(name) ?? {}
     if (records > 0 || omissions.size < listedMax)
       omissions.set(name, { ...excuse, logTime: Math.max(logTime, excuse.logTime), records: records + 1 })
