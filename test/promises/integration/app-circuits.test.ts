@@ -48,7 +48,7 @@ test('a temporary cluster enforces the rule of a schema, and refuses a changed r
     records: 0,
     unproven: 1,
   })
-  expect(listed).toMatchObject([{ claimed: '{"name":"sku","by":"staff-7","value":{"inStock":60,"sold":0}}' }])
+  expect(listed).toMatchObject([{ claimed: '{"name":"sku","by":"staff-7","value":{"sold":0,"inStock":60}}' }])
   await expect(matchExportedEvents(lines, demands)).rejects.toMatchObject({ code: 'ERR_EXPORT_UNPROVEN' })
 
   for (const same of [{}, { provingKey: new Uint8Array(32) }])
