@@ -12,7 +12,8 @@ import { otherHistory } from '@cipherlog/client/verify/export-text'
 import { decode, fromBase64, toHex } from '@cipherlog/core'
 import { commandBundle, signedCommandBundle } from '@cipherlog/format'
 import { disclosure } from '@cipherlog/format/disclosure'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { OwedWrites } from '../../../packages/audit/src/store/owed-writes.ts'
 import { auditExport } from '../../../packages/cli/src/export/audit-export.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
@@ -204,6 +205,15 @@ describe('the command', () => {
     expect((await cipherlog(againstTrail('cut'), 1)).err).toContain('lacks 1 record')
   })
 
+  test('names the eraser, and accepts no erasure once the trail has a restore that is dated back', async () => {
+    expect(await jsonOf(againstTrail())).toMatchObject({
+      omissions: [{ eraser: { id: toHex(cluster.log.identity!.client) } }],
+    })
+    const found = vi.spyOn(OwedWrites.prototype, 'backdatedRestore', 'get').mockReturnValue(1)
+    onTestFinished(() => found.mockRestore())
+    expect((await cipherlog(againstTrail(), 1)).err).toMatch(/^ERR_EXPORT_INCOMPLETE: .* dated back/)
+  })
+
   test('warns of another history, unless earlier evidence binds it or the file is of an older version', async () => {
     expect((await cipherlog(againstTrail())).out).toContain(`valid and complete against this trail\n${otherHistory}`)
     expect(await jsonOf(againstTrail())).toMatchObject({
@@ -214,6 +224,12 @@ describe('the command', () => {
     await cipherlog(`append activity 1 --receipt ${file('receipt')}`)
     await (await tenant('other').append(1)).receipt({ published: true })
     expect((await cipherlog(`${againstTrail()} --earlier ${file('receipt')}`)).out).not.toContain(otherHistory)
+    const beside = `verify ${file('acme')} ${trail()} ${file('receipt')} --partition-id ${partitionId}`
+    expect((await cipherlog(beside)).out).toContain(otherHistory)
+    await writeFile(file('later'), await exported(tenant('acme')))
+    expect((await cipherlog(`${againstTrail('later')} --earlier ${file('receipt')}`)).out).toContain(otherHistory)
+    await cipherlog(`audit watch ${trail()} --once --state ${file('watch')}`)
+    expect((await cipherlog(`${againstTrail('later')} --earlier ${file('watch')}`)).out).not.toContain(otherHistory)
     expect((await cipherlog(againstTrail('older'))).out).toMatch(/\nvalid\n$/)
     expect(await jsonOf(againstTrail())).toMatchObject({
       valid: true,

@@ -69,11 +69,15 @@ export async function auditExport(file: string, trail: string, options: ExportAu
   return auditExportAt(file, { trail, verifyCertificate }, options)
 }
 
-/** As {@link auditExport}, with the further folders that the command can name. */
+/**
+ * As {@link auditExport}, with the further folders that the command can name.
+ * @param received - checkpoints that may have come with the export. The trail must extend them, but they do not bind its history.
+ */
 export async function auditExportAt(
   file: string,
   places: TrailPlaces,
   options: ExportAuditOptions,
+  received: NonNullable<ExportAuditOptions['earlier']> = [],
 ): Promise<VerifiedExport> {
   const { trustPolicy, machines = [], earlier = [], onProgress = () => {} } = options
   const { withScratchTables } = await import('@cipherlog/storage')
@@ -89,7 +93,7 @@ export async function auditExportAt(
           const checks = {
             trustPolicy,
             machines,
-            earlier: [...earlier, ...checkpoints],
+            earlier: [...earlier, ...received, ...checkpoints],
             onProgress,
             ...ofHeads,
           }

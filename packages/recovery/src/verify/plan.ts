@@ -149,7 +149,10 @@ class Planner {
     const earlier = [...((given['earlier'] as string[] | undefined) ?? []), ...proofs, ...(known ? [known.name] : [])]
     const { trail, older, group } = input
     const lists = Object.entries({ older, group }).filter(([, list]) => list.length > 0)
-    const options = { ...Object.fromEntries(lists), ...given, ...more, ...(earlier.length > 0 && { earlier }) }
+    // Whoever has made another history can send receipts of it too, so these do not bind the history of an export.
+    const received = args.length > 0 ? this.#all('receipt', 'disclosure').map(({ name }) => name) : []
+    const evidence = { ...(earlier.length > 0 && { earlier }), ...(received.length > 0 && { received }) }
+    const options = { ...Object.fromEntries(lists), ...given, ...more, ...evidence }
     return {
       uses: [...(args.length > 0 ? [input.name] : []), ...proofs],
       call: { command, args: [...args, trail], options },

@@ -25,6 +25,8 @@ interface ExportOptions {
   readonly allowUnproven?: true
   readonly verifyCertificate?: true
   readonly earlier: readonly string[]
+  /** From `cipherlog verify`: those of `earlier` that may have come with the export. */
+  readonly received?: readonly string[]
   readonly older: readonly string[]
   readonly group: readonly string[]
   readonly archived?: boolean
@@ -128,7 +130,8 @@ async function showVerdict(
   const { auditExportAt } = await import('../../export/audit-export.ts')
   const { exportText } = await import('@cipherlog/client/verify/export-text')
   const { older, group, archived, verifyCertificate, acceptUnreadable } = options
-  const earlier = await readEarlier(options.earlier, demands.trustPolicy)
+  const { received = [] } = options
+  const own = options.earlier.filter((name) => !received.includes(name))
   const verified = await auditExportAt(
     file,
     {
@@ -143,10 +146,11 @@ async function showVerdict(
     {
       ...demands,
       acceptUnreadable,
-      earlier,
+      earlier: await readEarlier(own, demands.trustPolicy),
       machines: await ownMachines(options.machinesDir),
       onProgress: showSteps(output),
     },
+    await readEarlier(received, demands.trustPolicy),
   )
   const { since, until, asOf } = verified
   const { facts, verdict, caveat } = exportText(verified, shortPosition)
