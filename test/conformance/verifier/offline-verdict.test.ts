@@ -19,7 +19,7 @@ async function matchedAfter(decoys: readonly string[]) {
 
 test('unused lines of writers cannot push the real writer out of the verdict', async () => {
   const { writers } = await matchedAfter(Array.from({ length: 10 }, () => 'bob'))
-  expect(writers).toEqual([{ client: idOf('alice'), key: keyOf('alice') }])
+  expect(writers).toEqual([{ client: idOf('alice'), key: keyOf('alice'), records: 1 }])
 })
 
 test('the verdict says that operators could have invented a restore in the file', async () => {
