@@ -1,9 +1,10 @@
+/** Writes an export to a new file, or to standard output. */
 import { pipeline } from 'node:stream/promises'
 import type { Context } from '../session/context.ts'
 import { forTerminal } from '../terminal/output.ts'
 import { writePrivateFile } from './private-file.ts'
 
-/** Writes an export to a new file, or to standard output. @param countsRecords - false if the caller shows the progress. */
+/** @param countsRecords - false if the caller shows the progress. */
 export async function writeTexts(
   { stdout, output }: Context,
   out: string | undefined,

@@ -1,5 +1,5 @@
 /** A verified export in words, for the command and the page. */
-import { counted, fromHex, PolicyError, toHex } from '@cipherlog/core'
+import { counted, fromHex, PolicyError, toHex, VerificationError } from '@cipherlog/core'
 import { valueText } from '../disclosure/disclosure-text.ts'
 import type { MatchedEvents } from './event-check.ts'
 import type { ExportWriter, ProvenExport } from './verify-export.ts'
@@ -126,16 +126,16 @@ export function eventsText(matched: MatchedEvents): EventsText {
 }
 
 /** The refusal for a user who has demanded that an export is complete, and has given no trail. */
-export function notComplete(matched: MatchedEvents): PolicyError {
+export function notComplete(matched: MatchedEvents): PolicyError | VerificationError {
   const { checkedForMissing, records, numbers } = matched
   const lacksOnlyNames = checkedForMissing && records === numbers!.last - numbers!.first + 1
   const remedy = lacksOnlyNames
     ? 'But only the file says whose events these are. Name those that you have asked for, with --known, or with --namespace and --partition-id.'
     : 'But only a trail shows that the export is complete. Name one, or accept this result with --events-only.'
-  return new PolicyError(
-    lacksOnlyNames ? 'ERR_EXPORT_SCOPE' : 'ERR_EXPORT_NEEDS_TRAIL',
-    `${offlineHeadline(matched)}. ${remedy}`,
-  )
+  const message = `${offlineHeadline(matched)}. ${remedy}`
+  return lacksOnlyNames
+    ? new VerificationError('ERR_EXPORT_SCOPE', message)
+    : new PolicyError('ERR_EXPORT_NEEDS_TRAIL', message)
 }
 
 const exporterText = ({ client, label }: Pick<ExportWriter, 'client' | 'label'>, noun: string): string =>

@@ -3,7 +3,16 @@
  *
  * Invariant: the working map holds no content of a record and no key.
  */
-import { CipherlogError, counted, equalBytes, PolicyError, toHex, utf8, VerificationError } from '@cipherlog/core'
+import {
+  CipherlogError,
+  counted,
+  equalBytes,
+  normalized,
+  PolicyError,
+  toHex,
+  utf8,
+  VerificationError,
+} from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { appendOperation } from '@cipherlog/format'
 import { kindOfExport, type ExportKind } from '@cipherlog/format/export-scope'
@@ -164,7 +173,7 @@ export class RecordLines<Write extends ProvenWrite> {
       throw wrong('is sealed for another partition than the other records with its partition id')
     if (this.#header.keys !== undefined) {
       // Early releases stored a name in the Unicode form in which it was given.
-      if (this.#name !== undefined && (name.normalize() !== this.#name.normalize() || partition !== this.#partition))
+      if (this.#name !== undefined && (normalized(name) !== normalized(this.#name) || partition !== this.#partition))
         throw wrong('is sealed for another name than the other versions')
       this.#name = name
     }

@@ -103,8 +103,7 @@ export function exportHistory(
 ): AsyncGenerator<string> {
   checkOptions('exportHistory', options, recordKinds)
   checkedName(name)
-  const all = { ...options, selfContained: true }
-  return linesOf('exportHistory', context, all, (sources) => sources.historyTarget(context.log, scope, name))
+  return linesOf('exportHistory', context, options, (sources) => sources.historyTarget(context.log, scope, name))
 }
 
 export function exportSubject(
@@ -116,19 +115,19 @@ export function exportSubject(
   checkOptions('exportSubject', options, subjectKinds)
   const { namespaces } = options
   for (const namespace of namespaces ?? []) checkArgument('each namespace', namespace, 'string')
-  const all = { ...options, selfContained: true }
-  return linesOf('exportSubject', context, all, (sources) => sources.subjectTarget(context, subject, namespaces))
+  return linesOf('exportSubject', context, options, (sources) => sources.subjectTarget(context, subject, namespaces))
 }
 
 function linesOf(
-  call: string,
+  call: 'exportWithProof' | 'exportHistory' | 'exportSubject',
   context: ExportContext,
   options: ExportOptions & RecordExportOptions,
   targetOf: (sources: typeof Sources) => Promise<Sources.ExportTarget>,
 ): AsyncGenerator<string> {
+  const isSelfContained = call !== 'exportWithProof' || options.selfContained === true
   const lines = eachWithDeadline(context.log.clock, options, async function* (left) {
     const [{ provenExport }, sources] = await Promise.all([import('./proven-export.ts'), import('./export-sources.ts')])
-    yield* provenExport(context, () => targetOf(sources), options, left)
+    yield* provenExport(context, () => targetOf(sources), isSelfContained, options, left)
   })
   return refuseAsText(`${call}()`, lines)
 }

@@ -8,7 +8,7 @@ import type { NameScope } from '../../keys/names.ts'
 import { blindedUnder } from '../../keys/subjects.ts'
 import { isPartitionOfFiles } from '../../model/content.ts'
 import { keyMissing } from '../../model/errors.ts'
-import { storedForms } from '../../model/unicode-forms.ts'
+import { composed, storedForms } from '../../model/unicode-forms.ts'
 import { wrongName } from '../../model/value-problems.ts'
 import { retryTransient } from '../../transport/read-retries.ts'
 import { notDisclosable } from '../../verify/disclosure/verify-disclosure.ts'
@@ -167,7 +167,7 @@ export async function subjectTarget(
           const { namespace, op, partition, name, value } = entry
           if (op !== 'put' || isPartitionOfFiles(partition ?? '')) return
           const owner = safeguards.ownerOf(namespace, { partition, name: name!, value })
-          if (typeof owner === 'string' && owner !== subject.normalize()) throw ofAnotherOwner(entry)
+          if (typeof owner === 'string' && owner !== composed(subject)) throw ofAnotherOwner(entry)
         },
       }
     },

@@ -28,6 +28,7 @@ type Options = ExportOptions & RecordExportOptions
 export async function* provenExport(
   whole: ExportContext,
   findTarget: () => Promise<ExportTarget>,
+  isSelfContained: boolean,
   options: Options,
   signal: AbortSignal,
 ): AsyncGenerator<string> {
@@ -35,7 +36,7 @@ export async function* provenExport(
   const since = Math.max(0, Math.ceil(millisecondsOf('since', options.since ?? 0)))
   const demanded = options.until === undefined ? undefined : Math.ceil(millisecondsOf('until', options.until))
   const losses = AcceptedLosses.from(view, options)
-  const signer = options.selfContained === true ? signerOf(whole) : undefined
+  const signer = isSelfContained ? signerOf(whole) : undefined
   const target = await findTarget()
   const { log } = target
   const { contexts } = provenReading(log, target.namespaces)
@@ -53,7 +54,7 @@ export async function* provenExport(
     progress[what] += by
     options.onProgress?.({ ...progress })
   }
-  const call = { signal, isSelfContained: signer !== undefined, onSearched: (by: number) => advance('leaves', by) }
+  const call = { signal, isSelfContained, onSearched: (by: number) => advance('leaves', by) }
   const source = await target.open({ ...log, losses }, { since, until }, call)
   const version = signer ? 4 : options.skipUnreadable === true || (options.acceptedLosses?.length ?? 0) > 0 ? 2 : 1
   const header = { version, ...source.scope } as const

@@ -1,10 +1,10 @@
 /** Joins the files in an export from their manifests and parts (docs/internals/files.md). */
 import { sha256Stream } from '@cipherlog/crypto/hash'
 import { toHex } from '@cipherlog/core'
-import { isManifest, Layout, partCountOf, type Manifest } from '../../files/layout.ts'
-import { isPartitionOfFiles, type Value } from '../../model/content.ts'
-import type { OpenedRecord } from './record-lines.ts'
-import { partsPrefix } from './write-lines.ts'
+import { isManifest, Layout, partCountOf, type Manifest } from './layout.ts'
+import { isPartitionOfFiles, type Value } from '../model/content.ts'
+import type { OpenedRecord } from '../verify/export/record-lines.ts'
+import { partsPrefix } from '../verify/export/write-lines.ts'
 
 /** One version of a file. */
 export interface ExportedFile {
