@@ -8,7 +8,7 @@ const reasons: Readonly<Record<string, string>> = {
     namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups, cluster groups explain,
     cluster nodes, backup open, keys list, kit check, operators list, ceremony begin, ceremony contribute,
     ceremony verify, trustees begin, polls list, polls result, receipt verify, audit page, audit policy, audit watch, audit evidence, demo tamper,
-    files get, files list, verify`,
+    files get, files list`,
   'It only calls a method of the SDK or the operator, which has a step.': `put, delete, append, add, resume,
     clients change-key, keys create, keys rekey, trustees contribute, trustees register, polls create, polls vote, polls open,
     files delete, files erase, files sweep`,

@@ -37,6 +37,12 @@ function casesIn(folder: string): Case[] {
       both('receipt verify', path, '--trust-replicas', '--trust-writer'),
     ]),
     ...trails.map((path) => both('audit verify', path)),
+    ...all('**/*.disclosure').flatMap((path) =>
+      trails.map((trail) => ({
+        own: ['audit', 'verify', trail, '--earlier', path],
+        verify: [trail, path, '--trust-replicas', '--trust-writer'],
+      })),
+    ),
     ...all('**/nodes/1/data')
       .filter((path) => existsSync(join(path, 'trail/checkpoint')))
       .map((path) => ({
@@ -54,7 +60,7 @@ function casesIn(folder: string): Case[] {
 async function outcomeOf(words: readonly string[], policy: string) {
   const io = testIo({})
   const exitCode = await run([...words, '--policy', policy, '--json'], io)
-  const printed = JSON.parse(io.out() || '{}') as Record<string, unknown>
+  const printed = JSON.parse(io.out().split('\n', 1)[0] || '{}') as Record<string, unknown>
   const { warnings: _, ...result } = ((words[0] === 'verify' ? printed['result'] : printed) ?? {}) as typeof printed
   return { exitCode, error: /"code":"(ERR_\w+)"/.exec(io.err())?.[1], result }
 }
