@@ -98,7 +98,8 @@ test('each warning of the sources has one class, and each listed warning exists'
 })
 
 test('each sentence with which a data command warns has a reason, and each listed one exists', () => {
-  const folders = 'packages/{cli/src/{commands/data,commands/statistics,import,export},services/src/{bridge,agent}}'
+  const folders =
+    'packages/{cli/src/{commands/data,commands/export,commands/statistics,import,export},services/src/{bridge,agent}}'
   const said = globSync(`${folders}/**/*.ts`, { cwd: root, exclude: ['**/*.test.ts'] }).flatMap((path) =>
     Array.from(read(path).matchAll(/\b(?:warn|onWarning)\(\s*['`](.*)/g), ([, text]) => text!),
   )

@@ -5,7 +5,7 @@
  */
 import { pairBundles, strayBundle } from '@cipherlog/client/verify/evidence'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { CipherlogError, equalBytes } from '@cipherlog/core'
+import { CipherlogError, equalBytes, VerificationError } from '@cipherlog/core'
 import { recognise, type Input } from './inputs.ts'
 import { distrust, trustFrom, type Trust, type TrustSources } from './trust.ts'
 
@@ -95,7 +95,7 @@ class Planner {
         return [{ ...check, call: this.#ofDisclosure(name) }]
       case 'evidence': {
         const message = 'The signers that the result names have signed two histories of one log. Keep this file.'
-        const failure = new CipherlogError('ERR_VERIFY_SPLIT_VIEW', message)
+        const failure = new VerificationError('ERR_VERIFY_SPLIT_VIEW', message)
         return [
           {
             ...check,
