@@ -117,17 +117,21 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
     const { page, complaints } = opened
     await page.getByRole('button', { name: 'Check it' }).click()
-    await page.getByRole('heading', { name: 'This trail is valid' }).waitFor()
+    await page.getByRole('heading', { name: 'This log is unchanged' }).waitFor()
     // The button is gone, and the result is read aloud until there is something else to say.
-    expect(await page.evaluate('document.activeElement.textContent')).toContain('This trail is valid')
+    expect(await page.evaluate('document.activeElement.textContent')).toContain('This log is unchanged')
     await page.waitForResponse(/\/metrics$/)
     await page.waitForResponse(/\/metrics$/)
-    expect(await page.locator('body > [role=status]').textContent()).toContain('This trail is valid')
+    expect(await page.locator('body > [role=status]').textContent()).toContain('This log is unchanged')
+    await page.getByRole('region', { name: 'What happened' }).getByText('activity').first().waitFor()
     await page.getByRole('radio', { name: 'Rejected' }).check()
     const rows = page.getByRole('listbox', { name: 'Records' }).getByRole('option')
     await expect.poll(() => rows.count()).toBe(1)
     await rows.click()
     await page.getByText('The value did not match its condition.').waitFor()
+    await page.getByLabel('Go to').fill('2.7')
+    await page.keyboard.press('Enter')
+    await page.getByRole('alert').getByText('No record is at 2.7.').waitFor()
     expect(complaints.filter((text) => !text.includes('404'))).toEqual([])
   })
 
@@ -146,15 +150,19 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
         .setInputFiles(files.map((bytes, i) => ({ name: `file-${i}`, mimeType: 'a/b', buffer: Buffer.from(bytes) })))
     const heading = (name: string) => page.getByRole('heading', { name }).waitFor()
     const shown = page.locator('.disclosed')
-    const dropInTurn = async (policy: Uint8Array, disclosure: Uint8Array) => {
+    const trust = async (policy: Uint8Array) => {
+      for (const button of await page.getByRole('button', { name: /^Remove/ }).all()) await button.click()
       await drop(policy)
-      await page.getByRole('main').getByText('The trust policy is loaded').waitFor()
+      await page.locator('.trust').getByText('file-0').waitFor()
+    }
+    const dropInTurn = async (policy: Uint8Array, disclosure: Uint8Array) => {
+      await trust(policy)
       await drop(disclosure)
     }
 
     const [policy, disclosure] = await disclose(5)
-    await drop(policy, disclosure)
-    await heading('This disclosure is valid')
+    await dropInTurn(policy, disclosure)
+    await heading('This record is authentic')
     expect(await shown.locator('dd').allTextContents()).toEqual(
       expect.arrayContaining(['"<b>plot</b>"', String.raw`"<img src=x onerror=\"foreign=1\">\u{202e}\nvalid"`]),
     )
@@ -192,24 +200,15 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
       await page.getByRole('button', { name: 'Verify the disclosure' }).click()
       await page.getByRole('main').getByText(verdict).waitFor()
     }
+    await page.getByText('Stricter checks', { exact: true }).click()
     await page.getByLabel("Writer's key").fill('AB'.repeat(32))
     await demand('ERR_POLICY_WRITER_KEY')
     await page.getByLabel("Writer's key").fill(writerKey)
-    await demand('This disclosure is valid')
-    await page.getByRole('button', { name: 'Compare with the next trail' }).click()
+    await demand('This record is authentic, under a condition')
     await page
-      .getByLabel('Policy chain')
+      .getByLabel('policy-chain')
       .setInputFiles({ name: 'chain', mimeType: 'text/plain', buffer: Buffer.from('x') })
     await demand('This disclosure is not valid')
-
-    // The disclosure that was kept is not of the cluster that serves the page.
-    await drop(encodeTrustPolicy(cluster.trustPolicy))
-    await page.getByRole('main').getByText('The trust policy is loaded').waitFor()
-    await page.getByRole('button', { name: 'Check it' }).click()
-    await page.getByRole('main').getByText('no trail can be compared with it').waitFor()
-    await page.getByRole('button', { name: 'Check something else' }).click()
-    await page.getByRole('button', { name: 'Forget it' }).click()
-    expect(await page.getByText('The trail must extend').count()).toBe(0)
     expect(complaints).toEqual([])
   })
 
@@ -245,8 +244,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     const packs = new Set<string | undefined>()
     const heading = (name: string) => page.getByRole('heading', { name, exact: true }).waitFor()
     const verify = async (text: string) => {
-      await heading('This export is not verified yet')
-      await page.getByRole('button', { name: 'Verify the export' }).click()
+      await page.getByRole('button', { name: 'Check against the log' }).click()
       await page.getByRole('main').getByText(text).waitFor()
     }
     await pick(page, {
@@ -255,9 +253,12 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
       second: lines[0]!,
     })
     await page.getByRole('main').getByText('Not checked: second.').waitFor()
-    await verify('give the id that you have noted, under “Partition id”')
+    await verify('add the file that you have kept under “You trust”')
 
+    await page.getByText('Enter an id').click()
     await page.getByLabel('Partition id').fill(partitionId)
+    await page.keyboard.press('Enter')
+    await heading('This export is not verified yet')
     await page.route('**/tile/bundle/*', (route) => route.fulfill({ status: 503 }))
     await verify('The server is unavailable')
     await page.getByRole('button', { name: 'Stop' }).click()
@@ -265,7 +266,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
 
     page.on('request', (request) => packs.add(/tile\/(body|bundle)/.exec(request.url())?.[1]))
     await page.evaluate(`globalThis.bars = new Set()
-      new MutationObserver(() => bars.add(document.querySelector('.summary progress')?.ariaLabel))
+      new MutationObserver(() => bars.add(document.querySelector('.running progress')?.ariaLabel))
         .observe(document.body, { subtree: true, childList: true, attributes: true })`)
     await verify('2 in the file, 0 erased')
     await heading('This export is valid')
@@ -274,13 +275,15 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
       expect.arrayContaining(['Reading the trail', 'Comparing the records']),
     )
 
+    await page.getByText('Stricter checks', { exact: true }).click()
     await page.getByLabel('Before (UTC)').fill('2999-01-01')
+    await page.getByRole('button', { name: 'Check again' }).click()
     await verify('ERR_EXPORT_SCOPE')
     await page.getByLabel('Before (UTC)').clear()
     for (const [code, content] of Object.entries({
       ERR_EXPORT_INCOMPLETE: lines.toSpliced(1, 1).join(''),
       ERR_EXPORT_RECORD: lines.join('').replace('login', 'logon'),
-      ERR_EXPORT_FORMAT: `\ufeff${lines.join('')}`,
+      ERR_EXPORT_FORMAT: lines.slice(0, -1).join(''),
     })) {
       await pick(page, { 'acme.jsonl': content })
       await page.getByText('Reading the files').waitFor({ state: 'hidden' })
@@ -299,7 +302,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     }
     await pick(page, { 'whole.jsonl': lines.join('') })
     await page.getByLabel('Choose a folder').setInputFiles(folder)
-    await page.getByText('Trail: cipherlog-trail-').waitFor()
+    await page.getByText('Folder: cipherlog-trail-').waitFor()
     await verify('2 in the file, 0 erased')
     expect(complaints.filter((text) => !/404|503/.test(text))).toEqual([])
   })
@@ -322,11 +325,42 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     await page.getByRole('main').getByText('Not used: notes.txt.').waitFor()
   })
 
+  test('works once its node answers, after the Audit tab was first used without it', async () => {
+    await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
+    const { page } = opened
+    await page.route('**/audit-worker.js', (route) => route.abort('connectionrefused'))
+    await page.getByRole('button', { name: 'Check it' }).click()
+    await page.getByRole('main').getByText('Try again when the node answers').waitFor()
+    await page.unrouteAll()
+    await page.getByRole('button', { name: 'Check it' }).click()
+    await page.getByRole('heading', { name: 'This log is unchanged' }).waitFor()
+  })
+
+  test('gives the Cluster tab the policy from the Audit tab, and keeps it until the user removes it', async () => {
+    await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
+    const { page } = opened
+    const other = { ...cluster.trustPolicy, cluster: new Uint8Array(32).fill(7) }
+    await pick(page, { 'other.cbor': encodeTrustPolicy(other) })
+    await page.locator('.trust').getByText('other.cbor').waitFor()
+    await page.getByRole('link', { name: 'Cluster', exact: true }).click()
+    const remedy = { name: 'Trust this cluster from now on' }
+    await page.getByRole('button', remedy).waitFor()
+    await page.reload()
+    await page.getByRole('button', remedy).waitFor()
+    await page.close()
+
+    const later = await page.context().newPage()
+    await later.goto(cluster.endpoints[0]!)
+    await later.getByRole('button', remedy).waitFor()
+    await later.getByRole('button', { name: 'Remove Your trust policy' }).click()
+    await later.getByText(well).waitFor()
+  })
+
   test('finds the same problems in a copied trail as the command line', async () => {
     const compared = await compareAudits(browser)
     for (const { change, inBrowser, byCommand } of compared) expect(inBrowser, change).toEqual(byCommand)
     expect(compared.map(({ change, headline, inBrowser }) => [change, headline, inBrowser.problems[0]?.code])).toEqual([
-      ['none', 'This trail is valid', undefined],
+      ['none', 'This log is unchanged, and follows its rules', undefined],
       ['a flipped byte', 'Do not trust this trail', 'ERR_AUDIT_DIGEST'],
       ['a dropped file', 'Do not trust this trail', 'ERR_AUDIT_MISSING'],
       ['a fork', 'Do not trust this trail', 'ERR_AUDIT_FORK'],

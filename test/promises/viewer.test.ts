@@ -16,7 +16,7 @@ import { savedRows, startViewer, untilCount, untilVerdict } from '../support/vie
 const receipt = ['acme/first.receipt', 'acme/first.receipt.bundle']
 const actions = ['delete', 'download', 'login', 'upload', 'consent', 'sign up']
 const complete = 'This export is valid and complete against this trail'
-const checkTrail = (page: Page) => page.getByRole('button', { name: 'Check against the trail' }).press('Enter')
+const checkTrail = (page: Page) => page.getByRole('button', { name: 'Check against the log' }).press('Enter')
 const actionsOn = (page: Page): Promise<string[]> => page.locator('td[data-head=action]').allInnerTexts()
 
 describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
@@ -44,7 +44,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     // The local day differs from that of UTC.
     await using page = await viewer.open({ timezoneId: new Date().getUTCHours() < 11 ? 'Etc/GMT+12' : 'Etc/GMT-14' })
     await viewer.drop(page, 'acme/acme.jsonl')
-    await viewer.drop(page, ...receipt)
+    await viewer.keep(page, ...receipt)
     await untilVerdict(page)
     expect(await page.getByRole('note').count()).toBe(0)
     expect(await page.getByRole('main').textContent()).not.toMatch(/valid|Only the file names/i)
@@ -91,7 +91,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
 
   test('gives a file that is dropped during a check neither the verdict nor the events of the first', async () => {
     await using page = await viewer.open()
-    await viewer.drop(page, ...receipt)
+    await viewer.keep(page, ...receipt)
     await viewer.drop(page, 'acme/acme.jsonl')
     await viewer.estimate(page)
     await page.getByText('The check will download').first().waitFor()
@@ -122,10 +122,10 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     await log.untilErased(await log.eraseSubject('odd/ada'), { timeoutMs: 60_000 })
 
     await using page = await viewer.open({ viewport: { width: 360, height: 740 } })
-    await viewer.drop(page, ...(await viewer.filesOf('odd', first)))
-    expect(await page.getByLabel('Partition id').inputValue()).toBe('')
-    await page.getByText('A self-contained export opens without a trail').waitFor()
-    await page.getByLabel('Partition id').selectOption(`Command ${first.command} in events`)
+    await viewer.receive(page, await viewer.filesOf('odd', first))
+    await page.getByText('Your receipt covers the events of several customers').waitFor()
+    await page.getByLabel('Which command is yours?').selectOption(`Command ${first.command}`)
+    await page.getByText('A self-contained export opens without the log').waitFor()
     await viewer.verify(page)
     await page.getByText('Left out: 1 erased event.').waitFor()
     expect(await actionsOn(page)).toEqual(['=1+1', String.raw`invoice\u{202e}fdp.exe`, markup])
@@ -147,7 +147,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     // The trail must not grow between the estimate and the check.
     await (await log.log('events', { partition: 'busy' }).append('last')).receipt({ published: true })
     await using page = await viewer.open()
-    await viewer.drop(page, ...receipt)
+    await viewer.keep(page, ...receipt)
     await viewer.drop(page, 'acme/acme.jsonl')
     const sizes: Promise<number>[] = []
     page.on(
@@ -167,13 +167,14 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
 
   test('removes the events if the trail refutes them, or if another key has written them', async () => {
     await using page = await viewer.open()
-    await viewer.drop(page, 'acme/acme.jsonl', ...receipt)
+    await viewer.receive(page, ['acme/acme.jsonl', ...receipt])
     await untilVerdict(page)
     await viewer.estimate(page)
     await page.route('**/tile/bundle/*', (route) => route.fulfill({ body: 'damaged' }))
     await checkTrail(page)
     await page.locator('.summary.critical').waitFor()
     expect(await actionsOn(page)).toEqual([])
+    await page.getByText('Stricter checks').click()
     await page.getByLabel("Writers' keys").fill('ab'.repeat(32))
     await page.keyboard.press('Enter')
     await page.getByRole('main').getByText('ERR_POLICY_WRITER_KEY').waitFor()
@@ -181,8 +182,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
   })
 
   test('names the cluster of the file to a user without a trust policy', async () => {
-    await using page = await viewer.open()
-    await page.reload()
+    await using page = await viewer.open({}, [])
     await viewer.drop(page, 'acme/acme.jsonl')
     await untilVerdict(page)
     expect(await page.locator('.summary.warning').innerText()).toContain(

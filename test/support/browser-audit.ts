@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { AuditReport } from '@cipherlog/audit'
 import type { Browser, Page } from 'playwright-core'
+import { dropOn } from './browser.ts'
 
 const singleFile = join(import.meta.dirname, '../../packages/web/dist/cipherlog.html')
 
@@ -38,14 +39,14 @@ export async function openAuditor(browser: Browser, policy: string): Promise<Pag
   const page = await browser.newPage({ acceptDownloads: true })
   await page.goto(`${pathToFileURL(singleFile).href}#audit`)
   await page.getByLabel('Choose files').setInputFiles(policy)
-  await page.getByRole('main').getByText('The trust policy is loaded').waitFor()
+  await page.locator('.trust li').waitFor()
   return page
 }
 
 /** @param trail - the folder of a trail. */
 export async function auditInBrowser(page: Page, trail: string): Promise<BrowserAudit> {
   await page.evaluate(watchFrames)
-  await page.getByLabel('Choose a folder').setInputFiles(trail)
+  await dropOn(page.locator('.drop h2'), [trail])
   const save = page.getByRole('button', { name: 'Save as JSON' })
   await save.waitFor({ timeout: 600_000 })
   const { frame, task } = await page.evaluate<{ frame: number; task: number }>('feel')

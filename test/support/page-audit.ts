@@ -53,7 +53,7 @@ export async function compareAudits(browser: Browser): Promise<Compared[]> {
     const kept = join(folder, 'kept')
     await copyFile(join(trail, 'checkpoint'), kept)
     await page.getByLabel('Choose files').setInputFiles(kept)
-    await page.getByRole('main').getByText('must extend the checkpoint').waitFor()
+    await page.locator('.trust').getByText('1 earlier checkpoint').waitFor()
     await compare('a fork', other.trail, '--earlier', kept)
     await page.close()
     return compared

@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url'
 import { parse } from 'csv-parse/sync'
 import type { BrowserContextOptions, Page } from 'playwright-core'
 import { openOwnLog } from '../../examples/own-log.ts'
-import { startBrowser } from './browser.ts'
+import { dropOn, startBrowser } from './browser.ts'
 
 /** Starts a node with the log `events`, and a browser. Files are named by their paths in the cluster's folder. */
 export async function startViewer() {
@@ -18,12 +18,13 @@ export async function startViewer() {
   const complaints: string[] = []
   const trailUrl = `${own.log.replicas.preferred}/trail/`
 
-  async function drop(page: Page, ...names: string[]): Promise<void> {
-    await page.getByLabel('Choose files').setInputFiles(names.map(at))
-    await page.getByText('Reading the files').waitFor({ state: 'hidden' })
-  }
+  /** The header is outside the area that invites a drop. */
+  const drop = (page: Page, ...names: string[]) => dropOn(page.getByRole('navigation'), names.map(at))
+  /** Drops the files on the bar of what the user trusts. */
+  const keep = (page: Page, ...names: string[]) => dropOn(page.locator('#trusted-title'), names.map(at))
 
-  async function open(options: BrowserContextOptions = {}): Promise<Page> {
+  /** @param trusted - the files that the user has kept. */
+  async function open(options: BrowserContextOptions = {}, trusted = ['trust-policy.cbor']): Promise<Page> {
     const page = await browser.newPage({ ignoreHTTPSErrors: true, ...options })
     page.on('pageerror', (error) => complaints.push(String(error)))
     page.on('request', (request) => {
@@ -34,29 +35,29 @@ export async function startViewer() {
         complaints.push(`${request.method()} ${request.url()}`)
     })
     await page.goto(pathToFileURL(at('viewer.html')).href)
-    await drop(page, 'trust-policy.cbor')
+    if (trusted.length > 0) await keep(page, ...trusted)
     return page
   }
 
   /** Returns when the page has the headline. */
   async function verify(page: Page, headline = 'This export is valid'): Promise<void> {
-    await page.getByLabel('URL of the trail').fill(trailUrl)
-    await page.getByRole('button', { name: 'Verify the export' }).press('Enter')
+    await page.getByLabel('Address of the log').fill(trailUrl)
+    await page.getByRole('button', { name: 'Check against the log' }).press('Enter')
     await untilVerdict(page, headline)
   }
 
   /** The second step for a self-contained export, up to the estimate of its download. */
   async function estimate(page: Page, url = trailUrl): Promise<void> {
-    await page.getByLabel('URL of the trail').fill(url)
+    await page.getByLabel('Address of the log').fill(url)
     await page.getByRole('button', { name: 'Estimate the download' }).press('Enter')
   }
 
-  /** Writes a tenant's export and one of its receipts, and returns the names of the files. */
+  /** Writes a tenant's export, and one of its receipts with its bundle, and returns the names of the files. */
   async function filesOf(
     partition: string,
     write: { receipt(): Promise<{ bytes: Uint8Array; bundle: Uint8Array }> },
     selfContained = false,
-  ): Promise<string[]> {
+  ): Promise<[exported: string, ...own: string[]]> {
     const { bytes, bundle } = await write.receipt()
     const files = {
       jsonl: own.log.log('events', { partition }).exportWithProof({ selfContained }),
@@ -64,7 +65,13 @@ export async function startViewer() {
       bundle,
     }
     for (const [kind, content] of Object.entries(files)) await writeFile(at(`${partition}.${kind}`), content)
-    return Object.keys(files).map((kind) => `${partition}.${kind}`)
+    return [`${partition}.jsonl`, `${partition}.receipt`, `${partition}.bundle`]
+  }
+
+  /** The customer keeps her receipt, and receives her export. */
+  async function receive(page: Page, [exported, ...own]: [string, ...string[]]): Promise<void> {
+    await keep(page, ...own)
+    await drop(page, exported)
   }
 
   const ends = scope.move()
@@ -74,6 +81,8 @@ export async function startViewer() {
     at,
     open,
     drop,
+    keep,
+    receive,
     verify,
     estimate,
     filesOf,
@@ -83,6 +92,8 @@ export async function startViewer() {
 
 export const untilVerdict = (page: Page, name = 'Not checked for missing events'): Promise<void> =>
   page.getByRole('heading', { name, exact: true }).waitFor()
+
+export const trustedOn = (page: Page): Promise<string[]> => page.locator('.trust li bdi').allInnerTexts()
 
 export const untilCount = (page: Page, text: string): Promise<void> =>
   page.getByRole('status').getByText(text, { exact: true }).waitFor()

@@ -138,7 +138,7 @@ test('the page finds the trails of groups on the node that serves the root log',
     wait: () => Promise.resolve(),
   })
   const request = { url: address, policy: encodeTrustPolicy(trustPolicy), earlier: [], filesOnly: false }
-  const end = await auditor.audit({ ...request, acceptedGaps: ['ERR_AUDIT_STALE'] })
+  const end = await auditor.audit({ ...request, acceptedGaps: ['stale'] })
   const { report, logs } = end
   expect(origin).toBe(report!.origin)
   expect(report).toEqual(await audit(root, [groups.first, groups.lower, groups.upper]))

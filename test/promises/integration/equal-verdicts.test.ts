@@ -237,9 +237,10 @@ async function dropOnPage(row: Row) {
   )
   names.push(...inTrail.map((path) => `${row.trail}/${path}`).filter((name) => statSync(at(name)).isFile()))
   auditor.addFiles(names.map((name) => [name, new Blob([read(name)])]))
-  const loaded = read(row.policy ?? 'own.policy')
-  const found = await auditor.look(loaded)
-  const { policy = loaded, earlier, receipts, disclosures } = found
+  const policy = read(row.policy ?? 'own.policy')
+  const found = await auditor.look()
+  const { reports, receipts, disclosures } = found
+  const earlier = reports.flatMap(({ seen }) => seen)
   return { auditor, found, request: { policy, earlier, proofs: [...receipts, ...disclosures], filesOnly: false } }
 }
 
@@ -261,14 +262,14 @@ async function byPage(row: Row): Promise<string | undefined> {
   if (row.trail !== undefined) {
     const { report, failure } = await auditor.audit({
       ...request,
-      acceptedGaps: row.allowMissingGroups ? ['ERR_AUDIT_GROUPS'] : [],
+      acceptedGaps: row.allowMissingGroups ? ['groups'] : [],
     })
     return failure?.code ?? verdictOf(report!)
   }
   const checked =
     row.receipt === undefined
       ? auditor.disclosure(found.disclosures[0]!.bytes, request.policy, demandsOf(row))
-      : auditor.receipt(found.receipts[0]!.bytes, request.policy, found.others[0]?.bytes)
+      : auditor.receipt(found.receipts[0]!.bytes, request.policy, found.bundles[0]?.bytes)
   // The page has no exit code, and shows a valid receipt below its refusal.
   if (!row.allowRejected && 'refusal' in checked && checked.refusal !== undefined) return checked.refusal
   return checked.valid ? 'valid' : codeIn(checked)
@@ -441,7 +442,7 @@ test('the command and the page name the partition that a receipt erases', async 
   await run(['--dir', at('cluster'), ...words], io)
   expect(io.out()).toContain(`erases the whole partition ${id}`)
   const { auditor, found, request } = await dropOnPage({ receipt: 'erasure.receipt', bundle: 'erasure.bundle' })
-  expect(auditor.receipt(found.receipts[0]!.bytes, request.policy, found.others[0]!.bytes).partitions).toEqual([
+  expect(auditor.receipt(found.receipts[0]!.bytes, request.policy, found.bundles[0]!.bytes).partitions).toEqual([
     { id, namespace: 'partition', commands: [0], erasures: [0] },
   ])
 })

@@ -82,9 +82,9 @@ test('unreadable input is reported, and does not block the audit', async () => {
     ['copy/keys/secret.key', undefined],
     ['notes.txt', new Blob(['mine'])],
   ])
-  const { unreadable, others } = await one.look()
+  const { unreadable, bundles } = await one.look()
   expect(unreadable.toSorted()).toEqual(['a folder', 'copy/tile/0/', 'order.receipt'])
-  expect(others.map(({ name }) => name)).toEqual(['notes.txt'])
+  expect(bundles.map(({ name }) => name)).toEqual(['notes.txt'])
   one.forgetFiles()
   expect((await one.look()).unreadable).toEqual([])
 })
@@ -123,7 +123,7 @@ describe('a trail is judged as on the command line', () => {
     for (const file of [JSON.stringify(saved), reportPage(saved, 'good')]) {
       const one = auditor()
       one.addFiles([['report', new Blob([file])]])
-      const { earlier } = await one.look()
+      const earlier = (await one.look()).reports.flatMap(({ seen }) => seen)
       expect(earlier).toEqual([{ origin: rich.origin, treeSize: rich.size, rootHash: rich.rootHash }])
       await drop(one, forged)
       const { report } = await one.audit({ ...request, earlier })
@@ -161,48 +161,44 @@ test('a lost value passes only at the position that the user has typed', async (
     await drop(one, files)
     headlines.push(conclude(await one.audit({ ...request, acceptedLosses: [position] }), context).headline)
   }
-  expect(headlines).toEqual(['Do not trust this trail', 'This trail is valid, apart from the accepted losses'])
+  expect(headlines).toEqual(['Do not trust this trail', 'This log is unchanged, apart from the accepted losses'])
 })
 
-describe('evidence does not supply its own trust', () => {
-  const foreign = encodeTrustPolicy({ ...rich.trustPolicy, cluster: new Uint8Array(32).fill(7) })
+describe('the files of a drop', () => {
   const exported = utf8('{"cipherlogExport":1}')
   const note = rich.files.get('checkpoint')!
   const trailIn = (folder: string) => Object.fromEntries([...rich.files].map(([path, bytes]) => [folder + path, bytes]))
-  const look = (files: Record<string, Uint8Array>, loaded?: Uint8Array) => {
+  const look = (files: Record<string, Uint8Array>) => {
     const one = auditor()
     one.addFiles(Object.entries(files).map(([path, bytes]) => [path, new Blob([bytes.slice()])]))
-    return one.look(loaded)
+    return one.look()
   }
 
+  // The page trusts a policy without asking only if it is single.
   test.each([
     ['in the folder of a backup', 'backup/trust-policy.cbor', trailIn('backup/trail/')],
     ['alone in a folder', 'gift/deep/trust-policy.cbor', {}],
     ['among the loose files of a trail', 'trust-policy.cbor', trailIn('')],
-    ['beside a different one', 'a.cbor', { 'b.cbor': policy }],
-  ])('a policy %s is named and not trusted, whether or not the user has one', async (_, path, others) => {
-    for (const loaded of [policy, undefined]) {
-      const found = await look({ [path]: foreign, ...others }, loaded)
-      expect(found.policy).toBeUndefined()
-      expect(found.ignoredPolicies).toContain(path)
-    }
-  })
-
-  test('only a policy that is dropped by itself replaces that of the user', async () => {
-    const beside = await look({ exported, foreign }, policy)
-    expect([beside.policy, beside.ignoredPolicies]).toEqual([undefined, ['foreign']])
-    expect(await look({ foreign }, policy)).toMatchObject({ policy: foreign, ignoredPolicies: [] })
-  })
-
-  test('the first policy may be picked with other files, and a copy of it needs no remark', async () => {
-    const files = { 'a/trust-policy.cbor': foreign, 'b/trust-policy.cbor': policy, exported, policy }
-    expect(await look(files)).toMatchObject({ policy, ignoredPolicies: ['a/trust-policy.cbor'] })
+    ['beside an export', 'a.cbor', { exported }],
+    ['beside an unknown file', 'a.cbor', { notes: utf8('mine') }],
+  ])('a policy %s is found, and is not single', async (_, name, others) => {
+    expect(await look({ [name]: policy, ...others })).toMatchObject({ policies: [{ name }], isSingle: false })
   })
 
   test('a trail brings neither an earlier checkpoint nor an export', async () => {
-    const disguised = { 'a/trust-policy.cbor': note, 'b/trust-policy.cbor': exported }
-    expect(await look({ ...trailIn(''), ...disguised })).toMatchObject({ earlier: [], exports: [] })
-    expect((await look({ ...trailIn(''), kept: note })).earlier).toHaveLength(1)
+    const disguised = { 'a/trust-policy.cbor': note, 'a/acme.jsonl': exported }
+    expect(await look({ ...trailIn('a/trail/'), ...disguised })).toMatchObject({ reports: [], exports: [] })
+    expect((await look({ ...trailIn(''), kept: note })).reports).toHaveLength(1)
+  })
+
+  test('a single file that is named checkpoint is an earlier checkpoint, also beside a trail', async () => {
+    expect(await look({ checkpoint: note })).toMatchObject({ trail: undefined, reports: [{}], isSingle: true })
+    expect(await look({ checkpoint: note, ...trailIn('copy/') })).toMatchObject({ trail: 'copy', reports: [{}] })
+  })
+
+  test('an encrypted backup is named with its remedy, and is not audited', async () => {
+    const found = await look({ ...trailIn('b/trail/'), 'b/backup.json': utf8('{"encryptedTo":["x"]}') })
+    expect(found).toMatchObject({ trail: undefined, obstacles: [expect.stringContaining('backup open')] })
   })
 })
 
@@ -222,7 +218,7 @@ describe('a trail on a web server', () => {
     const plain = await auditor({ fetch: serve(files) }).audit({ ...request, url: 'https://node.test/trail' })
     const { report } = await auditor({ fetch: serve(files) }).audit({
       ...request,
-      acceptedGaps: ['ERR_AUDIT_STALE'],
+      acceptedGaps: ['stale'],
       url: 'https://node.test/trail',
     })
     // A web server lists no files, so an audit sees none that it does not need.
@@ -236,17 +232,23 @@ describe('a trail on a web server', () => {
       init?.method === 'POST' ? Promise.resolve(new Response('<!doctype html>')) : files(input, init)
     const { report } = await auditor({ fetch }).audit({
       ...request,
-      acceptedGaps: ['ERR_AUDIT_STALE'],
+      acceptedGaps: ['stale'],
       url: 'https://node.test/trail/',
     })
     expect(report?.valid).toBe(true)
+  })
+
+  test('a sign-in page is named as the cause, and the log is not blamed', async () => {
+    const fetch = () => Promise.resolve(new Response('<!doctype html><title>Sign in</title>'))
+    const { failure, remarks } = await auditor({ fetch }).audit({ ...request, url: 'https://node.test/' })
+    expect([failure?.message, remarks]).toEqual([expect.stringContaining('sign-in page'), []])
   })
 
   test('each file is fetched once', async () => {
     const asked: string[] = []
     await auditor({ fetch: serve(copyOf(), asked) }).audit({
       ...request,
-      acceptedGaps: ['ERR_AUDIT_STALE'],
+      acceptedGaps: ['stale'],
       url: 'https://node.test/trail/',
     })
     const tiles = asked.filter((path) => path.startsWith('tile/')).toSorted()
@@ -267,7 +269,7 @@ describe('a trail on a web server', () => {
     }
     const { report } = await auditor({ emit, fetch }).audit({
       ...request,
-      acceptedGaps: ['ERR_AUDIT_STALE'],
+      acceptedGaps: ['stale'],
       url: 'https://node.test/trail/',
     })
     expect(report!.valid).toBe(true)

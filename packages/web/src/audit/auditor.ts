@@ -9,7 +9,8 @@ import { servedAgeMsMax } from '@cipherlog/audit/checkpoint-age'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
 import { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
-import { CipherlogError, InvariantViolation, toHex } from '@cipherlog/core'
+import type { FoundTrails } from '@cipherlog/client/verify/evidence'
+import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { splitOrigin, type TrustPolicy } from '@cipherlog/format'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
@@ -18,31 +19,18 @@ import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { fetchWhole, sourceError } from '@cipherlog/audit/fetch-file'
 import { estimateHeadBytes, httpTrail } from '@cipherlog/audit/http-trail'
 import { BrowsedLogs } from './browsed-logs.ts'
-import {
-  findTrails,
-  isOfTrail,
-  identifyFile,
-  trustPolicyName,
-  type FoundTrails,
-} from '@cipherlog/client/verify/evidence'
-import { choosePolicy, type DroppedPolicy } from './dropped-policies.ts'
+import { look, trailsIn, type Companions, type Found } from './drop/look.ts'
+import { ownFiles, type OwnFiles } from './drop/own-files.ts'
 import { checkDisclosure, type CheckedDisclosure, type DisclosureDemands } from './disclosure/check.ts'
-import {
-  checkExport,
-  failedExport,
-  matchExport,
-  withoutPolicy,
-  type CheckedExport,
-  type ExportRequest,
-} from './export/check.ts'
+import { checkExport, failedExport, matchExport, type CheckedExport, type ExportRequest } from './export/check.ts'
 import { claimedTrust } from './export/claimed-trust.ts'
 import type { TrailStep } from './export/trail-step.ts'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter } from './record-index.ts'
-import { certificateHint } from './silence.ts'
-import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Progress, Selection } from './thread-api.ts'
+import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Progress, Selection } from './thread-api.ts'
 import { TimeLeft } from './time-left.ts'
-import { trustIn } from './trust-in.ts'
+import { silenceHint } from './trail/address.ts'
+import { trustIn, unknownCluster } from './trust-in.ts'
 import type { EventDetails, EventFilter, EventPage, EventTable } from './viewer/event-table.ts'
 
 /** How long the audit runs before it yields to pending calls. */
@@ -73,9 +61,8 @@ interface Running {
 
 export class Auditor implements AuditThread {
   readonly #options: AuditorOptions
-  readonly #dropped = new Map<string, Blob>()
-  /** Paths of the files that the browser could not open. */
-  #unopened: readonly string[] = []
+  /** Undefined for a file that the browser could not open. */
+  readonly #dropped = new Map<string, Blob | undefined>()
   #found: FoundTrails | undefined
   #running: Running | undefined
   #logs = new BrowsedLogs()
@@ -88,73 +75,33 @@ export class Auditor implements AuditThread {
     this.#options = options
   }
 
+  close(): void {
+    this.stop()
+    this.forgetFiles()
+    this.#found = this.#events = undefined
+    this.#logs = new BrowsedLogs()
+  }
+
   forgetFiles(): void {
     this.#dropped.clear()
-    this.#unopened = []
-    this.#found = undefined
-    this.#events = undefined
   }
 
   addFiles(files: readonly (readonly [path: string, file: Blob | undefined])[]): void {
-    for (const [path, file] of files) {
-      if (file === undefined) this.#unopened = [...this.#unopened, path]
-      else this.#dropped.set(path, file)
-    }
+    for (const [path, file] of files) this.#dropped.set(path, file)
   }
 
-  async look(loaded?: Uint8Array): Promise<Found> {
-    const found = {
-      receipts: [] as Found['receipts'][number][],
-      disclosures: [] as Found['disclosures'][number][],
-      exports: [] as Found['exports'][number][],
-      unused: [] as string[],
-      others: [] as Found['others'][number][],
-      earlier: [] as Found['earlier'][number][],
-      // A dropped folder may hold unrelated files, which are not reported.
-      unreadable: this.#unopened.filter((path) => !path.includes('/') || isOfTrail(path)),
-    }
-    const policies: DroppedPolicy[] = []
-    // The user has dropped the contents of a trail's folder.
-    const isTrailLoose = [...this.#dropped.keys()].some((path) => path.startsWith('tile/'))
-    this.#found = await findTrails(this.#dropped)
-    /** Whether each dropped folder has a trail or a trust policy. */
-    const folders = new Map<string, boolean>()
-    for (const [path, file] of this.#dropped) {
-      const folder = path.slice(0, path.indexOf('/') + 1)
-      if (folder !== '' && !folders.get(folder))
-        folders.set(folder, isOfTrail(path) || path.endsWith(`/${trustPolicyName}`))
-      const isEnclosed = folder !== '' || (isTrailLoose && (isOfTrail(path) || path === trustPolicyName))
-      // A folder may hold keys, and a trail's own checkpoint is no earlier one. Only a trust policy is looked for there.
-      if (isEnclosed && !`/${path}`.endsWith(`/${trustPolicyName}`)) continue
-      const known = await identifyFile(file)
-      if (known?.is === 'policy') policies.push({ path, bytes: known.bytes, isEnclosed })
-      else if (known === undefined || isEnclosed) found.unused.push(path)
-      else if (known.is === 'export') found.exports.push({ name: path, file, isSelfContained: known.isSelfContained })
-      else if (known.is === 'receipt') found.receipts.push({ name: path, bytes: known.bytes })
-      else if (known.is === 'disclosure') found.disclosures.push({ name: path, bytes: known.bytes })
-      else if (known.is === 'checkpoint') found.earlier = found.earlier.concat(known.seen)
-      else if (known.is === 'unreadable') found.unreadable.push(path)
-      else if (!isOfTrail(path)) found.others.push({ name: path, bytes: known.bytes })
-    }
-    for (const [folder, isUsed] of folders) if (!isUsed) found.unused.push(folder)
-    const { trail, olderGenerations = [], groups = [], copies = [] } = this.#found ?? {}
-    return {
-      ...found,
-      ...choosePolicy(policies, loaded, this.#dropped.size + this.#unopened.length),
-      ...(trail && {
-        trail: {
-          folder: trail.folder,
-          files: trail.files.size,
-          olderGenerations: olderGenerations.length,
-          groups: groups.length,
-          copies,
-        },
-      }),
-    }
+  async look(): Promise<Found> {
+    const found = await trailsIn(this.#dropped)
+    this.#found = found.trails ?? this.#found
+    return look(this.#dropped, found)
+  }
+
+  ownFiles(files: Companions, policy: Uint8Array | undefined): OwnFiles {
+    return ownFiles(files, policy && decodeTrustPolicy(policy))
   }
 
   async audit(request: AuditRequest): Promise<AuditEnd> {
-    const { url, policy: given, filesOnly } = request
+    const { url, policy: given, filesOnly, acceptedGaps: gaps = [] } = request
     const { emit, now } = this.#options
     this.stop()
     const running: Running = { gate: undefined, abort: new AbortController(), progress: undefined }
@@ -169,7 +116,6 @@ export class Auditor implements AuditThread {
       return {
         remarks,
         policy,
-        keyEvents: logs.keyEvents,
         logs: logs.summaries(),
         ms: now() - start,
         ...how,
@@ -193,10 +139,12 @@ export class Auditor implements AuditThread {
         earlier: earlierOf(request, trustPolicy),
         olderGenerations: olderGenerations.map(({ source }) => source),
         groups: groups.map(({ source }) => source),
-        replay: !filesOnly,
+        replay: !(filesOnly || gaps.includes('quarantine') || gaps.includes('dropped part')),
         acceptedLosses: request.acceptedLosses,
-        allowMissingGroups: request.acceptedGaps?.includes('ERR_AUDIT_GROUPS'),
-        ageMsMax: url === undefined || request.acceptedGaps?.includes('ERR_AUDIT_STALE') ? undefined : servedAgeMsMax,
+        allowMissingBodies: gaps.includes('bodies'),
+        allowMissingGenerations: gaps.includes('generations'),
+        allowMissingGroups: gaps.includes('groups'),
+        ageMsMax: url === undefined || gaps.includes('stale') ? undefined : servedAgeMsMax,
         onLeaf: (leaf) => logs.add(leaf),
         onRemark: (kind, remark) => {
           remarks.push({ kind, ...remark })
@@ -214,7 +162,7 @@ export class Auditor implements AuditThread {
     }
   }
 
-  match(request: Pick<ExportRequest, 'file' | 'demands' | 'policy'>): Promise<CheckedExport | undefined> {
+  match(request: ExportRequest): Promise<CheckedExport | undefined> {
     const { file, policy } = request
     this.#events = undefined
     return this.#run(async (running) => {
@@ -223,21 +171,18 @@ export class Auditor implements AuditThread {
       running.abort.signal.throwIfAborted()
       this.#events = events
       if (policy !== undefined) return checked
-      return {
-        ...checked,
-        says: `The file names the cluster ${toHex(trustPolicy.cluster)}. ${withoutPolicy} ${checked.says}`,
-      }
+      return { ...checked, tone: 'warning', says: `${checked.says} ${unknownCluster(trustPolicy)}` }
     }, failedExport)
   }
 
   estimate(url: string): Promise<TrailStep | undefined> {
     return this.#run<TrailStep>(
       async ({ abort }) => {
-        const { trail, olderGenerations, groups } = await this.#sourcesOf(url, abort.signal, true)
+        const { trail, olderGenerations, groups } = await this.#sourcesOf(url, abort.signal)
         const sources = [trail, ...[...olderGenerations, ...groups].map(({ source }) => source)]
         return { estimate: { url, bytes: await estimateHeadBytes(sources) } }
       },
-      ({ message }) => ({ obstacle: message }),
+      ({ message }) => ({ obstacle: { says: message } }),
     )
   }
 
@@ -249,7 +194,7 @@ export class Auditor implements AuditThread {
       return failed
     }
     return this.#run(async (running) => {
-      const { trail, olderGenerations, groups } = await this.#sourcesOf(request.url, running.abort.signal, true)
+      const { trail, olderGenerations, groups } = await this.#sourcesOf(request.url, running.abort.signal)
       const signatures = await (this.#signatures ??= this.#options.signatures())
       const trustPolicy = request.policy
         ? decodeTrustPolicy(request.policy)
@@ -383,14 +328,15 @@ export class Auditor implements AuditThread {
     return checkDisclosure(bytes, policy && decodeTrustPolicy(policy), demands)
   }
 
-  /** @param needsAnswer - a server that has not answered once is reported, instead of awaited. */
-  async #sourcesOf(url: string | undefined, signal: AbortSignal, needsAnswer = false): Promise<Sources> {
+  /** A server that has not answered once is reported, instead of awaited. */
+  async #sourcesOf(url: string | undefined, signal: AbortSignal): Promise<Sources> {
     if (url !== undefined) {
       const { emit, fetch, wait } = this.#options
+      let needsAnswer = true
       const onSilence = (why: string | undefined): void => {
         if (needsAnswer && why !== undefined)
           throw sourceError(
-            `${url} is unavailable (${why})${why === 'no answer' ? `. ${certificateHint(url).slice(0, -1)}` : ''}`,
+            `${url} is unavailable (${why})${why === 'no answer' ? `. ${silenceHint(url).slice(0, -1)}` : ''}`,
           )
         needsAnswer = false
         emit({ type: 'silence', why })
@@ -400,8 +346,13 @@ export class Auditor implements AuditThread {
       const mirror = await mirroredTrails(folder, options)
       if (mirror !== undefined) return mirror
       // The commands take the bare address of a node too.
-      const isBare = URL.parse(folder)?.pathname === '/'
-      if (isBare && (await fetchWhole(folder, 'checkpoint', noteBytesMax, options)).status === 404) folder += 'trail/'
+      let note = await fetchWhole(folder, 'checkpoint', noteBytesMax, options)
+      if (note.status === 404 && URL.parse(folder)?.pathname === '/')
+        note = await fetchWhole((folder += 'trail/'), 'checkpoint', noteBytesMax, options)
+      if (/^\s*</.test(new TextDecoder().decode(note.bytes.subarray(0, 100))))
+        throw sourceError(
+          `${url} answers with a web page, such as a sign-in page, and not with a log. Check the address`,
+        )
       const beside = await trailsBeside(folder, options, trustIn)
       return { ...beside, trail: httpTrail(folder, options) }
     }

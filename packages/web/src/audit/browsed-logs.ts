@@ -3,10 +3,11 @@
  * shown.
  */
 import { LeafReader, type AuditedLeaf, type TrailSource } from '@cipherlog/audit'
-import { keyEventInWords, labelIn } from '@cipherlog/audit/key-event-words'
+import { labelIn } from '@cipherlog/audit/key-event-words'
 import {
   detailsOf,
   indexedLeaf,
+  namesClient,
   openLeafBytes,
   rowOf,
   rowsShown,
@@ -15,16 +16,12 @@ import {
   type RowDetails,
 } from './read-leaf.ts'
 import { leafOfRow, RecordIndex, type FilteredRows, type RowFilter, type TimeSpan } from './record-index.ts'
-import type { KeyEventLine, LogSummary, Selection } from './thread-api.ts'
+import type { LogSummary, Selection } from './thread-api.ts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
-
-/** The most key events that are described. */
-const keyEventsMax = 10_000
 
 interface BrowsedLog {
   readonly source: TrailSource
   readonly index: RecordIndex
-  readonly keyEvents: KeyEventLine[]
   leaves?: Promise<LeafReader>
 }
 
@@ -35,7 +32,7 @@ export class BrowsedLogs {
   #chosen: { readonly log: BrowsedLog; readonly rows: FilteredRows } | undefined
 
   open(name: string, source: TrailSource): void {
-    this.#logs.set(name, { source, index: new RecordIndex(), keyEvents: [] })
+    this.#logs.set(name, { source, index: new RecordIndex() })
   }
 
   add(leaf: AuditedLeaf): void {
@@ -47,8 +44,6 @@ export class BrowsedLogs {
     if (operation === undefined) return
     const label = labelIn(operation)
     if (label !== undefined) this.#labels.set(...label)
-    if (log.keyEvents.length >= keyEventsMax) return
-    log.keyEvents.push({ leaf: leaf.index, logTime: found.logTime, says: keyEventInWords(operation, this.#labels) })
   }
 
   summaries(): LogSummary[] {
@@ -58,15 +53,10 @@ export class BrowsedLogs {
     })
   }
 
-  /** The key events of the audited log. */
-  get keyEvents(): readonly KeyEventLine[] {
-    return this.#logs.get('')?.keyEvents ?? []
-  }
-
   select(name: string, filter: RowFilter, leaf = 0): Selection {
     const log = this.#logs.get(name)
     if (log === undefined) return { count: 0, at: 0 }
-    const rows = log.index.select(filter)
+    const rows = log.index.select(filter, (id) => namesClient(filter.client ?? '', id, this.#labels))
     this.#chosen = { log, rows }
     return { count: rows.count, at: rows.before[Math.min(leaf, rows.before.length - 1)]! }
   }

@@ -1,8 +1,11 @@
 /** Describes the result of an audit in plain words: first the problems, then what was not checked. */
 import type { AuditRemark, AuditReport, FindingCode } from '@cipherlog/audit'
+import { decodeTrustPolicy } from '@cipherlog/registry'
 import type { AuditEnd } from './thread-api.ts'
 import { countOfText, countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
+import { gapOf, gapWords } from './trail/gaps.ts'
+import { unknownCluster } from './trust-in.ts'
 
 /** Where the trust policy of an audit came from. */
 export type TrustedBy = 'user' | 'first-visit' | 'trail'
@@ -44,8 +47,6 @@ const problemsInWords: readonly (readonly [code: string, says: string])[] = [
   ['VERIFY_SPLIT_VIEW', 'History was rewritten: there are two versions of this log.'],
   ['AUDIT_ROLLED_BACK', 'This trail ends before a point that was verified earlier.'],
   ['AUDIT_MISSING', 'A file is missing.'],
-  ['AUDIT_GROUPS', 'The data of some groups could not be checked.'],
-  ['AUDIT_STALE', 'The server does not show a recent state of the log.'],
   ['AUDIT_SOURCE', 'A file could not be read, or it changed meanwhile.'],
   ['AUDIT_LIMIT', 'A file is larger than it can be.'],
   ['AUDIT_LEAF', 'A record or its hash was changed after replicas had signed it.'],
@@ -116,6 +117,11 @@ export function conclude(end: AuditEnd, context: AuditContext): Conclusion {
       .filter(({ code }) => notCheckedInWords[code as FindingCode] === undefined)
       .map(({ where, message }) => `${where}: ${message}`),
   }
+  if (report !== undefined && problems.length > 0 && problems.every(gapOf)) {
+    const says =
+      'Nothing is wrong with what could be checked. The host of a log decides what it withholds, so the verdict stays open until you accept each gap.'
+    return { tone: 'open', headline: 'This log could not be fully checked', says, ...common }
+  }
   if (problems.length > 0) {
     const says = `The audit found ${countOfText(problems.length, 'problem')}.`
     return { tone: 'bad', headline: 'Do not trust this trail', says, ...common }
@@ -131,7 +137,10 @@ export function conclude(end: AuditEnd, context: AuditContext): Conclusion {
       ...common,
     }
   }
-  return { ...validConclusion(report), ...common }
+  const valid = validConclusion(report)
+  if (context.trustedBy !== 'trail') return { ...valid, ...common }
+  const says = `${valid.says} ${unknownCluster(decodeTrustPolicy(end.policy))}`
+  return { tone: 'open', headline: 'This log is unchanged, but its cluster is unknown', says, ...common }
 }
 
 function validConclusion(report: AuditReport): Pick<Conclusion, 'tone' | 'headline' | 'says'> {
@@ -145,21 +154,22 @@ function validConclusion(report: AuditReport): Pick<Conclusion, 'tone' | 'headli
     report.cosignedAt === undefined ? '' : `, as signed by the replicas on ${momentText(report.cosignedAt * 1000)}`
   if (report.lostValues !== undefined) {
     const says = `${what} ${verb} unchanged${signed}, but you have accepted the loss of ${countOfText(report.lostValues.length, 'value')}.`
-    return { tone: 'good', headline: 'This trail is valid, apart from the accepted losses', says }
+    return { tone: 'good', headline: 'This log is unchanged, apart from the accepted losses', says }
   }
   if (report.complete) {
     const says = `${what} ${verb} unchanged${signed}. Every verdict and sum was recomputed.`
-    return { tone: 'good', headline: 'This trail is valid', says }
+    return { tone: 'good', headline: 'This log is unchanged, and follows its rules', says }
   }
   const says = `${what} ${verb} unchanged${signed}. Not everything could be recomputed.`
-  return { tone: 'good', headline: 'This trail is valid, as far as it could be checked', says }
+  return { tone: 'good', headline: 'This log is unchanged, as far as you had it checked', says }
 }
 
 export function plainProblem({ code, where, message }: AuditRemark): PlainProblem {
   const says = problemsInWords.find(([beginning]) => code.replace(/^ERR_/, '').startsWith(beginning))?.[1]
+  const gap = gapOf({ code, where })
   const leaf = /^leaf (\d+)$/.exec(where)?.[1]
   return {
-    says: says ?? "The log's rules do not allow this record here.",
+    says: (gap && gapWords[gap].says) ?? says ?? "The log's rules do not allow this record here.",
     where,
     leaf: leaf === undefined ? undefined : Number(leaf),
     detail: message,

@@ -135,6 +135,12 @@ function rowKindsOf(leaf: OpenedLeaf): RowKind[] {
   })
 }
 
+/** Whether a text names the client as the page shows one: by its label, or by its id or the beginning of it. */
+export function namesClient(text: string, id: string, labels: Labels): boolean {
+  const wanted = text.trim().toLowerCase()
+  return id.startsWith(wanted) || [labels.get(id), nameIn(labels, id)].some((name) => name?.toLowerCase() === wanted)
+}
+
 /** Numbers of the rows of a leaf that a filter shows. */
 export function rowsShown(leaf: OpenedLeaf, filter: RowFilter): number[] {
   return rowKindsOf(leaf).flatMap((kind, row) => (isShown(kind, filter) ? [row] : []))

@@ -21,7 +21,7 @@ import { openPolicyChain, openReceipt, verifyReceipt, type VerifiedReceipt } fro
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
 import { countOfText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
-import { trustIn } from './trust-in.ts'
+import { trustIn, unknownCluster } from './trust-in.ts'
 
 export interface ReceiptStep {
   readonly title: string
@@ -40,6 +40,8 @@ export interface PathNode {
 
 export interface CheckedReceipt {
   readonly valid: boolean
+  /** False if the cluster was taken from the receipt itself. */
+  readonly isTrusted: boolean
   /** The error code if the receipt is valid, but a command was rejected, or a restore has removed it. */
   readonly refusal?: string | undefined
   /** In one sentence. */
@@ -90,6 +92,7 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
     parts && attempt(() => parseCheckpoint(parseNote(parseTlogProof(parts.tlogProof).checkpoint).text)).verified
   const signedRoot = note && toHex(note.rootHash)
   const found = {
+    isTrusted: policy !== undefined,
     path,
     signedRoot,
     steps: stepsOf({
@@ -112,7 +115,8 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
   }
   if (verified === undefined) return { valid: false, says: `${error!.message} (${error!.code})`, ...found }
   const refusal = attempt(() => verifyReceipt({ receipt: bytes, trustPolicy })).error?.code
-  return { valid: true, refusal, says: summaryOf(verified), ...found }
+  const caveat = policy === undefined ? ` ${unknownCluster(trustPolicy)}` : ''
+  return { valid: true, refusal, says: summaryOf(verified) + caveat, ...found }
 }
 
 function partitionsIn(read: (command?: number) => VerifiedReceipt): ReceiptPartition[] {
@@ -158,7 +162,7 @@ function stepsOf(context: {
     [
       isTrusted ? 'It belongs to the cluster that you trust' : 'It names a cluster',
       policy?.verified !== undefined,
-      `It begins with the genesis ${toHex(trustPolicy.cluster).slice(0, 16)}…, and operators signed every change of the replicas since.${isTrusted ? '' : ' You gave no trust policy, so compare this hash with that of your cluster.'}`,
+      `It begins with the genesis ${toHex(trustPolicy.cluster).slice(0, 16)}…, and operators signed every change of the replicas since.`,
       policy?.error?.message ?? '',
     ],
     [

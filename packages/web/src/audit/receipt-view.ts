@@ -10,16 +10,19 @@ const [middle, beside] = [180, 124]
 
 const outcomes = { holds: 'passed', fails: 'failed', 'not reached': 'not reached' } as const
 
-export function receiptView(name: string, receipt: CheckedReceipt): TemplateResult {
-  const { valid, refusal, says, steps, path, signedRoot, position, verdicts } = receipt
+export function receiptView(name: string, bundle: string | undefined, receipt: CheckedReceipt): TemplateResult {
+  const { valid, isTrusted, refusal, says, steps, path, signedRoot, position, verdicts } = receipt
   const rejected = verdicts.flatMap(({ applied, says }, command) => (applied ? [] : [{ command, says }]))
-  const ofValid =
-    refusal === undefined ? 'This receipt is valid' : 'This receipt has a command that did not take effect'
+  const ofApplied = `${isTrusted ? 'The cluster that you trust' : 'An unknown cluster'} has recorded ${bundle === undefined ? 'a' : 'this'} write`
+  const ofValid = refusal === undefined ? ofApplied : 'This receipt has a command that did not take effect'
   const headline = valid ? ofValid : 'This receipt is not valid'
-  return html`<section class="summary ${valid && refusal === undefined ? 'good' : 'critical'}">
+  const tone = !valid || refusal !== undefined ? 'critical' : isTrusted ? 'good' : 'warning'
+  return html`<section class="summary ${tone}">
       <h1>${headline}</h1>
-      <p>${says}</p>
-      <p class="about">${name}${position === undefined ? nothing : html`<br /><code>${position}</code>`}</p>
+      <p>${says} ${valid && bundle === undefined ? 'Drop its bundle to see which write it is.' : nothing}</p>
+      <p class="about">
+        ${name}${bundle && `, with ${bundle}`}${position === undefined ? nothing : html`<br /><code>${position}</code>`}
+      </p>
     </section>
     ${
       rejected.length === 0
@@ -49,7 +52,7 @@ export function receiptView(name: string, receipt: CheckedReceipt): TemplateResu
     </div>`
 }
 
-export const commandsText = ({ commands, namespace }: ReceiptPartition): string =>
+const commandsText = ({ commands, namespace }: ReceiptPartition): string =>
   `${commands.length === 1 ? 'Command' : 'Commands'} ${commands.join(', ')} in ${namespace}`
 
 const partitionsView = (partitions: readonly ReceiptPartition[]): TemplateResult =>
@@ -59,7 +62,6 @@ const partitionsView = (partitions: readonly ReceiptPartition[]): TemplateResult
       ${partitions.map((each) => html`<li>${commandsText(each)}: <code>${each.id}</code></li>`)}
       ${partitions.flatMap(({ id, namespace, erasures }) => erasures.map((command) => html`<li>Command ${command} erases the whole partition <code>${id}</code> in ${namespace}.</li>`))}
     </ul>
-    <p class="about">Drop an export now, and the page fills in this id.</p>
   </section>`
 
 function pathView(path: readonly PathNode[], signedRoot: string | undefined): TemplateResult {

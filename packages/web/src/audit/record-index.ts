@@ -32,7 +32,7 @@ export interface RowFilter {
   readonly show: 'records' | 'rejected' | 'keys' | 'all'
   /** Exactly, or everything below it with `/*` at the end. */
   readonly namespace?: string
-  /** The beginning of a client's id in hex. */
+  /** The beginning of a client's id in hex, or its label. */
   readonly client?: string
   /** Log time, milliseconds. */
   readonly from?: number
@@ -118,10 +118,10 @@ export class RecordIndex {
   }
 
   /** The rows that a filter lets through. */
-  select(filter: RowFilter): FilteredRows {
+  select(filter: RowFilter, isClient: (id: string) => boolean): FilteredRows {
     const { from = -Infinity, to = Infinity, client = '' } = filter
     const counts = this.#countsOf((kind) => isShown(kind, filter))
-    const clients = this.#clientIds.all.map((id) => id.startsWith(client))
+    const clients = this.#clientIds.all.map(isClient)
     const before = new Uint32Array(this.#size + 1)
     let count = 0
     for (let leaf = 0; leaf < this.#size; leaf++) {

@@ -1,5 +1,6 @@
 /** The records of an audited trail, with filters, a jump to a position or time, and the details of one record. */
 import { readTime } from '@cipherlog/client/fields'
+import { commandsPerBundleMax } from '@cipherlog/format'
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { countOfText, countText } from '../shell/text.ts'
 import { LongList } from './long-list.ts'
@@ -86,8 +87,15 @@ export class RecordsView {
     input.setCustomValidity(isBad ? 'Enter a position such as 532.17, or a time such as 2026-12-24 14:10.' : '')
     if (!input.reportValidity()) return
     if (time !== undefined) return this.#goTo(time)
-    const at = await this.#select(Number(position![1]))
-    this.#list.choose(at + (this.#filter.show === 'rejected' ? 0 : Number(position![2] ?? 0)))
+    const [leaf, command] = [Number(position![1]), position![2]]
+    const at = await this.#select(leaf)
+    // The rows of a leaf are neighbours, but a filter may hide any of them.
+    const rows = await this.#thread.call('rows', at, commandsPerBundleMax)
+    const wanted = command === undefined ? [`${leaf}`, `${leaf}.`] : [`${leaf}.${Number(command)}`]
+    const row = rows.findIndex((each) => each.position === wanted[0] || each.position.startsWith(wanted[1] ?? ' '))
+    if (row >= 0) return this.#list.choose(at + row)
+    const why = 'The log has no such position, or the filters hide it. Choose “Everything” to see all records.'
+    render(html`<p role="alert">No record is at ${input.value.trim()}. ${why}</p>`, this.#details)
   }
 
   async #choose(change: Partial<Record<keyof RowFilter, string | undefined>>): Promise<void> {
@@ -141,7 +149,7 @@ export class RecordsView {
               placeholder="all"
               spellcheck="false"
               .value=${this.#filter.client ?? ''}
-              @change=${(event: Event) => void this.#choose({ client: valueOf(event).trim().toLowerCase() })}
+              @change=${(event: Event) => void this.#choose({ client: valueOf(event).trim() })}
           /></label>
           <label
             >Go to

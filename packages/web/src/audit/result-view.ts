@@ -4,13 +4,14 @@ import { countText } from '../shell/text.ts'
 import type { Conclusion, PlainProblem } from './conclusion.ts'
 import type { AuditEnd, AuditProgressEvent } from './thread-api.ts'
 import { timeLeftText } from './moment.ts'
+import { gapOf } from './trail/gaps.ts'
 
 /** Problems that are shown at once. */
 const problemsShown = 20
 
 export function problemsView(problems: readonly PlainProblem[], onLeaf: (leaf: number) => void): TemplateResult {
   const item = ({ says, where, leaf, detail, code }: PlainProblem): TemplateResult =>
-    html`<li class="critical">
+    html`<li class=${gapOf({ code, where }) === undefined ? 'critical' : 'warning'}>
       <strong>${says}</strong>
       ${
         leaf === undefined

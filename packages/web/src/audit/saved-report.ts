@@ -4,15 +4,15 @@
  *
  * A later audit takes the file as an earlier checkpoint: the trail must then extend it.
  */
+import type { TimelineEntry } from '@cipherlog/audit'
+import { entriesShownMax } from '@cipherlog/audit/timeline-entries'
 import { reportScriptStart } from '@cipherlog/client/verify/report-file'
 import type { AuditContext, Conclusion, PlainProblem } from './conclusion.ts'
-import type { AuditEnd, KeyEventLine } from './thread-api.ts'
+import type { AuditEnd } from './thread-api.ts'
 import { countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
 
 const format = 'cipherlog-audit-report'
-/** Key events that the page lists. The JSON has all. */
-const keyEventsShown = 200
 
 export interface SavedReport {
   readonly format: typeof format
@@ -31,7 +31,6 @@ export interface SavedReport {
   readonly seconds: number
   /** The signed note that was audited. */
   readonly checkpoint: string | undefined
-  readonly keyEvents: readonly KeyEventLine[]
   /** As `cipherlog audit verify --json` prints it; undefined if the audit did not finish. */
   readonly report: AuditEnd['report']
 }
@@ -56,14 +55,14 @@ export function savedReport(
     remarks,
     seconds: Math.round(end.ms) / 1000,
     checkpoint: end.checkpoint,
-    keyEvents: end.keyEvents,
     report: end.report,
   }
 }
 
 /** The whole file. */
 export function reportPage(saved: SavedReport, tone: Conclusion['tone']): string {
-  const { headline, says, problems, notChecked, remarks, report, keyEvents, checkpoint } = saved
+  const { headline, says, problems, notChecked, remarks, report, checkpoint } = saved
+  const timeline = report?.timeline ?? []
   const facts: (readonly [string, string | undefined])[] = [
     ['Trail', saved.trail],
     ['Log', report?.origin],
@@ -80,7 +79,7 @@ export function reportPage(saved: SavedReport, tone: Conclusion['tone']): string
         [`Group ${group}`, `${countText(treeSize)} leaves; records by verdict: ${countsOf(verdicts)}`] as const,
     ),
   ]
-  const keyEventsTitle = `Key events${keyEvents.length > keyEventsShown ? `: the first ${keyEventsShown} of ${countText(keyEvents.length)}` : ''}`
+  const timelineTitle = `What happened${timeline.length > entriesShownMax ? `: the newest ${entriesShownMax} of ${countText(timeline.length)} entries` : ''}`
   return markup`<!doctype html>
 <html lang="en">
 <head>
@@ -94,11 +93,11 @@ export function reportPage(saved: SavedReport, tone: Conclusion['tone']): string
 <h1>${headline}</h1>
 <p>${says}</p>
 ${section('Problems', problems, problemItem)}
+${section(timelineTitle, timeline.slice(-entriesShownMax), entryItem)}
 ${section('What was not checked', notChecked, (line) => line)}
 <h2>What was audited</h2>
 <dl>${facts.map(([name, value]) => (value === undefined ? '' : markup`<div><dt>${name}</dt><dd>${value}</dd></div>`))}</dl>
 ${section('Remarks', remarks, (line) => line)}
-${section(keyEventsTitle, keyEvents.slice(0, keyEventsShown), keyEventItem)}
 ${checkpoint === undefined ? '' : markup`<h2>The signed checkpoint</h2><p>Keep this file. Add it to the next audit to detect a rewritten history.</p><pre>${checkpoint}</pre>`}
 </main>
 ${raw(reportScriptStart)}${raw(JSON.stringify(saved).replaceAll('<', '\\u003c'))}</script>
@@ -121,8 +120,8 @@ function section<T>(title: string, items: readonly T[], show: (item: T) => Part)
 const problemItem = ({ says, where, detail, code }: PlainProblem): Markup =>
   markup`<strong>${says}</strong> <code>${where}</code><br>${detail} <small>${code}</small>`
 
-const keyEventItem = ({ leaf, logTime, says }: KeyEventLine): Markup =>
-  markup`<time>${momentText(logTime)}</time> ${says} <small>leaf ${leaf}</small>`
+const entryItem = ({ position, logTime, says }: TimelineEntry): Markup =>
+  markup`<time>${momentText(logTime)}</time> ${says} <small>leaf ${position.slice(position.lastIndexOf('#') + 1)}</small>`
 
 /** Text that is HTML already. */
 interface Markup {

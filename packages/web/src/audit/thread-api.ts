@@ -2,42 +2,15 @@
 import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
 import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 import type { CheckedDisclosure, DisclosureDemands } from './disclosure/check.ts'
+import type { Companions, Found, NamedBytes } from './drop/look.ts'
+import type { OwnFiles } from './drop/own-files.ts'
 import type { CheckedExport, ExportRequest } from './export/check.ts'
 import type { TrailStep } from './export/trail-step.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter, TimeSpan } from './record-index.ts'
 import type { RecordRow, RowDetails } from './read-leaf.ts'
+import type { Gap } from './trail/gaps.ts'
 import type { EventDetails, EventFilter, EventPage } from './viewer/event-table.ts'
-
-/** The dropped files, by kind. */
-export interface Found {
-  /** Undefined if there is no trail. */
-  readonly trail?: {
-    readonly folder: string
-    readonly files: number
-    readonly olderGenerations: number
-    readonly groups: number
-    /** Folders with a second copy, which are ignored. */
-    readonly copies: readonly string[]
-  }
-  /** The user's trust policy from now on. */
-  readonly policy?: Uint8Array
-  /** Paths of the trust policies that differ from the user's, and do not replace it. */
-  readonly ignoredPolicies: readonly string[]
-  readonly receipts: readonly { readonly name: string; readonly bytes: Uint8Array }[]
-  readonly disclosures: readonly { readonly name: string; readonly bytes: Uint8Array }[]
-  readonly exports: readonly { readonly name: string; readonly file: Blob; readonly isSelfContained: boolean }[]
-  /** Files that are too large for their kind, and folders without a trail or a trust policy. */
-  readonly unused: readonly string[]
-  /** Perhaps a bundle that a receipt is about. */
-  readonly others: readonly { readonly name: string; readonly bytes: Uint8Array }[]
-  readonly earlier: readonly EarlierCheckpoint[]
-  /** Paths of relevant files that the browser cannot read. */
-  readonly unreadable: readonly string[]
-}
-
-/** The problems that only say what an audit could not see: missing groups, and whatever is newer than an old checkpoint. */
-export type Gap = 'ERR_AUDIT_GROUPS' | 'ERR_AUDIT_STALE'
 
 export interface AuditRequest {
   /** The URL of the folder that holds `checkpoint`. If undefined, the dropped files are audited. */
@@ -46,12 +19,12 @@ export interface AuditRequest {
   readonly policy?: Uint8Array
   readonly earlier: readonly EarlierCheckpoint[]
   /** Receipts and disclosures whose checkpoints the trail must extend too. */
-  readonly proofs?: Found['receipts']
+  readonly proofs?: readonly NamedBytes[]
   /** Verdicts and sums are not computed again. */
   readonly filesOnly: boolean
   /** The positions of lost values that the user has typed. */
   readonly acceptedLosses?: readonly string[]
-  /** The user has seen these problems, and wants the rest checked. */
+  /** The user has seen these gaps, and wants the rest checked. */
   readonly acceptedGaps?: readonly Gap[]
 }
 
@@ -87,8 +60,6 @@ export interface AuditEnd {
   readonly ms: number
   /** The trust policy under which it was audited. */
   readonly policy: Uint8Array
-  /** The key events of the audited log, in order. */
-  readonly keyEvents: readonly KeyEventLine[]
   /** Logs that can be browsed, with the number of their leaves. The audited one is ''. */
   readonly logs: readonly LogSummary[]
 }
@@ -101,12 +72,6 @@ export interface LogSummary {
   readonly filtersEnd: number | undefined
 }
 
-export interface KeyEventLine {
-  readonly leaf: number
-  readonly logTime: number
-  readonly says: string
-}
-
 export interface Selection {
   readonly count: number
   /** The row at which the list should open. */
@@ -115,15 +80,18 @@ export interface Selection {
 
 /** The functions of the worker. */
 export interface AuditThread {
-  /** Forgets what was dropped before. */
+  /** Stops the check, and frees its trail and its events. */
+  close(): void
+  /** Begins a drop. The trail of an earlier drop stays until another comes. */
   forgetFiles(): void
   /** @param files - undefined: the browser does not open it. */
   addFiles(files: readonly (readonly [path: string, file: Blob | undefined])[]): void
-  /** @param loaded - the trust policy that the user has given before. */
-  look(loaded?: Uint8Array): Promise<Found>
+  look(): Promise<Found>
+  /** @param policy - the user's trust policy. */
+  ownFiles(files: Companions, policy: Uint8Array | undefined): OwnFiles
   audit(request: AuditRequest): Promise<AuditEnd>
   /** The offline step of a self-contained export. This and the next two return undefined if they were stopped. */
-  match(request: Pick<ExportRequest, 'file' | 'demands' | 'policy'>): Promise<CheckedExport | undefined>
+  match(request: ExportRequest): Promise<CheckedExport | undefined>
   /** Asks for the sizes of the files that {@link AuditThread.export} would download. */
   estimate(url: string): Promise<TrailStep | undefined>
   /** @param isMatched - the file has just passed `match`. Its events stay unless this check refutes it. */

@@ -1,9 +1,12 @@
 /** The trust policy that a trail or receipt suggests about itself. It is not authenticated, and the user is told so. */
-import { decode } from '@cipherlog/core'
+import { decode, toHex } from '@cipherlog/core'
 import { group0, policyChain, type TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { clusterOfSigned } from '@cipherlog/registry'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
+
+export const unknownCluster = ({ cluster }: Pick<TrustPolicy, 'cluster'>): string =>
+  `It names the cluster ${toHex(cluster)}. Anyone can create a cluster, so add your own file under “You trust”, or compare this hash with that of your cluster.`
 
 /** @param chain - an encoded policy chain. If it cannot be read, the policy fits no cluster. */
 export function trustIn(chain: Uint8Array | undefined): TrustPolicy {

@@ -1,6 +1,7 @@
 /** The Cluster tab: the health of the cluster, and what to do about any problem. */
-import { html, render } from 'lit-html'
+import { html, nothing, render } from 'lit-html'
 import { HistoryView } from '../history/index.ts'
+import { nodeForm } from '../shell/node-form.ts'
 import type { Shell } from '../shell/shell.ts'
 import { figuresView } from './figures-view.ts'
 import { findingsView } from './findings-view.ts'
@@ -39,6 +40,7 @@ export function mountCluster(element: HTMLElement, shell: Shell): void {
       html`<section class="summary ${level}">
           <h1>${title}</h1>
           <p>${text}</p>
+          ${shell.node !== location.origin && proof?.proven === undefined ? nodeForm(shell.node) : nothing}
         </section>
         ${findingsView(findings, now, remedies)} ${figuresView(watch, now)}
         <div class="overview">
@@ -61,23 +63,5 @@ const askForNode = () =>
   html`<section class="summary waiting">
     <h1>Connect to a cluster</h1>
     <p>This page was not served by a node. Enter the address of any node of the cluster.</p>
-    <form class="line" @submit=${showNamed}>
-      <label for="node">Node address</label>
-      <input
-        id="node"
-        name="node"
-        type="url"
-        pattern="https?://.+"
-        title="The address must begin with https://"
-        placeholder="https://node.example.org:7443"
-        required
-      />
-      <button>Connect</button>
-    </form>
+    ${nodeForm(undefined)}
   </section>`
-
-function showNamed(event: SubmitEvent): void {
-  event.preventDefault()
-  const address = new FormData(event.target as HTMLFormElement).get('node') as string
-  location.search = new URLSearchParams({ node: address }).toString()
-}

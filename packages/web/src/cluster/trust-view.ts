@@ -1,12 +1,12 @@
-/** Shows what the page trusts and why, and lets the user load a trust policy. */
+/** Says what the page has verified, and how far its own code can be trusted. */
 import { html, type TemplateResult } from 'lit-html'
-import { CipherlogError, toHex } from '@cipherlog/core'
-import { bytesIn } from '@cipherlog/client/verify/evidence'
+import { toHex } from '@cipherlog/core'
 import { countOfText, dateText } from '../shell/text.ts'
 import type { Shell } from '../shell/shell.ts'
 
 export function trustView(shell: Shell): TemplateResult {
-  const { trust, isLasting, watch } = shell
+  const { isLasting, watch } = shell
+  const trust = shell.trust.cluster
   const records = watch?.recordCount ?? 0
   const proven =
     records === 0
@@ -25,14 +25,7 @@ export function trustView(shell: Shell): TemplateResult {
           </p>`
         : ''
     }
-    <details>
-      <summary>Trust policy</summary>
-      ${trust === undefined ? '' : html`<p>Cluster <code>${toHex(trust.policy.cluster)}</code></p>`}
-      <label>
-        Load the <code>trust-policy.cbor</code> that an operator gave you:
-        <input type="file" accept=".cbor" @change=${(event: Event) => void take(event, shell)} />
-      </label>
-    </details>
+    ${trust === undefined ? '' : html`<p class="about">Cluster <code>${toHex(trust.policy.cluster)}</code></p>`}
   </section>`
 }
 
@@ -41,20 +34,5 @@ const isServed = (): boolean => document.querySelector('#audit-worker') === null
 
 const trustText = (by: 'first-visit' | 'user', date: string): string =>
   by === 'user'
-    ? `It trusts the policy that you loaded on ${date}.`
-    : `It trusts the cluster that it saw on its first visit, on ${date}. A trust policy from an operator is safer.`
-
-async function take(event: Event, shell: Shell): Promise<void> {
-  const input = event.target as HTMLInputElement
-  const file = input.files?.[0]
-  if (file === undefined) return
-  try {
-    const bytes = await bytesIn(file)
-    if (bytes !== undefined) shell.pinTrust(bytes)
-    input.setCustomValidity(bytes === undefined ? 'This browser cannot read the file. Check that it still exists.' : '')
-  } catch (error) {
-    if (!(error instanceof CipherlogError)) throw error
-    input.setCustomValidity(`This file is not a trust policy: ${error.message}`)
-  }
-  input.reportValidity()
-}
+    ? `It trusts the file that you added on ${date}.`
+    : `It trusts the cluster that it saw on its first visit, on ${date}. A trust policy from an operator is safer: add it under “You trust” above.`

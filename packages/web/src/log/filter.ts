@@ -3,11 +3,12 @@ import { readTime } from '@cipherlog/client/fields'
 import { verdictName, verdicts } from '@cipherlog/format'
 
 const fields = ['namespace', 'client', 'verdict', 'from', 'until', 'log'] as const
+const verdictNames = ['rejected', ...Object.keys(verdicts)]
 
 /**
- * - `client`: an id in hex.
+ * - `client`: a label, or an id in hex or its beginning.
  * - `verdict`: the name of one, or `rejected` for any rejection.
- * - `from`, `until`: `2026-12-24T14:10:00` in UTC. Both include their whole second.
+ * - `from`, `until`: `2026-12-24T14:10:00` in UTC. `until` includes its whole second, or its whole minute if it has no seconds.
  * - `log`: `<cluster>/<group>/<generation>`.
  */
 export type Filter = Readonly<Partial<Record<(typeof fields)[number], string>>>
@@ -19,7 +20,9 @@ export function filterOf(fragment: string): Filter {
 /** Takes the fields that are set from a query or a form. */
 export function filterIn(values: Pick<FormData, 'get'>): Filter {
   const pairs = fields.map((field) => [field, values.get(field)] as const)
-  return Object.fromEntries(pairs.filter(([, value]) => typeof value === 'string' && value !== ''))
+  const filter: Filter = Object.fromEntries(pairs.filter(([, value]) => typeof value === 'string' && value !== ''))
+  const verdict = verdictNames.find((name) => name.toLowerCase() === filter.verdict?.toLowerCase())
+  return { ...filter, ...(verdict && { verdict }) }
 }
 
 export function fragmentOf(filter: Filter): string {
@@ -31,13 +34,16 @@ export function fragmentOf(filter: Filter): string {
 export function spanOf({ from, until }: Filter): { readonly from: number; readonly until: number } {
   const parse = (time: string): number =>
     /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d)?$/.test(time) ? (readTime(time)?.ms ?? NaN) : NaN
-  return { from: from === undefined ? 0 : parse(from), until: until === undefined ? Infinity : parse(until) + 999 }
+  const endOf = (time: string): number => parse(time) + (/:\d\d:/.test(time) ? 999 : 59_999)
+  return { from: from === undefined ? 0 : parse(from), until: until === undefined ? Infinity : endOf(until) }
 }
 
 /** Says why a filter cannot be used; undefined if it can. */
 export function problemOf(filter: Filter): string | undefined {
   const { from, until } = spanOf(filter)
   if (Number.isNaN(from + until)) return 'A time in the address is malformed. Write it as 2026-12-24T14:10:00.'
+  if (filter.verdict !== undefined && !verdictNames.includes(filter.verdict))
+    return `There is no verdict “${filter.verdict}”. Choose one from the list.`
   return from > until ? 'The time range ends before it begins.' : undefined
 }
 

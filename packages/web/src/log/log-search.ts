@@ -5,7 +5,7 @@
 import { decode, toHex } from '@cipherlog/core'
 import { leafKinds, leafRecord } from '@cipherlog/format'
 import type { Labels } from '@cipherlog/audit/key-event-words'
-import { detailsOf, openLeafBytes, type RowDetails } from '../audit/read-leaf.ts'
+import { detailsOf, namesClient, openLeafBytes, type RowDetails } from '../audit/read-leaf.ts'
 import type { KnownLog } from '../watch/known-logs.ts'
 import { kindOf } from '../watch/log-ends.ts'
 import { hasVerdict, spanOf, type Filter } from './filter.ts'
@@ -149,7 +149,7 @@ export class LogSearch {
     if (!isKeyEvent && kind !== leafKinds.commandBundle) return []
     // The record names the client and the verdicts, so most bundles need not be fetched for those filters.
     const { client: id, verdicts: decided = [], digest } = decode(leafRecord, record)
-    if (client !== undefined && (id === undefined || toHex(id) !== client)) return []
+    if (client !== undefined && (id === undefined || !namesClient(client, toHex(id), labels))) return []
     const commands = isKeyEvent ? [0] : [...decided.keys()].filter((i) => hasVerdict(filter, decided[i]!))
     if (commands.length === 0) return []
     const leaf = openLeafBytes({ index: cursor.index, record, signed: await cursor.signed(digest) })

@@ -1,5 +1,5 @@
 /** The state that the tabs of the page share. */
-import type { PinnedTrust } from './pinned-trust.ts'
+import type { UserTrust } from './user-trust.ts'
 
 /** A checkpoint that this browser has verified. */
 export interface SeenCheckpoint {
@@ -19,10 +19,11 @@ export interface PageContext {
   readonly node: string | undefined
   /** The URL of that node's trail, with a trailing slash. */
   readonly trailUrl: string | undefined
-  /** Undefined before the first answer of a node. */
-  readonly trust: PinnedTrust | undefined
-  /** Pins the policy that the user gives, as bytes. @throws DecodeError, PolicyError */
-  pinTrust(policy: Uint8Array): void
+  readonly trust: UserTrust
+  /** Says in the bar of trusted items why files were refused. An empty text removes the message. */
+  refuseTrust(why: string): void
+  /** Goes to a tab. */
+  show(tab: 'audit'): void
   /** The newest verified checkpoint of the root log. */
   readonly checkpoint: SeenCheckpoint | undefined
   /** Calls `listener` after each change of the above. */

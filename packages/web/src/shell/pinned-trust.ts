@@ -37,7 +37,7 @@ export class TrustStore {
   /** @param node - the address through which the page reaches the cluster. */
   pinned(node: string): PinnedTrust | undefined {
     const text = this.#store.getItem(keyOf(node))
-    if (text === null) return undefined
+    if (text === null || text === '') return undefined
     const { policy, by, since } = JSON.parse(text) as StoredTrust
     const bytes = fromHex(policy)
     return { policy: decodeTrustPolicy(bytes), bytes, by, since }
@@ -53,20 +53,30 @@ export class TrustStore {
 
   /** Pins a cluster on first use. @param cluster - SHA-256 of its genesis. */
   pinFirst(node: string, cluster: Uint8Array): PinnedTrust {
-    const start = { version: 1, cluster, group: group0, generation: 0 } as const
-    return this.pin(node, encodeTrustPolicy({ ...start, witnesses: [], witnessesRequired: 0 }), 'first-visit')
+    return this.pin(node, policyOfCluster(cluster), 'first-visit')
+  }
+
+  unpin(node: string): void {
+    this.#store.setItem(keyOf(node), '')
   }
 }
 
+/** The encoded policy that names a cluster, and demands no witnesses. */
+export const policyOfCluster = (cluster: Uint8Array): Uint8Array =>
+  encodeTrustPolicy({ version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 })
+
 const keyOf = (node: string): string => `cipherlog trust ${node}`
 
-/** Returns `localStorage`, or an in-memory store if the browser denies access to it. */
-export function browserStore(): { readonly store: TextStore; readonly isLasting: boolean } {
+/** Returns that storage, or an in-memory store if the browser denies access to it. */
+export function browserStore(name: 'localStorage' | 'sessionStorage'): {
+  readonly store: TextStore
+  readonly isLasting: boolean
+} {
   try {
-    const probe = 'cipherlog probe'
-    localStorage.setItem(probe, probe)
-    localStorage.removeItem(probe)
-    return { store: localStorage, isLasting: true }
+    const [store, probe] = [globalThis[name], 'cipherlog probe']
+    store.setItem(probe, probe)
+    store.removeItem(probe)
+    return { store, isLasting: true }
   } catch (error) {
     if (!(error instanceof DOMException)) throw error
     const texts = new Map<string, string>()

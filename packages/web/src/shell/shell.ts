@@ -4,7 +4,8 @@
  */
 import { html, nothing, render } from 'lit-html'
 import { fromHex } from '@cipherlog/core'
-import { mountAudit } from '../audit/index.ts'
+import { pickedFiles, type PickedFile } from '../audit/drop/picked-files.ts'
+import { AuditTab } from '../audit/index.ts'
 import { mountCluster } from '../cluster/index.ts'
 import { mountCommands } from '../commands/index.ts'
 import { mountKeys } from '../keys/index.ts'
@@ -16,7 +17,10 @@ import { originOf } from '../watch/node-client.ts'
 import { RootProof } from '../watch/root-proof.ts'
 import { startAuditWorker } from './audit-worker.ts'
 import type { PageContext, SeenCheckpoint } from './context.ts'
-import { browserStore, TrustStore, type PinnedTrust } from './pinned-trust.ts'
+import { takeDrops } from './drops.ts'
+import { browserStore, TrustStore } from './pinned-trust.ts'
+import { trustBar } from './trust-bar.ts'
+import { UserTrust } from './user-trust.ts'
 
 interface Tab {
   readonly id: string
@@ -32,7 +36,7 @@ const tabs: readonly Tab[] = [
   { id: 'namespaces', name: 'Namespaces', mount: mountNamespaces },
   { id: 'keys', name: 'Keys and clients', mount: mountKeys },
   { id: 'polls', name: 'Polls', mount: mountPolls },
-  { id: 'audit', name: 'Audit', mount: mountAudit },
+  { id: 'audit', name: 'Audit', mount: (element, shell) => (shell.audit = new AuditTab(element, shell)) },
 ]
 
 export class Shell implements PageContext {
@@ -43,7 +47,10 @@ export class Shell implements PageContext {
   readonly isLasting: boolean
   /** Records of the newest tree that this browser had verified in an earlier visit. */
   seenBefore = 0
-  readonly #trust: TrustStore
+  readonly trust: UserTrust
+  /** Undefined until its tab is opened, or a file is given. */
+  audit: AuditTab | undefined
+  #refusal = ''
   readonly #listeners: (() => void)[] = []
   readonly #header = document.createElement('header')
   readonly #main = document.createElement('main')
@@ -51,16 +58,18 @@ export class Shell implements PageContext {
   readonly #opened = new Map<string, HTMLElement>()
 
   constructor() {
-    const { store, isLasting } = browserStore()
+    const { store, isLasting } = browserStore('localStorage')
     this.isLasting = isLasting
-    this.#trust = new TrustStore(store, Date.now)
+    const pins = new TrustStore(store, Date.now)
+    const session = browserStore('sessionStorage').store
+    this.trust = new UserTrust({ session, pins, node: this.node, now: Date.now, onChange: () => this.#verifyAgain() })
     this.#spoken.className = 'only-spoken'
     this.#spoken.setAttribute('role', 'status')
     if (this.node === undefined) return
     this.watch = new ClusterWatch({
       home: this.node,
       proofFor: ({ cluster, origin }) => {
-        const { policy } = this.trust ?? this.#trust.pinFirst(this.node!, fromHex(cluster))
+        const { policy } = this.trust.cluster ?? pins.pinFirst(this.node!, fromHex(cluster))
         const proof = new RootProof(policy, store)
         this.seenBefore = proof.trees.sizeBefore(origin)
         return proof
@@ -72,6 +81,7 @@ export class Shell implements PageContext {
   start(): void {
     document.body.append(this.#header, this.#main, this.#spoken)
     addEventListener('hashchange', () => this.#show())
+    takeDrops((files, isOwn) => this.#take(files, isOwn))
     this.#show()
     this.watch?.start()
   }
@@ -80,13 +90,20 @@ export class Shell implements PageContext {
     return this.node && `${this.node}/trail/`
   }
 
-  get trust(): PinnedTrust | undefined {
-    return this.#trust.pinned(this.node ?? '')
+  refuseTrust(why: string): void {
+    this.#refusal = why
+    this.#changed()
   }
 
-  pinTrust(policy: Uint8Array): void {
-    this.#trust.pin(this.node ?? '', policy, 'user')
-    this.#verifyAgain()
+  show(tab: 'audit'): void {
+    if (shownTab().id === tab) return
+    location.hash = tab
+    this.#show()
+  }
+
+  #take(files: AsyncIterable<PickedFile[]>, isOwn: boolean): void {
+    this.#mounted(tabOf('audit')!)
+    this.audit!.take(files, isOwn)
   }
 
   /** Trusts the cluster that answers now, as at a first visit. */
@@ -94,11 +111,11 @@ export class Shell implements PageContext {
     const here = this.watch?.nodes.filter(({ answer }) => answer === 'here') ?? []
     const { status } = here.find(({ client }) => client.address === this.node) ?? here[0] ?? {}
     if (status === undefined) return
-    this.#trust.pinFirst(this.node!, fromHex(status.cluster))
-    this.#verifyAgain()
+    this.trust.startAgain(fromHex(status.cluster))
   }
 
   #verifyAgain(): void {
+    this.#refusal = ''
     this.watch?.resetProof()
     this.#changed()
   }
@@ -127,16 +144,22 @@ export class Shell implements PageContext {
     for (const listener of this.#listeners) listener()
   }
 
-  #show(): void {
-    const { id, name, mount } = shownTab()
+  #mounted({ id, mount }: Tab): HTMLElement {
     let element = this.#opened.get(id)
     if (element === undefined) {
       element = document.createElement('div')
       element.className = `tab tab-${id}`
+      element.hidden = id !== shownTab().id
       this.#opened.set(id, element)
       this.#main.append(element)
       mount(element, this)
     }
+    return element
+  }
+
+  #show(): void {
+    const { name } = shownTab()
+    const element = this.#mounted(shownTab())
     // Hidden tabs stay mounted, so that an audit keeps running.
     for (const each of this.#opened.values()) each.hidden = each !== element
     document.title = `${name} · Cipherlog`
@@ -158,7 +181,8 @@ export class Shell implements PageContext {
           ${offered.map(
             (tab) => html`<a href="#${tab.id}" aria-current=${tab.id === shown.id ? 'page' : nothing}>${tab.name}</a>`,
           )}
-        </nav>`,
+        </nav>
+        ${trustBar(this.trust, { refusal: this.#refusal, onFiles: (input) => this.#take(pickedFiles(input), true) })}`,
       this.#header,
     )
   }

@@ -5,7 +5,7 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { partsOf } from '../receipt-steps.ts'
-import { trustIn } from '../trust-in.ts'
+import { trustIn, unknownCluster } from '../trust-in.ts'
 
 export type DisclosureDemands = Omit<Parameters<typeof verifyDisclosure>[0], 'disclosure' | 'trustPolicy'>
 
@@ -13,6 +13,7 @@ export type CheckedDisclosure =
   | { readonly valid: false; readonly says: string; readonly needsTrustIn?: 'writer' | 'replicas' }
   | (DisclosureText & {
       readonly valid: true
+      readonly headline: string
       readonly says: string
       /** Whether the result rests on the file's own claim about its cluster, on an honest writer, or on the replicas or the operators alone. */
       readonly hasCaveat: boolean
@@ -34,17 +35,19 @@ export function checkDisclosure(
     const signers = verified.checkpoint.rescued ? 'In a rescue, the operators' : 'The replicas'
     const signed =
       policy === undefined
-        ? `${signers} of the cluster ${cluster} have signed this record. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
+        ? `${unknownCluster(trustPolicy)} ${signers} of that cluster have signed this record.`
         : `${signers} of the cluster that you trust, ${cluster.slice(0, 16)}…, have signed this record.`
     const says =
       verified.restsOn === 'signature' ? `${signed} Its writer has signed it too.` : `${signed} ${aboutVersion1}`
     const text = disclosureText(verified, demands)
     const ofRestore = text.mayBeOfOperators
-      ? " It rests on a restore, which present or former operators alone could have forged, so enter the writer's own key or the cluster's policy chain below."
+      ? " It rests on a restore, which present or former operators alone could have forged, so enter the writer's own key or the cluster's file “policy-chain” under “Stricter checks”."
       : ''
     const hasCaveat =
       policy === undefined || verified.binding === 'writer' || verified.restsOn === 'quorum' || text.mayBeOfOperators
-    return { valid: true, says: says + ofRestore, hasCaveat, ...text }
+    const ofTrusted = hasCaveat ? 'This record is authentic, under a condition' : 'This record is authentic'
+    const headline = policy === undefined ? 'An unknown cluster has signed this record' : ofTrusted
+    return { valid: true, headline, says: says + ofRestore, hasCaveat, ...text }
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error
     if (error.code === 'ERR_POLICY_BINDING') {

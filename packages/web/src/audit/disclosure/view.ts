@@ -44,19 +44,21 @@ export function disclosureView(
           </section>`
         : verdictView(name, checked, (trust) => onVerify({ ...demands, ...trust }))
     }
-    <section class="card export">
-      <h2>The disclosure that you expect</h2>
-      <p class="about">These fields are optional. Take the key and the chain from a source that you trust.</p>
-      <form @submit=${(event: SubmitEvent) => void submit(event)} @input=${onEdit}>
+    <details class="further">
+      <summary>Stricter checks</summary>
+      <form class="card" @submit=${(event: SubmitEvent) => void submit(event)} @input=${onEdit}>
+        <p class="about">
+          The page refuses a disclosure that does not meet what you enter here. Take it from a source that you trust.
+        </p>
         <div class="filters">
           <label
             >Writer's key <input name="writerKey" size="38" pattern=" *[0-9a-fA-F]{64} *" title="64 hex digits"
           /></label>
-          <label>Policy chain <input name="policyChain" type="file" /></label>
+          <label>The cluster's file “policy-chain” <input name="policyChain" type="file" /></label>
         </div>
         <div class="line"><button>Verify the disclosure</button></div>
       </form>
-    </section>`
+    </details>`
 }
 
 const trustIn = { writer: { trustWriter: true }, replicas: { requireSignature: false } }
@@ -76,9 +78,9 @@ function verdictView(
     </section>`
   }
   // The writer must not choose the name of the saved file, whose extension could make it a program.
-  const { says, hasCaveat, facts, notProven, file } = checked
+  const { headline, says, hasCaveat, facts, notProven, file } = checked
   return html`<section class="summary ${hasCaveat ? 'warning' : 'good'}">
-      <h1>This disclosure is valid</h1>
+      <h1>${headline}</h1>
       <p>${says}</p>
       <p class="about">${name}</p>
     </section>

@@ -8,6 +8,7 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { bytesIn } from '@cipherlog/client/verify/evidence'
 import type { AuditRequest, Progress } from '../thread-api.ts'
+import { unknownCluster } from '../trust-in.ts'
 import { EventTable } from '../viewer/event-table.ts'
 import type { ViewerLimits } from '../viewer/limits.ts'
 
@@ -25,21 +26,24 @@ export interface CheckedExport {
   readonly contents?: ExportContents
   /** The check has ended before it could say anything about the file. */
   readonly isUndecided?: boolean
+  /** The file is not the one that the user expects. */
+  readonly isOutOfScope?: boolean
+  /** The demand that would let the check pass, if the user accepts its risk. */
+  readonly acceptable?: 'trustWriter' | 'acceptUnreadable' | undefined
 }
 
 export interface ExportContents extends Pick<ProvenExport, 'namespace' | 'since' | 'until' | 'records'> {
   /** Undefined after the offline step, which cannot find missing events. */
   readonly gaps: Pick<ProvenExport, 'erased' | 'expired' | 'unreadable' | 'restores' | 'erasedPartitions'> | undefined
   readonly fitsViewer: boolean
+  /** What a check against a trail would add. */
+  readonly trailTitle?: string
 }
 
 export interface ExportResult {
   readonly checked: CheckedExport
   readonly events: EventTable | undefined
 }
-
-export const withoutPolicy =
-  'Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.'
 
 const chunkBytes = 1_048_576
 
@@ -67,7 +71,15 @@ export async function matchExport(
     },
   })
   const { namespace, since, until, records } = matched
-  const contents = { namespace, since, until, records, gaps: undefined, fitsViewer: events !== undefined }
+  const contents = {
+    namespace,
+    since,
+    until,
+    records,
+    gaps: undefined,
+    fitsViewer: events !== undefined,
+    trailTitle: 'Check for missing events',
+  }
   return { checked: { tone: 'warning', ...eventsText(matched), contents }, events }
 }
 
@@ -100,7 +112,7 @@ export async function checkExport(
   const isPlain = policy !== undefined && isUnqualified && verified.verdicts === 'recomputed'
   const says =
     policy === undefined
-      ? `It matches the log of the cluster ${cluster}. ${withoutPolicy}`
+      ? `It matches the log in the range below. ${unknownCluster(trustPolicy)}`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
   const { namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
   const gaps = { erased, expired, unreadable, restores, erasedPartitions }
@@ -125,20 +137,36 @@ const faultsOfFile = new Set(['ERR_EXPORT_FORMAT', 'ERR_EXPORT_RECORD', 'ERR_EXP
 /** The trail or a field was lacking, which leaves the result of the offline step as it is. */
 const obstacles = new Set(['ERR_AUDIT_SOURCE', 'ERR_AUDIT_MISSING', 'ERR_EXPORT_SCOPE', 'ERR_EXPORT_UNREADABLE'])
 
-/** The messages name the options of the command, for which the page has fields. */
-const fieldsOfOptions = [
-  ['with --partition-id', 'under “Partition id”, or drop your receipt with its bundle'],
-  ['with --namespace', 'under “Namespace”'],
-  ['trustWriter or --trust-writer', '“Trust the writers”'],
-  ['acceptUnreadable or --accept-unreadable', '“Accept unreadable records”'],
-  ['with --older', 'in one dropped folder'],
-  ['with --group', 'to the dropped folder'],
+/** The messages name the options of the command, for which the page has other means. */
+const wordsOfOptions = [
+  [
+    /give the id that you have noted, with --partition-id/,
+    'add the file that you have kept under “You trust”, or enter its id there',
+  ],
+  [/with --namespace/, 'as “Name of the log” under “Stricter checks”'],
+  [/, verify (it|the export) with (trustWriter|acceptUnreadable) or --[\w-]+/, ', press the button below'],
+  [/with --older/, 'in one dropped folder'],
+  [/with --group/, 'to the dropped folder'],
 ] as const
 
+const acceptable: Readonly<Record<string, CheckedExport['acceptable']>> = {
+  ERR_POLICY_BINDING: 'trustWriter',
+  ERR_EXPORT_UNREADABLE: 'acceptUnreadable',
+}
+
 export function failedExport({ code, message }: { readonly code: string; readonly message: string }): CheckedExport {
-  const says = `${fieldsOfOptions.reduce((text, [option, field]) => text.replace(option, field), message)} (${code})`
-  const headline = faultsOfFile.has(code) ? 'This export is not valid' : 'This export could not be verified'
-  return { tone: 'critical', headline, says, isUndecided: obstacles.has(code) }
+  const says = `${wordsOfOptions.reduce((text, [option, words]) => text.replace(option, words), message)} (${code})`
+  const isOutOfScope = code === 'ERR_EXPORT_SCOPE'
+  const ofOther = isOutOfScope ? 'This is not the export that you expect' : 'This export could not be verified'
+  const headline = faultsOfFile.has(code) ? 'This export is not valid' : ofOther
+  return {
+    tone: 'critical',
+    headline,
+    says,
+    isUndecided: obstacles.has(code),
+    isOutOfScope,
+    acceptable: acceptable[code],
+  }
 }
 
 async function* chunksOf(file: Blob): AsyncGenerator<Uint8Array> {

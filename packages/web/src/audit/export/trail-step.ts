@@ -1,67 +1,71 @@
-/** The second step for a self-contained export. Nothing is requested before the user asks, and no tile before the user knows the size. */
+/** The check of an export against a trail. Nothing is requested before the user asks, and no tile before the user knows the size. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { bytesText } from '../../shell/text.ts'
+import { addressIn } from '../trail/address.ts'
+import type { CheckedExport } from './check.ts'
+import { acceptView } from './view.ts'
 
 export interface TrailStep {
   /** `bytes` is undefined if the server does not tell the sizes of its files. */
   readonly estimate?: { readonly url: string; readonly bytes: number | undefined }
   /** Why the last attempt gave no verdict. */
-  readonly obstacle?: string
+  readonly obstacle?: Pick<CheckedExport, 'says' | 'acceptable'>
 }
 
-export interface TrailActions {
-  readonly trailUrl: string | undefined
+interface TrailActions {
+  readonly title: string
+  /** An export that is not self-contained has no other check, so its user has nothing to decide. */
+  readonly needsEstimate: boolean
+  readonly url: string | undefined
   readonly onEstimate: (url: string) => void
   readonly onEditUrl: () => void
-  readonly onCheckTrail: (url: string | undefined, acceptUnreadable: boolean) => void
+  readonly onUseAddress: () => void
+  readonly onCheckTrail: (url: string | undefined) => void
+  readonly onAccept: (what: NonNullable<CheckedExport['acceptable']>) => void
 }
 
 /** @param folder - that of a dropped trail, which replaces the address. */
-export const trailField = (folder: string | undefined, url: string | undefined, onInput?: () => void): TemplateResult =>
-  folder === undefined
-    ? html`<label
-        >URL of the trail or a mirror
-        <input
-          name="url"
-          type="url"
-          size="38"
-          required
-          placeholder="https://node.example.org:7443/trail/"
-          value=${url ?? ''}
-          @input=${onInput}
-      /></label>`
-    : html`<p>Trail: <code>${folder}</code></p>`
-
-export const unreadableField: TemplateResult = html`<p>
-  <label
-    ><input name="acceptUnreadable" type="checkbox" /> Accept unreadable records, although they could hide any
-    record</label
-  >
-</p>`
-
 export function trailStepView(
   folder: string | undefined,
   { estimate, obstacle }: TrailStep,
-  { trailUrl, onEstimate, onEditUrl, onCheckTrail }: TrailActions,
+  { title, needsEstimate, url, onEstimate, onEditUrl, onUseAddress, onCheckTrail, onAccept }: TrailActions,
 ): TemplateResult {
-  const isReady = (folder ?? estimate) !== undefined
+  const isReady = (folder ?? estimate) !== undefined || !needsEstimate
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
-    const form = new FormData(event.target as HTMLFormElement)
-    if (isReady) onCheckTrail(estimate?.url, form.has('acceptUnreadable'))
-    else onEstimate((form.get('url') as string).trim())
+    if (folder !== undefined) return onCheckTrail(undefined)
+    const address = addressIn((event.target as HTMLFormElement).querySelector('input')!)
+    if (address !== undefined) (isReady ? onCheckTrail : onEstimate)(address.href)
   }
-  return html`<h2>Check for missing events</h2>
+  return html`<h2>${title}</h2>
     <p class="about">
-      This step reads the public history of all tenants. Enter the URL of a trail, or drop its folder.
+      This compares the file with the provider's public log, which has no readable data. Enter the address of the log,
+      or drop a copy of its folder.
     </p>
-    <form name="trail" @submit=${submit}>
-      <div class="filters">${trailField(folder, trailUrl, onEditUrl)}</div>
-      ${unreadableField}
-      ${obstacle === undefined ? nothing : html`<p role="alert"><strong>The check has no result.</strong> ${obstacle}</p>`}
-      ${estimate === undefined ? nothing : html`<p><strong>${estimateText(estimate.bytes)}</strong></p>`}
-      <div class="line"><button>${isReady ? 'Check against the trail' : 'Estimate the download'}</button></div>
-    </form>`
+    <form name="trail" class="line" @submit=${submit}>
+      ${
+        folder === undefined
+          ? html`<input
+              aria-label="Address of the log"
+              inputmode="url"
+              spellcheck="false"
+              required
+              placeholder="https://node.example.org:7443"
+              value=${url ?? ''}
+              @input=${onEditUrl}
+            />`
+          : html`<strong>Folder: <code>${folder}</code></strong>`
+      }
+      <button>${isReady ? 'Check against the log' : 'Estimate the download'}</button>
+      ${folder === undefined ? nothing : html`<button type="button" class="plain" @click=${onUseAddress}>Use an address</button>`}
+    </form>
+    ${estimate === undefined ? nothing : html`<p><strong>${estimateText(estimate.bytes)}</strong></p>`}
+    ${
+      obstacle === undefined
+        ? nothing
+        : html`<p role="alert"><strong>The check has no result.</strong> ${obstacle.says}</p>
+            ${acceptView(obstacle.acceptable, onAccept)}`
+    }`
 }
 
 export const estimateText = (bytes: number | undefined): string =>

@@ -29,6 +29,8 @@ export interface EventRow {
   readonly tags: readonly ShownTag[]
   /** One for each column. */
   readonly cells: readonly string[]
+  /** The whole value, for an event that has none of the columns. */
+  readonly summary: string | undefined
   /** The number of its fields that have no column. */
   readonly otherFields: number
 }
@@ -157,13 +159,15 @@ export class EventTable {
     const cells = paths.map((path) =>
       fields.has(path) ? shownText(fields.get(path)!, cellLengthMax, cellLinesMax) : '',
     )
+    const isBlank = paths.length > 0 && !paths.some((path) => fields.has(path))
     if (this.#hasSeveralPartitions) cells.unshift(shownText(record.partition ?? '', cellLengthMax))
     return {
       id,
       logTime: record.logTime,
       tags: tags.map((tag) => this.#tags.show(tag)),
-      cells,
-      otherFields: fields.size - paths.filter((path) => fields.has(path)).length,
+      cells: isBlank ? cells.slice(0, -paths.length) : cells,
+      summary: isBlank ? shownText(record.value, cellLengthMax, cellLinesMax) : undefined,
+      otherFields: isBlank ? 0 : fields.size - paths.filter((path) => fields.has(path)).length,
     }
   }
 }

@@ -76,7 +76,7 @@ export function searchForm(text: string): string {
   return normalized(letters.replaceAll(/[ØŁĐĦÆŒ]/g, (letter) => plainLetters[letter]!))
 }
 
-/** A word has a second form if it was copied with the escapes of a quoted text, as a Windows path may be. */
-export const formsOfWord = (word: string): string[] => [
-  ...new Set([word, word.replaceAll(/\\(["\\])/g, '$1')].map(searchForm)),
-]
+const unquoted = (word: string): string => word.replaceAll(/\\(["\\])|^[[{]*["“]|["”][\]},:]*$/g, '$1') || word
+
+/** A word has a second form if it was copied from a quoted text, with its quotation marks or with the escapes of a Windows path. */
+export const formsOfWord = (word: string): string[] => [...new Set([word, unquoted(word)].map(searchForm))]

@@ -25,7 +25,7 @@ const noFilter: EventFilter = { search: '', tags: [] }
 export class EventViewer {
   readonly element: HTMLElement = document.createElement('div')
   readonly #thread: ThreadClient
-  readonly #contents: ExportContents
+  #contents!: ExportContents
   readonly #opened = new Map<number, EventDetails>()
   #query: Query = { filter: noFilter, from: 0, isNewestFirst: true }
   #page: EventPage | undefined
@@ -33,9 +33,14 @@ export class EventViewer {
   #isSaving = false
   #failure = ''
 
-  constructor(thread: ThreadClient, contents: ExportContents) {
+  constructor(thread: ThreadClient) {
     this.#thread = thread
+  }
+
+  /** Shows the events after a check. A second check of the same file keeps the filters and the page. */
+  show(contents: ExportContents): Promise<void> {
     this.#contents = contents
+    return this.load({ from: this.#query.from })
   }
 
   /** Only one question is under way at a time, so that fast typing builds up no queue of searches. */

@@ -15,7 +15,7 @@ interface RowActions {
 export function rowsView({ columns, rows, menus }: EventPage, actions: RowActions): TemplateResult {
   const hasTags = menus.length > 0
   const rowView = (row: EventRow): TemplateResult => {
-    const { id, logTime, cells, otherFields } = row
+    const { id, logTime, cells, summary, otherFields } = row
     const details = actions.opened.get(id)
     return html`<tr class="event">
         <th scope="row">
@@ -26,21 +26,24 @@ export function rowsView({ columns, rows, menus }: EventPage, actions: RowAction
         </th>
         ${hasTags ? tagsView(row, actions) : nothing}
         ${cells.map((text, i) => html`<td data-head=${columns[i]!} class=${text === '' ? 'empty' : nothing}><bdi>${text}</bdi></td>`)}
+        ${summary === undefined ? nothing : html`<td data-head="Value" colspan=${columns.length - cells.length}><bdi>${summary}</bdi></td>`}
       </tr>
       ${details === undefined ? nothing : detailsView(details, columns.length + (hasTags ? 2 : 1))}`
   }
-  return html`<table class="card" aria-labelledby="events-title">
-    <thead>
-      <tr>
-        <th scope="col">Time (UTC)</th>
-        ${hasTags ? html`<th scope="col">Tags</th>` : nothing}
-        ${columns.map((name) => html`<th scope="col"><bdi>${name}</bdi></th>`)}
-      </tr>
-    </thead>
-    <tbody>
-      ${repeat(rows, ({ id }) => id, rowView)}
-    </tbody>
-  </table>`
+  return html`<div class="wide">
+    <table class="card" aria-labelledby="events-title">
+      <thead>
+        <tr>
+          <th scope="col">Time (UTC)</th>
+          ${hasTags ? html`<th scope="col">Tags</th>` : nothing}
+          ${columns.map((name) => html`<th scope="col"><bdi>${name}</bdi></th>`)}
+        </tr>
+      </thead>
+      <tbody>
+        ${repeat(rows, ({ id }) => id, rowView)}
+      </tbody>
+    </table>
+  </div>`
 }
 
 const tagsView = ({ tags }: EventRow, { chosenTags, onTag }: RowActions): TemplateResult =>
