@@ -45,7 +45,7 @@ for (const end = Date.now() + 50_000; Date.now() < end; await append())
   await sleep(170 + 120 * Math.sin((end - Date.now()) / 2500 + 1))
 
 const page = await viewer.open({ viewport: { width: 1120, height: 900 } })
-await viewer.drop(page, ...(await viewer.filesOf('acme', first, true)))
+await viewer.receive(page, await viewer.filesOf('acme', first, true))
 await untilVerdict(page)
 await page.evaluate('scrollTo(0, 0)')
 await page.screenshot({ path: join(root, 'docs/figures/viewer.png') })

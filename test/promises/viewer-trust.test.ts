@@ -83,6 +83,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     await using page = await viewer.open({}, ['acme.disclosure'])
     await viewer.drop(page, 'acme.jsonl')
     await untilEvents(page)
+    await page.locator('.summary.good', { hasText: 'Events 1 to 12, and none is missing' }).waitFor()
     expect(await page.getByRole('main').innerText()).not.toMatch(
       /Anyone can create|Only the file|rules 5|policy chain/i,
     )

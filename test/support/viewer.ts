@@ -90,7 +90,7 @@ export async function startViewer() {
   }
 }
 
-export const untilVerdict = (page: Page, name = 'Not checked for missing events'): Promise<void> =>
+export const untilVerdict = (page: Page, name: string | RegExp = /^Events? 1.*, and none is missing/): Promise<void> =>
   page.getByRole('heading', { name, exact: true }).waitFor()
 
 export const trustedOn = (page: Page): Promise<string[]> => page.locator('.trust li bdi').allInnerTexts()

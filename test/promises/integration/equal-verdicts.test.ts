@@ -35,7 +35,7 @@ import { conclude } from '../../../packages/web/src/audit/conclusion.ts'
 import { failedExport, matchExport } from '../../../packages/web/src/audit/export/check.ts'
 import { reportPage, savedReport } from '../../../packages/web/src/audit/saved-report.ts'
 import { collect, withTrailer } from '../../conformance/verifier/live-cluster.ts'
-import { resigned, withoutRecord } from '../../support/forged-export.ts'
+import { asWithheld, resigned, withoutRecord } from '../../support/forged-export.ts'
 import { quickenKeyring } from '../../support/quick-keyring.ts'
 
 /** The texts name files, apart from `namespace`. */
@@ -59,7 +59,7 @@ interface Row {
 
 const withGap = 'valid, but 1 expired record may have been cut out, because the file shows an older one'
 const complete = 'valid and complete against this trail'
-const offline = 'Not checked for missing events'
+const offline = 'authentic offline'
 
 /** The backup `old` has the record `kept`, and `full` also has `lost`. The cluster was restored from `old`, and is now `new`. */
 const table: readonly (readonly [verdict: string, row: Row])[] = [
@@ -257,7 +257,10 @@ async function byPage(row: Row): Promise<string | undefined> {
           )
         : (await auditor.export({ ...request, ...ofExport }))!
     if (row.trail === undefined) expect(checked.tone).not.toBe('good')
-    return checked.tone === 'critical' ? codeIn(checked) : checked.headline.replace('This export is ', '')
+    if (checked.tone === 'critical') return codeIn(checked)
+    return /^Events? 1.*, and none is missing/.test(checked.headline)
+      ? offline
+      : checked.headline.replace('This export is ', '')
   }
   if (row.trail !== undefined) {
     const { report, failure } = await auditor.audit({
@@ -315,7 +318,7 @@ async function exportAndErase(): Promise<void> {
     await writeFile(at(`${name}.jsonl`), lines)
     await writeFile(at(`${name}.cut.jsonl`), withTrailer(lines.slice(0, -1).toSpliced(2, 1), 1))
     const signed = await collect(log.log(name).exportWithProof(selfContained))
-    const cut = withoutRecord(signed, (_, index) => index === 1)
+    const cut = signed.map((line) => (line.includes('"number":2,') ? asWithheld(line) : line))
     await writeFile(at(`${name}.signed.jsonl`), signed)
     await writeFile(
       at(`${name}.signed.cut.jsonl`),

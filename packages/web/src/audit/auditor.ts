@@ -210,12 +210,13 @@ export class Auditor implements AuditThread {
         onProgress: this.#pacer(running),
       }
       // A second copy of the events would double the memory.
-      const limits = isMatched ? { eventsMax: 0, bytesMax: 0 } : undefined
-      const { checked, events } = await checkExport(request, trail, audit, limits)
+      const isKept = isMatched && this.#events?.needsTrail !== true
+      const limits = isKept ? { eventsMax: 0, bytesMax: 0 } : undefined
+      const { checked, events } = await checkExport(request, trail, audit, limits, isKept ? this.#events : undefined)
       // A check may reach its end after it was stopped, and its events must not appear under the next file's verdict.
       running.abort.signal.throwIfAborted()
-      if (!isMatched) this.#events = events
-      return { ...checked, contents: { ...checked.contents!, fitsViewer: this.#events !== undefined } }
+      if (!isKept) this.#events = events
+      return checked
     }, onError)
   }
 
@@ -247,6 +248,10 @@ export class Auditor implements AuditThread {
 
   event(id: number): EventDetails | undefined {
     return this.#events?.details(id)
+  }
+
+  exportedFile(id: number): ReturnType<EventTable['file']> | undefined {
+    return this.#events?.file(id)
   }
 
   eventsAsCsv(filter: EventFilter, caveat?: string): Blob | undefined {

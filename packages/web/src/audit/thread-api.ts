@@ -99,6 +99,7 @@ export interface AuditThread {
   /** This and the next two return undefined unless the last export has passed its check, and fits the viewer. */
   events(filter: EventFilter, from: number, isNewestFirst: boolean, columns?: readonly number[]): EventPage | undefined
   event(id: number): EventDetails | undefined
+  exportedFile(id: number): { readonly name: string; readonly content: Blob } | undefined
   eventsAsCsv(filter: EventFilter, caveat?: string): Blob | undefined
   pause(): void
   resume(): void

@@ -19,7 +19,11 @@ export interface KeptFile {
   /** Only for a receipt whose bundle has not come yet: the file. */
   readonly receipt?: Uint8Array
   /** One bundle can hold the events of several tenants, and each tenant knows the number of its own command. */
-  readonly partitions: readonly { readonly id: string; readonly commands: readonly number[] }[]
+  readonly partitions: readonly {
+    readonly id: string
+    readonly namespace: string
+    readonly commands: readonly number[]
+  }[]
   readonly checkpoints: readonly EarlierCheckpoint[]
 }
 
@@ -76,6 +80,12 @@ export class UserTrust {
   get partitionId(): string | undefined {
     const [only, ...others] = this.#possibleIds() ?? []
     return others.length === 0 ? only : undefined
+  }
+
+  /** That of the user's partition, if one of her files shows it. */
+  get namespace(): string | undefined {
+    const { partitionId } = this
+    return this.files.flatMap(({ partitions }) => partitions).find(({ id }) => id === partitionId)?.namespace
   }
 
   get chosenId(): string | undefined {

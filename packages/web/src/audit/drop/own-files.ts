@@ -1,5 +1,5 @@
 /** Says what the page would trust if the user vouched for some files. It runs in the auditor's worker. */
-import { knownFrom, pairBundles } from '@cipherlog/client/verify/evidence'
+import { knownFrom, pairBundles, type Known } from '@cipherlog/client/verify/evidence'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { splitOrigin, type TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy } from '@cipherlog/registry'
@@ -24,19 +24,23 @@ export function ownFiles(companions: Companions, policy: TrustPolicy | undefined
     policy: bytes,
   }))
   const invalid: OwnFiles['invalid'][number][] = []
-  const add = ({ name, bytes, damage }: NamedBytes, rest: (partitionId: string | undefined) => Partial<KeptFile>) => {
+  const add = ({ name, bytes, damage }: NamedBytes, rest: (known: Known) => Partial<KeptFile>) => {
     if (damage !== undefined) return void invalid.push({ name, why: damage.message })
     try {
-      const { trustPolicy, checkpoint, partitionId } = knownFrom({ file: bytes })
+      const known = knownFrom({ file: bytes })
+      const { trustPolicy, checkpoint } = known
       const cluster = toHex(trustPolicy.cluster)
       if (policy !== undefined && toHex(policy.cluster) === cluster) knownFrom({ file: bytes, trustPolicy: policy })
-      files.push({ ...none, name, cluster, checkpoints: [checkpoint], ...rest(partitionId) })
+      files.push({ ...none, name, cluster, checkpoints: [checkpoint], ...rest(known) })
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
       invalid.push({ name, why: error.message })
     }
   }
-  for (const each of disclosures) add(each, (id) => ({ partitions: id === undefined ? [] : [{ id, commands: [] }] }))
+  for (const each of disclosures)
+    add(each, ({ partitionId: id, namespace }) => ({
+      partitions: id === undefined ? [] : [{ id, namespace: namespace!, commands: [] }],
+    }))
   for (const { receipt, bundle } of pairBundles(receipts, bundles).pairs) {
     const { bytes } = receipt
     add(receipt, () =>

@@ -3,18 +3,22 @@ import type { AuditOptions, TrailSource } from '@cipherlog/audit'
 import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
 import { matchExportedEvents } from '@cipherlog/client/verify/export-events'
-import { eventsText, exportText, otherHistory, type ExportText } from '@cipherlog/client/verify/export-text'
+import { eventsText, exportText, type ExportText } from '@cipherlog/client/verify/export-text'
+import { parseHeader } from '@cipherlog/client/verify/export-lines'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
+import { kindOfExport } from '@cipherlog/format/export-scope'
 import { bytesIn } from '@cipherlog/client/verify/evidence'
 import type { AuditRequest, Progress } from '../thread-api.ts'
 import { unknownCluster } from '../trust-in.ts'
 import { EventTable } from '../viewer/event-table.ts'
-import type { ViewerLimits } from '../viewer/limits.ts'
+import { nouns, type ViewerLimits } from '../viewer/limits.ts'
 
 export interface ExportRequest extends Omit<AuditRequest, 'filesOnly' | 'acceptedLosses' | 'acceptedGaps'> {
   readonly file: Blob
   readonly demands: Omit<ExportDemands, 'trustPolicy'>
+  /** Whose events the user expects. The history of a record and the records of a person have no such id. */
+  readonly own?: Pick<ExportDemands, 'partitionId' | 'namespace'>
 }
 
 export interface CheckedExport {
@@ -29,11 +33,14 @@ export interface CheckedExport {
   /** The file is not the one that the user expects. */
   readonly isOutOfScope?: boolean
   /** The demand that would let the check pass, if the user accepts its risk. */
-  readonly acceptable?: 'trustWriter' | 'acceptUnreadable' | undefined
+  readonly acceptable?: 'trustWriter' | 'acceptUnreadable' | 'allowUnproven' | undefined
 }
 
-export interface ExportContents extends Pick<ProvenExport, 'namespace' | 'since' | 'until' | 'records'> {
-  /** Undefined after the offline step, which cannot find missing events. */
+export interface ExportContents extends Pick<ProvenExport, 'scope' | 'namespace' | 'since' | 'until' | 'records'> {
+  /** The numbers of the events, or a trail, show that the file lists all of its range. */
+  readonly checkedForMissing: boolean
+  readonly hasRows: boolean
+  /** Undefined after the offline step, which cannot explain a gap. */
   readonly gaps: Pick<ProvenExport, 'erased' | 'expired' | 'unreadable' | 'restores' | 'erasedPartitions'> | undefined
   readonly fitsViewer: boolean
   /** What a check against a trail would add. */
@@ -52,7 +59,7 @@ const chunkBytes = 1_048_576
  * @throws as `matchExportedEvents`.
  */
 export async function matchExport(
-  { file, demands }: Pick<ExportRequest, 'file' | 'demands'>,
+  request: Pick<ExportRequest, 'file' | 'demands' | 'own'>,
   {
     trustPolicy,
     onProgress,
@@ -61,7 +68,8 @@ export async function matchExport(
 ): Promise<ExportResult> {
   let events: EventTable | undefined = new EventTable(limits)
   // Only a trail tells which records are unreadable, so this step just repeats the exporter's number.
-  const { acceptUnreadable: _, ...ofEvents } = demands
+  const { acceptUnreadable: _, earlier: _ofTrail, ...ofEvents } = await demandsOf(request)
+  const { file } = request
   const matched = await matchExportedEvents(chunksOf(file), {
     ...ofEvents,
     trustPolicy,
@@ -69,35 +77,45 @@ export async function matchExport(
     onEvent: (record) => {
       if (events?.add(record) === false) events = undefined
     },
+    onListed: (record) => {
+      if (events?.addListed(record) === false) events = undefined
+    },
   })
-  const { namespace, since, until, records } = matched
+  events?.finish(matched)
+  const { scope, namespace, since, until, records, isComplete } = matched
   const contents = {
+    scope,
     namespace,
     since,
     until,
     records,
+    checkedForMissing: isComplete,
     gaps: undefined,
+    hasRows: events?.hasRows === true,
     fitsViewer: events !== undefined,
-    trailTitle: 'Check for missing events',
+    trailTitle: isComplete ? 'Check who has written them' : `Check for missing ${nouns[scope]}s`,
   }
-  return { checked: { tone: 'warning', ...eventsText(matched), contents }, events }
+  const isPlain = isComplete && matched.binding === 'committed'
+  return { checked: { tone: isPlain ? 'good' : 'warning', ...eventsText(matched), contents }, events }
 }
 
 /**
  * The events leave this function only with a valid verdict, and only if all of them fit the viewer.
+ * @param kept - the events of the offline step, which learn of revoked writers.
  * @throws as `auditExport`.
  */
 export async function checkExport(
-  { file, demands, policy }: ExportRequest,
+  request: ExportRequest,
   trail: TrailSource,
   audit: AuditOptions & { readonly onProgress: (progress: Progress) => unknown },
   limits?: ViewerLimits,
+  kept?: EventTable,
 ): Promise<ExportResult> {
   let events: EventTable | undefined = new EventTable(limits)
-  const { trustPolicy, onProgress } = audit
+  const [{ file, policy }, { trustPolicy, onProgress }] = [request, audit]
   const verified = await verifyExport(
     () => chunksOf(file),
-    { ...demands, trustPolicy },
+    { ...(await demandsOf(request)), trustPolicy },
     (scope, checkpoints) =>
       auditAppends(scope, memoryTables, (store, ofHeads) =>
         auditInto(store, trail, { ...audit, ...ofHeads, earlier: [...(audit.earlier ?? []), ...checkpoints] }),
@@ -106,24 +124,28 @@ export async function checkExport(
     (record) => {
       if (events?.add(record) === false) events = undefined
     },
+    (record) => {
+      if (events?.addListed(record) === false) events = undefined
+    },
   )
-  const { facts, verdict, isPlain: isUnqualified } = exportText(verified)
+  ;(kept ?? events)?.finish(verified)
+  const { facts, verdict, caveat, isPlain: isUnqualified } = exportText(verified)
   const cluster = toHex(trustPolicy.cluster)
   const isPlain = policy !== undefined && isUnqualified && verified.verdicts === 'recomputed'
   const says =
     policy === undefined
       ? `It matches the log in the range below. ${unknownCluster(trustPolicy)}`
       : `It matches the log of the cluster that you trust, ${cluster.slice(0, 16)}…, in the range below.`
-  const { namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
+  const { scope, namespace, since, until, records, erased, expired, unreadable, restores, erasedPartitions } = verified
   const gaps = { erased, expired, unreadable, restores, erasedPartitions }
-  const contents = { namespace, since, until, records, gaps, fitsViewer: events !== undefined }
-  // Earlier evidence does not count here: it may have come with the export, or from the server of the trail.
-  const isBound = trustPolicy.witnessesRequired > 0
+  const table = kept ?? events
+  const shown = { hasRows: table?.hasRows === true, fitsViewer: table !== undefined }
+  const contents = { scope, namespace, since, until, records, checkedForMissing: true, gaps, ...shown }
   return {
     checked: {
       tone: isPlain ? 'good' : 'warning',
       headline: `This export is ${verdict}`,
-      says: verified.exporter === undefined || isBound ? says : `${says} ${otherHistory}`,
+      says: caveat === undefined ? says : `${says} ${caveat}`,
       facts,
       contents,
     },
@@ -131,11 +153,25 @@ export async function checkExport(
   }
 }
 
+/** What the user has typed wins over what her own file says. */
+async function demandsOf({ file, demands, own = {} }: Pick<ExportRequest, 'file' | 'demands' | 'own'>) {
+  const { value: start } = await chunksOf(file).next()
+  const header = parseHeader(new TextDecoder().decode(start?.subarray(0, start.indexOf(0x0a) + 1)))
+  const { partitionId, namespace } = kindOfExport(header) === 'events' ? own : {}
+  return { ...demands, partitionId: demands.partitionId ?? partitionId, namespace: demands.namespace ?? namespace }
+}
+
 /** The other errors are about the trail or the user's demands, and do not show that the file is wrong. */
 const faultsOfFile = new Set(['ERR_EXPORT_FORMAT', 'ERR_EXPORT_RECORD', 'ERR_EXPORT_INCOMPLETE', 'ERR_VERIFY_WRITER'])
 
 /** The trail or a field was lacking, which leaves the result of the offline step as it is. */
-const obstacles = new Set(['ERR_AUDIT_SOURCE', 'ERR_AUDIT_MISSING', 'ERR_EXPORT_SCOPE', 'ERR_EXPORT_UNREADABLE'])
+const obstacles = new Set([
+  'ERR_AUDIT_SOURCE',
+  'ERR_AUDIT_MISSING',
+  'ERR_EXPORT_SCOPE',
+  'ERR_EXPORT_UNREADABLE',
+  'ERR_EXPORT_UNPROVEN',
+])
 
 /** The messages name the options of the command, for which the page has other means. */
 const wordsOfOptions = [
@@ -144,7 +180,10 @@ const wordsOfOptions = [
     'add the file that you have kept under “You trust”, or enter its id there',
   ],
   [/with --namespace/, 'as “Name of the log” under “Stricter checks”'],
-  [/, verify (it|the export) with (trustWriter|acceptUnreadable) or --[\w-]+/, ', press the button below'],
+  [
+    /, verify (it|the export) with (trustWriter|acceptUnreadable|allowUnproven) or --[\w-]+/,
+    ', press the button below',
+  ],
   [/with --older/, 'in one dropped folder'],
   [/with --group/, 'to the dropped folder'],
 ] as const
@@ -152,6 +191,7 @@ const wordsOfOptions = [
 const acceptable: Readonly<Record<string, CheckedExport['acceptable']>> = {
   ERR_POLICY_BINDING: 'trustWriter',
   ERR_EXPORT_UNREADABLE: 'acceptUnreadable',
+  ERR_EXPORT_UNPROVEN: 'allowUnproven',
 }
 
 export function failedExport({ code, message }: { readonly code: string; readonly message: string }): CheckedExport {
@@ -169,7 +209,7 @@ export function failedExport({ code, message }: { readonly code: string; readonl
   }
 }
 
-async function* chunksOf(file: Blob): AsyncGenerator<Uint8Array> {
+async function* chunksOf(file: Blob): AsyncGenerator<Uint8Array, undefined> {
   for (let at = 0; at < file.size; at += chunkBytes) {
     const chunk = await bytesIn(file.slice(at, at + chunkBytes))
     if (chunk === undefined) throw new CipherlogError('ERR_FILE', 'The export has changed or is gone; drop it again.')

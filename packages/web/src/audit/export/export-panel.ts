@@ -27,7 +27,7 @@ interface Attempt extends FoundExport {
   /** The address of the last check. */
   url?: string | undefined
   /** What the user has accepted for this file. */
-  readonly accepted: { trustWriter?: true; acceptUnreadable?: true; withoutOwnFile?: true }
+  readonly accepted: { trustWriter?: true; acceptUnreadable?: true; allowUnproven?: true; withoutOwnFile?: true }
 }
 
 export class ExportPanel {
@@ -82,7 +82,7 @@ export class ExportPanel {
   /** Runs the offline check, which needs nothing else, or offers the check against a trail. */
   async begin(): Promise<void> {
     const attempt = this.#attempt!
-    const { file, damage, isSelfContained } = attempt
+    const { damage, isSelfContained } = attempt
     if (damage !== undefined) {
       const says = `${damage.message} (${damage.code})`
       attempt.checked = { tone: 'critical', headline: 'This export is not valid', says }
@@ -90,7 +90,7 @@ export class ExportPanel {
     else if (!isSelfContained) attempt.step = {}
     else {
       const checked = await this.#during(attempt, async () => {
-        const request = { file, demands: await this.#demands(attempt) }
+        const request = await this.#request(attempt)
         const trusted = trustedPart(this.#host.page, this.#companions.files, undefined)
         return this.#attempt === attempt ? this.#host.thread.call('match', { ...request, ...trusted }) : undefined
       })
@@ -166,9 +166,11 @@ export class ExportPanel {
     this.#host.run(this.begin())
   }
 
-  async #demands({ accepted: { trustWriter, acceptUnreadable } }: Attempt): Promise<ExportRequest['demands']> {
-    const { partitionId } = this.#host.page.trust
-    return { ...(await this.#form.demands()), partitionId, trustWriter, acceptUnreadable }
+  async #request({ file, accepted }: Attempt): Promise<Pick<ExportRequest, 'file' | 'demands' | 'own'>> {
+    const { partitionId, namespace, checkpoints } = this.#host.page.trust
+    const { trustWriter, acceptUnreadable, allowUnproven } = accepted
+    const demands = { ...(await this.#form.demands()), trustWriter, acceptUnreadable, allowUnproven }
+    return { file, demands: { ...demands, earlier: checkpoints }, own: { partitionId, namespace } }
   }
 
   async #estimate(attempt: Attempt, url: string): Promise<void> {
@@ -182,7 +184,7 @@ export class ExportPanel {
     const { page, thread } = this.#host
     attempt.url = url
     const checked = await this.#during(attempt, async () => {
-      const request = { file: attempt.file, demands: await this.#demands(attempt) }
+      const request = await this.#request(attempt)
       const trusted = trustedPart(page, this.#companions.files, url)
       if (this.#attempt !== attempt) return undefined
       return thread.call('export', { ...request, ...trusted }, attempt.isSelfContained)
@@ -211,7 +213,7 @@ export class ExportPanel {
   async #show(attempt: Attempt, checked: CheckedExport | undefined): Promise<void> {
     if (this.#attempt !== attempt) return
     const contents = checked?.contents
-    const isShown = contents !== undefined && contents.fitsViewer && contents.records > 0
+    const isShown = contents !== undefined && contents.fitsViewer && contents.hasRows
     attempt.viewer = isShown ? (attempt.viewer ?? new EventViewer(this.#host.thread)) : undefined
     await attempt.viewer?.show(contents!)
     attempt.checked = checked

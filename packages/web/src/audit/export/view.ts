@@ -5,7 +5,7 @@ import { factList } from '../disclosure/view.ts'
 import { momentText } from '../moment.ts'
 import { barOf } from '../result-view.ts'
 import type { AuditProgressEvent } from '../thread-api.ts'
-import { viewerLimits } from '../viewer/limits.ts'
+import { nouns, viewerLimits } from '../viewer/limits.ts'
 import type { CheckedExport, ExportContents } from './check.ts'
 
 export interface Running {
@@ -23,11 +23,14 @@ const steps = {
   records: 'Comparing the records',
 }
 
-function gapsView(gaps: ExportContents['gaps']): TemplateResult {
-  if (gaps === undefined) return html`<strong>The log may have others in that range.</strong>`
+const titles = { events: 'Events', history: 'Versions', subject: 'Records' }
+
+function gapsView({ scope, gaps, checkedForMissing }: ExportContents): TemplateResult {
+  if (!checkedForMissing) return html`<strong>The log may have others in that range.</strong>`
+  if (gaps === undefined) return html`The log has no others in that range.`
   const { erased, expired, unreadable, restores, erasedPartitions } = gaps
   const leftOut = Object.entries({ erased, expired, unreadable }).flatMap(([why, count]) =>
-    count === 0 ? [] : countOfText(count, `${why} event`),
+    count === 0 ? [] : countOfText(count, `${why} ${nouns[scope]}`),
   )
   return html`${leftOut.length === 0 ? 'The log has no others in that range.' : html`<strong>Left out: ${leftOut.join(', ')}.</strong>`}
   ${erasedPartitions === 0 ? nothing : html`<strong>A whole partition was erased; “Verified contents” says when.</strong>`}
@@ -35,12 +38,13 @@ function gapsView(gaps: ExportContents['gaps']): TemplateResult {
 }
 
 export function eventsView(contents: ExportContents, viewer: HTMLElement | undefined): TemplateResult {
-  const { since, until, records, gaps, fitsViewer } = contents
+  const { scope, since, until, records, gaps, fitsViewer } = contents
   return html`<section class="events" aria-labelledby="events-title">
-    <h2 id="events-title">Events</h2>
+    <h2 id="events-title">${titles[scope]}</h2>
     <p class="about">
-      ${countOfText(records, gaps === undefined ? 'event' : 'verified event')} from
-      ${since <= 0 ? 'the start of the log' : momentText(since)} until ${momentText(until)}. ${gapsView(gaps)}
+      ${countOfText(records, `${gaps === undefined ? '' : 'verified '}${nouns[scope]}`)} from
+      ${since <= 0 ? 'the start of the log' : momentText(since)} until ${momentText(until)}. ${gapsView(contents)}
+      ${scope === 'subject' ? 'A file counts as several records.' : nothing}
     </p>
     ${
       fitsViewer
@@ -82,6 +86,7 @@ export function runningView(
 const acceptances = {
   trustWriter: 'Trust the writers and show it',
   acceptUnreadable: 'Accept unreadable records, although they could hide any record',
+  allowUnproven: 'Accept withheld and unproven records',
 }
 
 export const acceptView = (what: Acceptable | undefined, onAccept: (what: Acceptable) => void): unknown =>
@@ -137,8 +142,8 @@ export function factsView({ contents, facts }: CheckedExport): TemplateResult | 
     ${factList(facts)}
     <h2>It does not prove</h2>
     <ul>
-      ${isOffline ? html`<li>that the file has all events of its range, which a check against a trail reveals</li>` : nothing}
-      <li>that the application has recorded every event, or has recorded it under this partition id</li>
+      ${contents.checkedForMissing ? nothing : html`<li>that the file has all ${nouns[contents.scope]}s of its range, which a check against the log reveals</li>`}
+      <li>that the application has recorded everything, or has recorded it under the ids above</li>
       <li>that a quorum of present or former replicas has signed no other trail, which an earlier report reveals</li>
     </ul>
   </section>`

@@ -9,17 +9,27 @@ const linesPerPart = 1000
 /**
  * An event whose fields would exceed the limit is written whole into `cipherlog.value`.
  * @param caveat - goes into every row, so that it outlasts a renamed file and copied rows.
+ * @param areWrites - the records are of a history or a person, so each row also says where it belongs and what it does.
  */
-export function csvOf(records: readonly OpenedRecord[], caveat?: string): Blob {
+export function csvOf(records: readonly OpenedRecord[], caveat?: string, areWrites = false): Blob {
   const [added, fields] = [new Set<string>(), new Set<string>()]
-  const rows = records.map(({ position, logTime, partition, tags, value }) => {
-    const described = { position, time: new Date(logTime).toISOString(), partition, tags }
+  const rows = records.map(({ position, logTime, namespace, op, name, partition, tags, by, reason, value }) => {
+    const described = {
+      position,
+      time: new Date(logTime).toISOString(),
+      partition,
+      tags,
+      ...(name !== undefined && { name }),
+    }
     const flat = exportedFields(described, value)
-    const fresh = Object.keys(flat).filter((name) => !isAdded(name) && !fields.has(name))
+    const fresh = Object.keys(flat).filter((field) => !isAdded(field) && !fields.has(field))
     const own =
       fields.size + fresh.length <= csvFieldsMax ? flat : { ...exportedFields(described, {}), [valueField]: value }
-    const row = caveat === undefined ? own : { ...own, 'cipherlog.caveat': caveat }
-    for (const name of Object.keys(row)) (isAdded(name) ? added : fields).add(name)
+    const further = Object.entries({ ...(areWrites && { namespace, op, by, reason }), caveat }).flatMap(
+      ([field, text]) => (text === undefined ? [] : [[`cipherlog.${field}`, text] as const]),
+    )
+    const row = { ...own, ...Object.fromEntries(further) }
+    for (const field of Object.keys(row)) (isAdded(field) ? added : fields).add(field)
     return row
   })
   const { header, lineOf } = csvTable([...added, ...fields])

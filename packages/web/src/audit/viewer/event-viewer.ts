@@ -9,8 +9,8 @@ import { chartView } from './chart-view.ts'
 import { dayMs } from './event-chart.ts'
 import type { EventDetails, EventFilter, EventPage } from './event-table.ts'
 import type { ShownTag } from './event-tags.ts'
-import { columnsMax, rowsPerPage } from './limits.ts'
-import { rowsView } from './rows-view.ts'
+import { columnsMax, nouns, rowsPerPage } from './limits.ts'
+import { filesView, rowsView } from './rows-view.ts'
 
 interface Query {
   readonly filter: EventFilter
@@ -73,11 +73,17 @@ export class EventViewer {
     if (this.#isSaving) return
     this.#isSaving = true
     this.#draw()
-    const caveat = this.#contents.gaps === undefined ? 'not checked for missing events' : undefined
+    const caveat = this.#contents.checkedForMissing ? undefined : 'not checked for missing events'
     const file = await this.#orReport(this.#thread.call('eventsAsCsv', this.#query.filter, caveat))
     if (file !== undefined)
-      download(`${`${this.#contents.namespace} ${caveat ?? 'events'}`.replaceAll(/\W/g, '-')}.csv`, file)
+      download(`${`${this.#contents.namespace || 'person'} ${caveat ?? 'events'}`.replaceAll(/\W/g, '-')}.csv`, file)
     this.#isSaving = false
+    this.#draw()
+  }
+
+  async #saveFile(id: number): Promise<void> {
+    const file = await this.#orReport(this.#thread.call('exportedFile', id))
+    if (file !== undefined) download(file.name.split('/').at(-1)!, file.content)
     this.#draw()
   }
 
@@ -107,11 +113,11 @@ export class EventViewer {
   #view(page: EventPage): TemplateResult {
     const { matches, chart } = page
     const { tags } = this.#query.filter
-    const all = countOfText(this.#contents.records, 'event')
+    const all = countOfText(page.total, nouns[page.scope])
     return html`${this.#filtersView(page)} ${chart === undefined ? nothing : chartView(chart)}
       <div class="line">
         <strong class="matches" role="status" tabindex="-1"
-          >${matches === this.#contents.records ? all : `${countText(matches)} of ${all}`}</strong
+          >${matches === page.total ? all : `${countText(matches)} of ${all}`}</strong
         >
         ${this.#pagerView(matches, false)}
         <select
@@ -125,10 +131,10 @@ export class EventViewer {
           ${this.#isSaving ? 'Saving …' : 'Save as CSV'}
         </button>
       </div>
-      ${this.#chooserView(page)}
+      ${page.scope === 'events' ? this.#chooserView(page) : nothing}
       ${
         matches === 0
-          ? html`<p class="card">No event matches these filters.</p>`
+          ? html`<p class="card">No ${nouns[page.scope]} matches these filters.</p>`
           : rowsView(page, {
               opened: this.#opened,
               chosenTags: tags,
@@ -137,7 +143,8 @@ export class EventViewer {
                 this.#filter({ tags: tags.includes(id) ? tags.filter((each) => each !== id) : [...tags, id] }),
             })
       }
-      <div class="line">${this.#pagerView(matches, true)}</div>`
+      <div class="line">${this.#pagerView(matches, true)}</div>
+      ${filesView(page, (id) => void this.#saveFile(id))}`
   }
 
   #filtersView({ menus }: EventPage): TemplateResult {

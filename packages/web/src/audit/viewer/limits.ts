@@ -11,3 +11,6 @@ export const viewerLimits: ViewerLimits = { eventsMax: 200_000, bytesMax: 400_00
 
 export const rowsPerPage = 50
 export const columnsMax = 12
+
+/** What the rows of each kind of export are called. */
+export const nouns = { events: 'event', history: 'version', subject: 'record' } as const
