@@ -96,10 +96,14 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   const page = await openAuditor(browser, cluster.profile.trustPolicyFile)
   await page.getByLabel('Address').fill(mirror)
   await page.getByRole('button', { name: 'Check it' }).click()
+  await page.getByRole('button', { name: 'Accept the missing values' }).click()
+  await page.locator('.summary.good').waitFor()
   const [download] = await Promise.all([
     page.waitForEvent('download'),
     page.getByRole('button', { name: 'Save as JSON' }).click(),
   ])
   const saved = JSON.parse(await readFile(await download.path(), 'utf8')) as { report: AuditReport }
-  expect(saved.report).toEqual(JSON.parse((await command('audit', 'verify', mirror, '--json')).out))
+  expect(saved.report).toEqual(
+    JSON.parse((await command('audit', 'verify', mirror, '--allow-missing-bodies', '--json')).out),
+  )
 })

@@ -105,6 +105,7 @@ const arrows: Readonly<Record<string, readonly Arrow[]>> = {
     'proof',
     'audit',
     'client/fields',
+    'client/files/exported',
     'client/verify',
   ],
   common: ['core', 'format', 'registry', 'client', { dynamic: 'storage' }],

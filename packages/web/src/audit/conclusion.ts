@@ -148,7 +148,7 @@ function validConclusion(report: AuditReport): Pick<Conclusion, 'tone' | 'headli
   const sum = (counts: readonly Readonly<Record<string, number>>[]): number =>
     counts.flatMap((each) => Object.values(each)).reduce((total, count) => total + count, 0)
   const [commands, leaves] = [sum(logs.map(({ verdicts }) => verdicts)), sum(logs.map((log) => log.leaves))]
-  const what = commands === 0 ? countOfText(leaves, 'leaf', 'leaves') : countOfText(commands, 'record')
+  const what = commands === 0 ? countOfText(leaves, 'leaf', 'leaves') : countOfText(commands, 'command')
   const verb = (commands || leaves) === 1 ? 'is' : 'are'
   const signed =
     report.cosignedAt === undefined ? '' : `, as signed by the replicas on ${momentText(report.cosignedAt * 1000)}`

@@ -17,7 +17,7 @@ export function timelineView(
   const sum = (of: (span: TimeSpan) => number): number => spans.reduce((total, span) => total + of(span), 0)
   const [applied, rejected, keyEvents] = [sum((s) => s.applied), sum((s) => s.rejected), sum((s) => s.keyEvents)]
   const [first, last] = [spans[0]!, spans.at(-1)!]
-  const label = `${countOfText(applied, 'record')} applied, ${countText(rejected)} rejected and ${countOfText(keyEvents, 'key event')} between ${momentText(first.from)} and ${momentText(last.to)}`
+  const label = `${countOfText(applied, 'command')} applied, ${countText(rejected)} rejected and ${countOfText(keyEvents, 'key event')} between ${momentText(first.from)} and ${momentText(last.to)}`
   return html`<figure class="timeline">
     <svg
       viewBox="0 0 ${spans.length * barWidth} ${height + 12}"

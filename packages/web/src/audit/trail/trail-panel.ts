@@ -61,8 +61,8 @@ export class TrailPanel {
 
   async start(job: TrailJob): Promise<void> {
     const { page, thread, draw } = this.#host
-    const { name, url, companions, ...options } = job
-    const request = { ...options, ...trustedPart(page, companions, url) }
+    const { name, url, companions, filesOnly, acceptedLosses = [], acceptedGaps = [] } = job
+    const request = { filesOnly, acceptedLosses, acceptedGaps, ...trustedPart(page, companions, url) }
     const context = {
       trail: name,
       trustedBy: page.trust.cluster?.by ?? 'trail',
