@@ -6,7 +6,7 @@ import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import type { Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { hasBrowser } from '../support/browser.ts'
-import { savedRows, startViewer, untilCount } from '../support/viewer.ts'
+import { savedRows, startViewer, untilCount, untilVerdict } from '../support/viewer.ts'
 
 const scan = randomBytes(600_000)
 
@@ -64,7 +64,7 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     expect((await savedRows(page)).map(({ action }) => action)).toEqual(['admitted', 'withdrew'])
     await viewer.drop(page, 'backup')
     await page.getByRole('button', { name: 'Check against the log', exact: true }).press('Enter')
-    await page.locator('tr.revoked').waitFor()
+    await page.locator('.summary.warning', { hasText: '1 record whose writer has since been revoked' }).waitFor()
     expect(await cellsOn(page, '.writer')).toEqual([
       expect.stringMatching(/^lyon Revoked on .*: secret stolen$/),
       'me',
@@ -92,6 +92,10 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
   test("shows a person's records by their places, and saves her file", async () => {
     await using page = await viewer.open({}, ['acme.disclosure'])
     await viewer.drop(page, 'ada.jsonl')
+    // A person's file must not pass for the events of the tenant.
+    await untilVerdict(page, 'This is not the export that you expect')
+    await viewer.keep(page, 'trust-policy.cbor')
+    await page.getByRole('button', { name: 'Remove acme.disclosure' }).press('Enter')
     await untilCount(page, '4 records')
     expect(await cellsOn(page, '[data-head=Record]')).toEqual(['events › acme', ...Array(3).fill('patients › p1')])
     const [file] = await Promise.all([

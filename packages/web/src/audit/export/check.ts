@@ -4,10 +4,8 @@ import { auditAppends, auditInto, memoryTables } from '@cipherlog/audit/store'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
 import { matchExportedEvents } from '@cipherlog/client/verify/export-events'
 import { eventsText, exportText, type ExportText } from '@cipherlog/client/verify/export-text'
-import { parseHeader } from '@cipherlog/client/verify/export-lines'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { kindOfExport } from '@cipherlog/format/export-scope'
 import { bytesIn } from '@cipherlog/client/verify/evidence'
 import type { AuditRequest, Progress } from '../thread-api.ts'
 import { unknownCluster } from '../trust-in.ts'
@@ -17,8 +15,6 @@ import { nouns, type ViewerLimits } from '../viewer/limits.ts'
 export interface ExportRequest extends Omit<AuditRequest, 'filesOnly' | 'acceptedLosses' | 'acceptedGaps'> {
   readonly file: Blob
   readonly demands: Omit<ExportDemands, 'trustPolicy'>
-  /** Whose events the user expects. The history of a record and the records of a person have no such id. */
-  readonly own?: Pick<ExportDemands, 'partitionId' | 'namespace'>
 }
 
 export interface CheckedExport {
@@ -59,7 +55,7 @@ const chunkBytes = 1_048_576
  * @throws as `matchExportedEvents`.
  */
 export async function matchExport(
-  request: Pick<ExportRequest, 'file' | 'demands' | 'own'>,
+  { file, demands }: Pick<ExportRequest, 'file' | 'demands'>,
   {
     trustPolicy,
     onProgress,
@@ -68,8 +64,7 @@ export async function matchExport(
 ): Promise<ExportResult> {
   let events: EventTable | undefined = new EventTable(limits)
   // Only a trail tells which records are unreadable, so this step just repeats the exporter's number.
-  const { acceptUnreadable: _, earlier: _ofTrail, ...ofEvents } = await demandsOf(request)
-  const { file } = request
+  const { acceptUnreadable: _, earlier: _ofTrail, ...ofEvents } = demands
   const matched = await matchExportedEvents(chunksOf(file), {
     ...ofEvents,
     trustPolicy,
@@ -105,17 +100,17 @@ export async function matchExport(
  * @throws as `auditExport`.
  */
 export async function checkExport(
-  request: ExportRequest,
+  { file, demands, policy }: ExportRequest,
   trail: TrailSource,
   audit: AuditOptions & { readonly onProgress: (progress: Progress) => unknown },
   limits?: ViewerLimits,
   kept?: EventTable,
 ): Promise<ExportResult> {
   let events: EventTable | undefined = new EventTable(limits)
-  const [{ file, policy }, { trustPolicy, onProgress }] = [request, audit]
+  const { trustPolicy, onProgress } = audit
   const verified = await verifyExport(
     () => chunksOf(file),
-    { ...(await demandsOf(request)), trustPolicy },
+    { ...demands, trustPolicy },
     (scope, checkpoints) =>
       auditAppends(scope, memoryTables, (store, ofHeads) =>
         auditInto(store, trail, { ...audit, ...ofHeads, earlier: [...(audit.earlier ?? []), ...checkpoints] }),
@@ -131,7 +126,9 @@ export async function checkExport(
   ;(kept ?? events)?.finish(verified)
   const { facts, verdict, caveat, isPlain: isUnqualified } = exportText(verified)
   const cluster = toHex(trustPolicy.cluster)
-  const isPlain = policy !== undefined && isUnqualified && verified.verdicts === 'recomputed'
+  const revoked = verified.writers.reduce((sum, writer) => sum + (writer.revocation ? writer.records : 0), 0)
+  const ofRevoked = `The table marks ${counted(revoked, 'record')} whose writer has since been revoked.`
+  const isPlain = policy !== undefined && isUnqualified && revoked === 0 && verified.verdicts === 'recomputed'
   const says =
     policy === undefined
       ? `It matches the log in the range below. ${unknownCluster(trustPolicy)}`
@@ -145,20 +142,12 @@ export async function checkExport(
     checked: {
       tone: isPlain ? 'good' : 'warning',
       headline: `This export is ${verdict}`,
-      says: caveat === undefined ? says : `${says} ${caveat}`,
+      says: [says, ...(revoked === 0 ? [] : [ofRevoked]), ...(caveat === undefined ? [] : [caveat])].join(' '),
       facts,
       contents,
     },
     events,
   }
-}
-
-/** What the user has typed wins over what her own file says. */
-async function demandsOf({ file, demands, own = {} }: Pick<ExportRequest, 'file' | 'demands' | 'own'>) {
-  const { value: start } = await chunksOf(file).next()
-  const header = parseHeader(new TextDecoder().decode(start?.subarray(0, start.indexOf(0x0a) + 1)))
-  const { partitionId, namespace } = kindOfExport(header) === 'events' ? own : {}
-  return { ...demands, partitionId: demands.partitionId ?? partitionId, namespace: demands.namespace ?? namespace }
 }
 
 /** The other errors are about the trail or the user's demands, and do not show that the file is wrong. */
@@ -209,7 +198,7 @@ export function failedExport({ code, message }: { readonly code: string; readonl
   }
 }
 
-async function* chunksOf(file: Blob): AsyncGenerator<Uint8Array, undefined> {
+async function* chunksOf(file: Blob): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < file.size; at += chunkBytes) {
     const chunk = await bytesIn(file.slice(at, at + chunkBytes))
     if (chunk === undefined) throw new CipherlogError('ERR_FILE', 'The export has changed or is gone; drop it again.')

@@ -166,11 +166,12 @@ export class ExportPanel {
     this.#host.run(this.begin())
   }
 
-  async #request({ file, accepted }: Attempt): Promise<Pick<ExportRequest, 'file' | 'demands' | 'own'>> {
-    const { partitionId, namespace, checkpoints } = this.#host.page.trust
+  async #request({ file, accepted }: Attempt): Promise<Pick<ExportRequest, 'file' | 'demands'>> {
+    const { partitionId, namespace, checkpoints: earlier } = this.#host.page.trust
     const { trustWriter, acceptUnreadable, allowUnproven } = accepted
-    const demands = { ...(await this.#form.demands()), trustWriter, acceptUnreadable, allowUnproven }
-    return { file, demands: { ...demands, earlier: checkpoints }, own: { partitionId, namespace } }
+    const typed = await this.#form.demands()
+    const own = { partitionId, namespace: typed.namespace ?? namespace, earlier }
+    return { file, demands: { ...typed, ...own, trustWriter, acceptUnreadable, allowUnproven } }
   }
 
   async #estimate(attempt: Attempt, url: string): Promise<void> {
