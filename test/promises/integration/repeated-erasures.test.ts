@@ -256,12 +256,15 @@ test('the restore of a group counts the lost events of a permanent log, and the 
   await cipherlog('backup @first')
   for (const value of [1, 2]) await cipherlog(`append minutes ${value}`)
   await cipherlog('backup @second')
+  const watch = () => cipherlog(`audit watch ${cluster.profile.endpoints[0]} --once`)
+  await eventually(watch)
   await stopRunning(cluster.nodes[2]!)
   const restore = `cluster groups restore ${group} --backup @first --to 1 --erasures @second`
   await eventually(() => expect(cipherlog(restore)).rejects.toThrow('at least 2 events of the permanent log minutes'))
   await cipherlog(`${restore} --yes`)
   await eventually(() => cipherlog('backup @third'))
   expect(await cipherlog('audit verify @third')).toMatch(/finding +restored, group \w+: Operators restored a group/)
+  await expect(watch()).rejects.toThrow('that this monitor has seen')
 })
 
 test('`erase --list` repeats once what the restore of a group has left: an erasure in only some namespaces', async () => {

@@ -193,8 +193,9 @@ async function followGroup(
 ): Promise<{ readonly log: SeenLog | undefined; readonly shown: readonly ShownLog[] }> {
   const log = splitOrigin(origin).folder
   const isLost = (checkpoint: string): boolean => isLostTree(tailOf(list.policy, origin), endOf({ checkpoint }))
-  if (known !== undefined && isLost(known.checkpoint)) {
-    const message = `A rescue has lost leaves of ${origin} that this monitor has seen. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`
+  const end = entry.successors && entry.recorded
+  if (known !== undefined && (isLost(known.checkpoint) || known.size > (end?.treeSize ?? Infinity))) {
+    const message = `A restore has lost leaves of ${origin} that this monitor has seen. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`
     throw new PolicyError('ERR_POLICY_RESTORED', message, { details: { origin, knownCheckpoint: known.checkpoint } })
   }
   const group = await list.wordOf(entry.number)
