@@ -12,6 +12,7 @@ import { encodeTrustPolicy, formatSplitView, type SignedView } from '@cipherlog/
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { rich } from './edited-trail.ts'
+import { trustFrom } from '../../../packages/recovery/src/verify/trust.ts'
 import { laterReplicas, noteOf, witnessName } from './rich-trail.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'cipherlog-verify-'))
@@ -163,4 +164,9 @@ test('--json has one line for each check, also after one has failed', async () =
     passed('own/globex.receipt'),
   ])
   expect([exitCode, JSON.parse(err)]).toMatchObject([1, { error: { code: 'ERR_DECODE_TRUNCATED' } }])
+})
+
+test('the default cluster directory gives no trust, because it could have arrived with the files', async () => {
+  const sources = { policy: undefined, known: undefined, command: undefined, directoryNamedBy: undefined }
+  await expect(trustFrom({ ...sources, directoryPolicy: at('forged/policy') }, [])).rejects.toThrow('Say which cluster')
 })

@@ -98,6 +98,22 @@ test('a withheld event is counted, and never as present', async () => {
   await expect(match(signed(claimed), { allowUnproven: true })).rejects.toMatchObject({ code: 'ERR_EXPORT_RECORD' })
 })
 
+test('a withheld event without its leaf is not proven to exist', async () => {
+  const at = whole.findIndex((line) => line.includes('"number":2,'))
+  const invented = asWithheld(whole[at]!).replace(/#\d+/, '#99999')
+  const omitted = `{"omitted":"${JSON.parse(invented).position.replace(/\.\d+$/, '')}"}\n`
+  const forged = signed(whole.toSpliced(at - 1, 2, omitted, invented))
+  await expect(match(forged)).rejects.toMatchObject({ code: 'ERR_EXPORT_UNPROVEN' })
+  expect(await match(forged, { allowUnproven: true })).toMatchObject({ unproven: 1, checkedForMissing: false })
+})
+
+test('the first line of a verdict names the end of a range that the exporter has ended early', async () => {
+  const matched = await match(whole)
+  expect(eventsText({ ...matched, asOf: matched.until + 3_600_000 }).headline).toContain(
+    `none is missing before ${new Date(matched.until).toISOString()}`,
+  )
+})
+
 test('the neighbours prove the edges of a range, also of an empty one', async () => {
   const middle = await exported(tenant('acme'), { since: times[1], until: times[4] })
   expect(await match(middle, { partitionId })).toMatchObject({ isComplete: true, numbers: { first: 2, last: 4 } })
@@ -111,7 +127,7 @@ test('the neighbours prove the edges of a range, also of an empty one', async ()
     partitionId,
   })
   expect(between).toMatchObject({ isComplete: true, records: 0, numbers: { first: 3, last: 2 } })
-  expect(eventsText(between).headline).toBe('The range has no event, and none is missing')
+  expect(eventsText(between).headline).toMatch(/^The range has no event.*, and none is missing$/)
   expect(await match(await exported(tenant('nobody')))).toMatchObject({ checkedForMissing: true, records: 0 })
 })
 

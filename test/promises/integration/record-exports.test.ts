@@ -193,6 +193,28 @@ describe('the records of a person', () => {
     await expect(audit(signed(changed))).rejects.toMatchObject({ code: 'ERR_EXPORT_RECORD' })
   })
 
+  test('have no byte of a withheld file, and no name of a withheld record in an ordered namespace', async () => {
+    const { position } = await cluster.log
+      .files('scans')
+      .put('letter.txt', Buffer.from('a secret of bob'), { subject: 'hal' })
+    const name = await cluster.log.kv('wards').put('ida@example.org', 1, { subject: 'hal' })
+    const without = (...positions: unknown[]) =>
+      recordsOf('hal', {
+        decide: (record: OpenedRecord) => (positions.includes(record.position) ? 'withhold' : undefined),
+      })
+    const refusal = await without(position).catch((error) => error)
+    expect(refusal).toMatchObject({ code: 'ERR_EXPORT_OWNER' })
+    const lines = await without(refusal.details.position, name.position)
+    expect((await opened(lines, true)).filter(({ op }) => op === 'put')).toEqual([])
+    expect(everythingIn(lines)).not.toContain('ida@')
+    expect(await audit(lines, { allowUnproven: true })).toMatchObject({ unproven: 0 })
+  })
+
+  test('are never none', async () => {
+    const empty = signed(withoutRecord(await recordsOf('bob'), () => true))
+    await expect(opened(empty)).rejects.toThrow('lists no record')
+  })
+
   test.each([
     [() => recordsOf('adda'), 'ERR_NOT_FOUND'],
     [() => historyOf('P1'), 'ERR_NOT_FOUND'],

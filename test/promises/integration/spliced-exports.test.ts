@@ -76,6 +76,12 @@ test.each(['one log', 'a cluster with groups', 'one group'])(
       ['kept', 'lost'],
       ['kept', 'real'],
     ])
+    // The customer has kept the receipt of the lost event, whose number the restored log has given to another.
+    const { position, time } = JSON.parse(linesOf(lost, 'position').at(-1)!)
+    const knownEvent = { leaf: position.replace(/\.\d+$/, ''), logTime: Date.parse(time) }
+    await matchExportedEvents(lost, { trustPolicy, knownEvent })
+    await expect(matchExportedEvents(real, { trustPolicy, knownEvent })).rejects.toThrow('which your own file proves')
+
     const lastRecord = (lines: readonly string[]) => lines.findLastIndex((line) => kindOf(line) === 'position') + 1
     const [events, rest] = [lost.slice(1, lastRecord(lost)).filter(isOfLeaves), real.slice(lastRecord(real))]
     const newTrees = linesOf(real.slice(0, lastRecord(real)), 'tree')

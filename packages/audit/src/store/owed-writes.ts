@@ -166,7 +166,13 @@ export class OwedWrites implements AuditObserver {
     for (let index = 0; index < this.#candidates.length; index++) {
       const write = this.#candidates.get(index)!
       const head = decode(commandHead, fromBase64(write.head))
-      if (!this.#isBuiltIn(head.namespace) || this.#hasSubject(head, toHex(head.envelope!)) !== true) continue
+      const isOwed = this.#isBuiltIn(head.namespace) && this.#hasSubject(head, toHex(head.envelope!))
+      if (isOwed === undefined && this.#range.namespaces !== undefined) {
+        // A merged group has the envelopes of both its predecessors, and only one of those may have served the namespace.
+        const message = `No trail that was read has the envelope of the record at ${write.position}, so its subject is unknown; audit a backup, which has all groups.`
+        throw new CipherlogError('ERR_AUDIT_MISSING', message, { details: { position: write.position } })
+      }
+      if (isOwed !== true) continue
       const [, leaf, command] = write.order
       const name = `${this.#logs.get(write.position.slice(0, write.position.lastIndexOf('#')))!.number}#${leaf}`
       this.#bundles.set(name, this.#bundles.get(name)!.with(command!, this.#owed.add(write)))

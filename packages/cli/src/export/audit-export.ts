@@ -54,6 +54,7 @@ export async function auditExport(file: string, trail: string, options: ExportAu
     trustWriter: true,
     acceptUnreadable: true,
     allowUnproven: true,
+    knownEvent: { leaf: true, logTime: true },
     writerKeys: true,
     policyChain: true,
     verifyCertificate: true,

@@ -25,7 +25,7 @@ export interface Check {
   readonly failure?: CipherlogError | undefined
 }
 
-export interface VerifyRequest extends Pick<TrustSources, 'directoryPolicy' | 'isDirectoryNamed'> {
+export interface VerifyRequest extends Pick<TrustSources, 'directoryPolicy' | 'directoryNamedBy'> {
   readonly inputs: readonly string[]
   /** Only those on the command line. */
   readonly options: Options
@@ -39,9 +39,9 @@ const ofReceipts = ['allowRejected', 'command']
 export async function planChecks(request: VerifyRequest): Promise<{ trust: Trust; checks: Check[] }> {
   const inputs: Input[] = []
   for (const name of new Set(request.inputs)) inputs.push(await recognise(name))
-  const { directoryPolicy, isDirectoryNamed } = request
+  const { directoryPolicy, directoryNamedBy } = request
   const { policy, known, command } = request.options as Partial<TrustSources>
-  const trust = await trustFrom({ policy, known, command, directoryPolicy, isDirectoryNamed }, inputs)
+  const trust = await trustFrom({ policy, known, command, directoryPolicy, directoryNamedBy }, inputs)
   const planner = new Planner(request, inputs, trust)
   const checks = inputs.flatMap((input) => planner.checksOf(input))
   if (checks.every(({ call, failure }) => (call ?? failure) === undefined))
@@ -178,7 +178,7 @@ class Planner {
       if (given !== undefined && (option === 'partitionId' ? given.toLowerCase() : given) !== value)
         throw new UsageError(`${flagOf(option)} contradicts ${known.name}, which has ${value}. Give one of the two.`)
     }
-    return Object.fromEntries(facts)
+    return { ...Object.fromEntries(facts), ...(known.event && { knownEvent: known.event }) }
   }
 
   #ofReceipt(input: Input): Pick<Check, 'call' | 'uses'> {

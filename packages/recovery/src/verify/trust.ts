@@ -1,7 +1,8 @@
 /**
  * Decides what `cipherlog verify` trusts.
  *
- * Invariant: only `--policy`, `--known` and the cluster directory give trust. The sender of a file can put a policy beside it.
+ * Invariant: only `--policy`, `--known` and a named cluster directory give trust. The sender of a file can put a policy beside it, even
+ * in a hidden folder with the default name.
  */
 import { knownFrom, pairBundles, type Known } from '@cipherlog/client/verify/evidence'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -18,7 +19,8 @@ export interface TrustSources {
   readonly command: number | undefined
   /** The trust policy of the cluster directory, which need not exist. */
   readonly directoryPolicy: string
-  readonly isDirectoryNamed: boolean
+  /** Undefined for the default directory. */
+  readonly directoryNamedBy: 'option' | 'environment' | undefined
 }
 
 export interface Trust {
@@ -34,9 +36,10 @@ export async function trustFrom(sources: TrustSources, inputs: readonly Input[])
   const source = sources.policy ?? ((await exists(directoryPolicy)) ? directoryPolicy : undefined)
   const trustPolicy = source === undefined ? undefined : await readTrustPolicy(source)
   if (name === undefined) {
-    if (source !== undefined) return { trustPolicy: trustPolicy!, source }
+    if (source !== undefined && (sources.policy ?? sources.directoryNamedBy) !== undefined)
+      return { trustPolicy: trustPolicy!, source }
     throw new UsageError(
-      'Say which cluster you trust: give its trust policy with --policy, or a disclosure or receipt that you have kept with --known. Never use a file that has arrived with those that you verify.',
+      'Say which cluster you trust: give its trust policy with --policy, a disclosure or receipt that you have kept with --known, or your own cluster directory with --dir. Never use a file that has arrived with those that you verify.',
     )
   }
   const { parts, isReceipt } = await readKnown(name, sources.command, inputs)
@@ -44,7 +47,7 @@ export async function trustFrom(sources: TrustSources, inputs: readonly Input[])
     const known = naming(name, () => knownFrom({ ...parts, trustPolicy: policy }))
     return { trustPolicy: known.trustPolicy, source: from, known: { ...known, name, isReceipt, bundle: parts.bundle } }
   }
-  if (sources.policy !== undefined || (sources.isDirectoryNamed && source !== undefined))
+  if (sources.policy !== undefined || (sources.directoryNamedBy === 'option' && source !== undefined))
     return under(trustPolicy, source!)
   // A customer may run a cluster of their own in this folder. If it is the same one, its policy may demand witnesses.
   const own = under(undefined, name)

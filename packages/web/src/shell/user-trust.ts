@@ -5,6 +5,7 @@
  * Invariants: an item stays until the user removes it, and a file that conflicts with an item is refused.
  */
 import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+import type { Known } from '@cipherlog/client/verify/evidence'
 import { equalBytes, fromHex, toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
 import { policyOfCluster, type PinnedTrust, type TextStore, type TrustStore } from './pinned-trust.ts'
@@ -25,6 +26,8 @@ export interface KeptFile {
     readonly commands: readonly number[]
   }[]
   readonly checkpoints: readonly EarlierCheckpoint[]
+  /** Only for the disclosure of an event, or the receipt of a bundle with one partition. */
+  readonly event?: Known['event']
 }
 
 interface Kept {

@@ -27,6 +27,7 @@ interface ExportOptions {
   readonly earlier: readonly string[]
   /** From `cipherlog verify`: those of `earlier` that may have come with the export. */
   readonly received?: readonly string[]
+  readonly knownEvent?: MatchOptions['knownEvent']
   readonly older: readonly string[]
   readonly group: readonly string[]
   readonly archived?: boolean
@@ -86,7 +87,7 @@ export function addAuditExport(audit: CliCommand): void {
       noteTimes(output, { since, until })
       const trustPolicy = await readPolicy(options.policy)
       const policyChain = options.policyChain === undefined ? undefined : await readPolicyChain(options.policyChain)
-      const scope = { partitionId, namespace, since, until }
+      const scope = { partitionId, namespace, since, until, knownEvent: options.knownEvent }
       const demands = { ...scope, trustPolicy, trustWriter, allowUnproven, writerKeys, policyChain }
       await (trail === undefined
         ? showEvents(output, file, demands, options.eventsOnly === true)

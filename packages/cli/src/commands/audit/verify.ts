@@ -38,7 +38,7 @@ export function addVerify(program: CliCommand): void {
       options: Object.fromEntries(Object.entries(all).filter(([name]) => verify.getOptionValueSource(name) === 'cli')),
       optionsOf: (path) => commandOf(path).options.map((option) => option.attributeName()),
       directoryPolicy: join(context.directory, clusterFiles.trustPolicy),
-      isDirectoryNamed: context.givenDirectory !== undefined,
+      directoryNamedBy: context.givenDirectory ? 'option' : context.env['CIPHERLOG_DIR'] ? 'environment' : undefined,
     })
     const runs = checks.map(({ call }) => call && commandOf(call.command).prepare(context, call.args, call.options))
     context.output.note(`You trust the cluster ${toHex(trust.trustPolicy.cluster)}, from ${trust.source}.`)

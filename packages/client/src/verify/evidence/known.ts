@@ -30,6 +30,8 @@ export interface Known {
   readonly namespace: string | undefined
   /** 32 hex digits. Only an append in a partition and the erasure of a partition have it. */
   readonly partitionId: string | undefined
+  /** Only for an append in a partition. Each export of its time must list it. */
+  readonly event?: { readonly leaf: string; readonly logTime: number }
 }
 
 /**
@@ -52,8 +54,11 @@ export function knownFrom(parts: {
     const trustPolicy = parts.trustPolicy ?? trustOf(decodeDisclosure(file).receipt)
     // None of these facts depends on the writer's honesty.
     const verified = verifyDisclosure({ disclosure: file, trustPolicy, trustWriter: true, requireSignature: false })
-    const { checkpoint, namespace, partitionId } = verified
-    return { trustPolicy, checkpoint: earlierOf(checkpoint), namespace, partitionId }
+    const { checkpoint, namespace, partitionId, position, logTime } = verified
+    const event = partitionId !== undefined && {
+      event: { leaf: position.slice(0, position.lastIndexOf('.')), logTime },
+    }
+    return { trustPolicy, checkpoint: earlierOf(checkpoint), namespace, partitionId, ...event }
   }
   const { bundle, command, trustPolicy = trustOf(file) } = parts
   const read = openReceipt({ receipt: file, trustPolicy, ...(bundle && { bundle }) })
@@ -73,7 +78,9 @@ export function knownFrom(parts: {
       'ERR_EXPORT_SCOPE',
       'The bundle of the receipt has commands of several partitions or namespaces. Name your own with --command or `command`.',
     )
-  return { trustPolicy, checkpoint: earlierOf(leaf.checkpoint), ...scope! }
+  const isEvent = scope!.partitionId !== undefined && applied.some(({ head }) => head!.op === appendOperation)
+  const event = isEvent && { event: { leaf: leaf.position, logTime: leaf.leafRecord.logTime } }
+  return { trustPolicy, checkpoint: earlierOf(leaf.checkpoint), ...scope!, ...event }
 }
 
 function scopeOf({ head }: VerifiedReceipt): Pick<Known, 'namespace' | 'partitionId'> {

@@ -107,6 +107,7 @@ export class EventCheck {
   #result: MatchedEvents | undefined
   /** The records whose leaves the file omits. */
   #claims = 0
+  #hasKnown = false
   #lines = 1
 
   constructor(header: ExportHeader, options: EventDemands) {
@@ -160,10 +161,14 @@ export class EventCheck {
     const claim = this.#omitted.size === 0 ? undefined : claimIn(line.text)
     const [, leaf, origin = ''] = /^((.*)#\d+)\.\d+$/.exec(claim?.position ?? '') ?? []
     const isClaim = leaf !== undefined && this.#omitted.get(origin) === leaf && (this.#awaited ?? leaf) === leaf
-    const seen: SeenRecord = isClaim ? { listed: this.#records.count(claim!) } : this.#records.see(line)
+    const seen: SeenRecord = isClaim
+      ? { listed: this.#records.count({ ...claim!, isUnlocated: true }) }
+      : this.#records.see(line)
     this.#awaited = undefined
     this.#claims += Number(isClaim)
-    this.#numbers?.see((seen.record ?? seen.listed)!.number)
+    const { number, position } = (seen.record ?? seen.listed)!
+    this.#numbers?.see(number)
+    this.#hasKnown ||= position.startsWith(`${this.#options.knownEvent?.leaf}.`)
     return seen
   }
 
@@ -340,6 +345,18 @@ export class EventCheck {
     const [chain, ofAsOf] = [this.#longest!, this.#ofAsOf!]
     const isLargest = this.#largest.get(ofAsOf.origin)!.treeSize === ofAsOf.treeSize
     refuseIf(this.#groups?.finish())
+    if (shown.scope !== 'events' && this.#leaves.size + this.#claims === 0) throw wrong('The export lists no record.')
+    const { knownEvent } = this.#options
+    if (
+      this.#numbers &&
+      knownEvent &&
+      !this.#hasKnown &&
+      knownEvent.logTime >= scope.since &&
+      knownEvent.logTime < scope.until
+    ) {
+      const message = `The export lacks the event at ${knownEvent.leaf}, which your own file proves. A restore may have lost it. Keep both files as evidence.`
+      throw new VerificationError('ERR_EXPORT_INCOMPLETE', message, { details: { position: knownEvent.leaf } })
+    }
     const numbers = this.#numbers?.finish(chain.genesis.rulesVersion < numberedAppendsSince)
     // An exporter can write under the same partition id in another namespace.
     const isNamed = this.#options.partitionId !== undefined && this.#options.namespace !== undefined

@@ -24,6 +24,8 @@ export interface EventDemands {
   readonly writerKeys?: readonly Uint8Array[] | undefined
   /** As for `verifyDisclosure`: the trail's file `policy-chain`, from a source that you trust. It needs a self-contained export. */
   readonly policyChain?: Uint8Array | undefined
+  /** An event of the partition for which the user has a receipt or a disclosure, with its leaf as `origin#leaf`. Its range must list it. */
+  readonly knownEvent?: { readonly leaf: string; readonly logTime: number } | undefined
   /** Also accepts a file with records that this check cannot prove, or whose content the exporter has chosen to withhold. */
   readonly allowUnproven?: boolean | undefined
 }

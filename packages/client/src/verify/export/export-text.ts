@@ -30,6 +30,8 @@ const entriesShownMax = 50
 export const otherHistory =
   "Whoever holds the nodes' and writers' keys could have made another history. To rule that out, require witnesses in your trust policy, or check the export against a trail and the state of your own `audit watch` from after the export."
 
+const recentMs = 60_000
+
 const nouns = { events: 'event', history: 'version', subject: 'record' } as const
 
 function offlineHeadline({ scope, records, numbers, checkedForMissing, ...matched }: MatchedEvents): string {
@@ -38,10 +40,12 @@ function offlineHeadline({ scope, records, numbers, checkedForMissing, ...matche
     return `${records === 1 ? `This ${nouns[scope]} is` : `These ${records} ${nouns[scope]}s are`} authentic`
   }
   const { first, last } = numbers!
-  if (last < first) return 'The range has no event, and none is missing'
+  // The exporter chooses the range, and could leave out the newest events by ending it early.
+  const upTo = matched.asOf - matched.until > recentMs ? ` before ${time(matched.until)}` : ''
+  if (last < first) return `The range has no event${upTo}, and none is missing`
   const events = first === last ? `Event ${first}` : `Events ${first} to ${last}`
   const withheld = matched.statedLeftOut + matched.unreadable + matched.withheld + matched.unproven
-  return `${events}, and none is missing${withheld === 0 ? '' : `, but ${withheld} ${withheld === 1 ? 'is' : 'are'} withheld`}`
+  return `${events}, and none is missing${upTo}${withheld === 0 ? '' : `, but ${withheld} ${withheld === 1 ? 'is' : 'are'} withheld`}`
 }
 
 /** What the offline verdict rests on, and what it leaves open. */
@@ -57,7 +61,7 @@ function offlineBasis(matched: MatchedEvents): string[] {
   return [
     ...(records === 0 ? [] : [ofRecords]),
     matched.checkedForMissing
-      ? `A majority of the replicas has signed the numbers, which cover the range as of ${time(asOf)}.`
+      ? `A majority of the replicas has signed the numbers, which cover the time from ${matched.since === 0 ? 'the start of the log' : time(matched.since)} until ${time(matched.until)}, as of ${time(asOf)}.`
       : `The file was not checked for missing ${nouns[matched.scope]}s, which needs a trail.`,
     ...(!matched.checkedForMissing && isPartlyNumbered
       ? [`The events with the numbers ${numbers.first} to ${numbers.last} have no gap between them.`]

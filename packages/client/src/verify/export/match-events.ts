@@ -26,6 +26,7 @@ const optionKinds: OptionKinds<MatchOptions> = {
   trustWriter: ['boolean'],
   writerKeys: ['Array'],
   policyChain: ['Uint8Array'],
+  knownEvent: ['object'],
   allowUnproven: ['boolean'],
   onEvent: ['function'],
   onListed: ['function'],

@@ -62,7 +62,7 @@ export interface ShownRecords {
   readonly records: number
   /** The number of records whose content the exporter has chosen to leave out, such as for the sake of another person. */
   readonly withheld: number
-  /** The number of records whose content is only the exporter's claim. */
+  /** The number of records whose content, or even whose place on the log, is only the exporter's claim. */
   readonly unproven: number
   /** The number of records that the exporter lists as unreadable. Nothing proves that they are. */
   readonly unreadable: number
@@ -87,6 +87,7 @@ export class RecordLines<Write extends ProvenWrite> {
   /** The number of records with a proven content, by the id of their client in hex. */
   readonly writtenBy = new Map<string, number>()
   #records = 0
+  #unproven = 0
   #partition: string | undefined
   #name: string | undefined
   #binding: ShownRecords['binding'] = 'committed'
@@ -111,7 +112,7 @@ export class RecordLines<Write extends ProvenWrite> {
       partition: this.#partition,
       records: this.#records,
       withheld: this.#listed['by-exporter'],
-      unproven: this.#listed.unproven + this.#listed['needs-trail'],
+      unproven: this.#unproven,
       unreadable: this.#listed.unreadable,
       unreadableRecords: this.#unreadableRecords,
       binding: this.#binding,
@@ -194,6 +195,7 @@ export class RecordLines<Write extends ProvenWrite> {
   /** Counts a line that proves no content. */
   count(listed: ListedRecord): ListedRecord {
     const { because, position, logTime, client } = listed
+    this.#unproven += Number(because === 'unproven' || listed.isUnlocated === true)
     if (++this.#listed[because] <= listedMax && because === 'unreadable')
       this.#unreadableRecords.push({ position, logTime, client })
     return listed

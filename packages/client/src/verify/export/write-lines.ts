@@ -41,6 +41,8 @@ export interface ListedRecord extends RecordFacts {
   readonly because: 'erased-or-expired' | 'unreadable' | 'by-exporter' | 'unproven' | 'needs-trail'
   /** For the last two: the content that the exporter claims, as the text of a JSON object. */
   readonly claimed?: string
+  /** The file omits its leaf, so even its position, time and writer are only the exporter's claim. */
+  readonly isUnlocated?: true
 }
 
 export function factsOf({ position, logTime, client, head, number = 0 }: LoggedWrite): RecordFacts {

@@ -59,10 +59,13 @@ export class ExportEvidence {
     this.#check = new EventCheck(header, { trustPolicy: log.trustPolicy, trustWriter: true })
   }
 
-  /** Yields the line of a record, after the evidence that it needs. */
-  *add({ position, leaf, ofLeaf }: ExportedEntry, line: string): Generator<string> {
+  /**
+   * Yields the line of a record, after the evidence that it needs.
+   * @param showable - the heads whose readable names a person's export may show. Default: all that it covers.
+   */
+  *add({ position, leaf, ofLeaf }: ExportedEntry, line: string, showable?: readonly CommandHead[]): Generator<string> {
     const { origin } = ofLeaf!.checkpoint
-    if (this.#last.get(origin)?.leaf !== leaf) yield* this.#ofLeaf(ofLeaf!)
+    if (this.#last.get(origin)?.leaf !== leaf) yield* this.#ofLeaf(ofLeaf!, this.#header.subjects && showable)
     this.#last.set(origin, { position, leaf })
     yield this.#checked(line)
   }
@@ -88,11 +91,11 @@ export class ExportEvidence {
     yield this.#evidence({ kind: 'records', ...claim, proof, signature })
   }
 
-  *#ofLeaf(receipt: Receipt): Generator<string> {
+  *#ofLeaf(receipt: Receipt, showable: readonly CommandHead[] | undefined): Generator<string> {
     const { bundle, checkpoint, leafIndex, leafRecord } = receipt
     const position = `${checkpoint.origin}#${leafIndex}`
     const heads = headsIn(bundle)
-    if (this.#hasOtherNames(heads)) return yield this.#evidence({ kind: 'omitted', what: position })
+    if (this.#hasOtherNames(heads, showable)) return yield this.#evidence({ kind: 'omitted', what: position })
     for (const id of heads.flatMap(({ envelope }) => (envelope === undefined ? [] : toHex(envelope)))) {
       const fixedPart = this.#shownEnvelopes.has(id) ? undefined : this.#envelopes.get(id)
       if (fixedPart === undefined) continue
@@ -126,12 +129,12 @@ export class ExportEvidence {
    * A signed bundle cannot be cut. Its heads are blinded, apart from the names of ordered namespaces and the keys and arguments of
    * an application's own machines.
    */
-  #hasOtherNames(heads: readonly CommandHead[]): boolean {
+  #hasOtherNames(heads: readonly CommandHead[], showable = heads): boolean {
     const { registry } = this.#log.view.current
     const nameOf = ({ namespace, key = emptyBytes }: CommandHead): string => `${namespace} ${toHex(key)}`
     const isOwn = (head: CommandHead): boolean =>
       whyOutside(this.#header, head, this.#header.since, (id) => this.#envelopes.has(id)) === undefined
-    const own = new Set(heads.filter(isOwn).map(nameOf))
+    const own = new Set(showable.filter(isOwn).map(nameOf))
     return heads.some((head) => {
       const definition = registry.namespace(head.namespace)
       if (head.op === 'envelope' && definition?.application === undefined) return false

@@ -22,6 +22,7 @@ import { ExportEvidence } from './export-evidence.ts'
 import type { ExportOptions, RecordExportOptions } from './export-options.ts'
 import type { ExportSource, ExportTarget } from './export-sources.ts'
 import { cover, present, stamp, waitMsMax, type ExportContext } from './log-stamps.ts'
+import { WithheldFiles } from './withheld-files.ts'
 
 type Options = ExportOptions & RecordExportOptions
 
@@ -65,11 +66,12 @@ export async function* provenExport(
     return line
   }
   if (source.notFound === undefined) yield added(headerLine(header))
+  const files = new WithheldFiles()
   const totals = { records: 0, leftOut: 0, unreadable: 0 }
   for await (const entry of source.entries) {
     if (source.notFound !== undefined && progress.records === 0) yield headerLine(header)
     const write = { ...entry, head: entry.stored.head }
-    const content = await contentOf(entry, { ...whole, log }, source, options)
+    const content = await contentOf(entry, { ...whole, log }, source, files, options)
     let line: string | undefined
     if (content === 'erased-or-expired') {
       totals.leftOut++
@@ -86,7 +88,9 @@ export async function* provenExport(
       const { proof } = content
       line = evidence === undefined ? recordLine({ ...entry, ...content, ...proof }) : shownLine(write, content, proof)
     }
-    if (line !== undefined) yield* evidence?.add(entry, line) ?? [added(line)]
+    // The decisions about the later records of this leaf are not known yet, and each of those could hide a readable name.
+    const showable = options.decide === undefined ? undefined : content === 'by-exporter' ? [] : [write.head]
+    if (line !== undefined) yield* evidence?.add(entry, line, showable) ?? [added(line)]
     advance('records', 1)
   }
   await races.finish(signal, whole.readMsMax)
@@ -114,6 +118,7 @@ async function contentOf(
   entry: StoredEntry,
   { log, keyring }: ExportContext,
   { requireOwn }: ExportSource,
+  files: WithheldFiles,
   { skipUnreadable, decide }: Options,
 ): Promise<ShownContent | Withholding> {
   const { problem, position, name = '', partition, tags, value = null, stored } = entry
@@ -138,7 +143,7 @@ async function contentOf(
     ...content,
     value: head.op === 'delete' ? undefined : structuredClone(value),
   })
-  if (decision === 'withhold') return 'by-exporter'
+  if (files.withholds(entry, decision === 'withhold')) return 'by-exporter'
   if (decision === undefined) requireOwn?.(entry)
   else if (decision !== 'include') throw new TypeError("decide must return 'include', 'withhold' or nothing")
   if (head.circuit !== undefined) return content

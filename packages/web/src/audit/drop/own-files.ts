@@ -31,7 +31,7 @@ export function ownFiles(companions: Companions, policy: TrustPolicy | undefined
       const { trustPolicy, checkpoint } = known
       const cluster = toHex(trustPolicy.cluster)
       if (policy !== undefined && toHex(policy.cluster) === cluster) knownFrom({ file: bytes, trustPolicy: policy })
-      files.push({ ...none, name, cluster, checkpoints: [checkpoint], ...rest(known) })
+      files.push({ ...none, name, cluster, checkpoints: [checkpoint], event: known.event, ...rest(known) })
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
       invalid.push({ name, why: error.message })
@@ -43,9 +43,15 @@ export function ownFiles(companions: Companions, policy: TrustPolicy | undefined
     }))
   for (const { receipt, bundle } of pairBundles(receipts, bundles).pairs) {
     const { bytes } = receipt
-    add(receipt, () =>
-      bundle ? { partitions: checkReceipt(bytes, undefined, bundle.bytes).partitions } : { receipt: bytes },
-    )
+    add(receipt, () => {
+      if (bundle === undefined) return { receipt: bytes }
+      const { partitions } = checkReceipt(bytes, undefined, bundle.bytes)
+      const command = partitions.length === 1 ? partitions[0]!.commands[0] : undefined
+      return {
+        partitions,
+        ...(command !== undefined && { event: knownFrom({ file: bytes, bundle: bundle.bytes, command }).event }),
+      }
+    })
   }
   for (const { name, seen } of reports)
     files.push({ ...none, name, cluster: splitOrigin(seen[0]!.origin).folder.split('/')[0]!, checkpoints: seen })

@@ -167,10 +167,11 @@ export class ExportPanel {
   }
 
   async #request({ file, accepted }: Attempt): Promise<Pick<ExportRequest, 'file' | 'demands'>> {
-    const { partitionId, namespace, checkpoints: earlier } = this.#host.page.trust
+    const { partitionId, namespace, checkpoints: earlier, files } = this.#host.page.trust
     const { trustWriter, acceptUnreadable, allowUnproven } = accepted
     const typed = await this.#form.demands()
-    const own = { partitionId, namespace: typed.namespace ?? namespace, earlier }
+    const knownEvent = files.find(({ event }) => event !== undefined)?.event
+    const own = { partitionId, namespace: typed.namespace ?? namespace, earlier, knownEvent }
     return { file, demands: { ...typed, ...own, trustWriter, acceptUnreadable, allowUnproven } }
   }
 

@@ -55,8 +55,10 @@ const whyListed = {
   'needs-trail': 'Not proven without the log:',
 }
 
-export const listedText = ({ because, claimed }: ListedRecord, lengthMax = textLengthMax): string =>
-  claimed === undefined ? whyListed[because] : `${whyListed[because]} ${shownText(claimed, lengthMax)}`
+export function listedText({ because, claimed, isUnlocated }: ListedRecord, lengthMax = textLengthMax): string {
+  if (claimed !== undefined) return `${whyListed[because]} ${shownText(claimed, lengthMax)}`
+  return `${whyListed[because]}${isUnlocated ? ' Its time and its writer are not proven without the log.' : ''}`
+}
 
 /** @param previous - undefined if no earlier value is known, so that all fields are shown. */
 export function changesOf(value: Value, previous: Value | undefined): { changes: FieldChange[]; note?: string } {
