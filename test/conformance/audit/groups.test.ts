@@ -145,7 +145,7 @@ test('the page finds the trails of groups on the node that serves the root log',
   expect(logs.map(({ log }) => log)).toEqual(['', ...ids.map((id) => `group ${id}`)])
   // Four in the root log before there were groups, and five in groups.
   const { says } = conclude(end, { trail: address, trustedBy: 'user', filesOnly: false, earlier: 0 })
-  expect(says).toMatch(/^9 records /)
+  expect(says).toMatch(/^9 commands /)
 })
 
 test('a group without its trail is reported, and its successors are not recomputed', async () => {

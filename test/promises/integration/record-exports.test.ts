@@ -163,6 +163,7 @@ describe('the records of a person', () => {
   test('are refused against the trail without any one of them', async () => {
     const lines = await recordsOf('ada', { namespaces: ['patients', 'visits'] })
     expect(await audit(lines)).toMatchObject({ records: 5, namespaces: ['patients', 'visits'] })
+    expect(await cipherlog(`audit export ${file('audited')} ${trail()}`)).toContain('but only in patients, visits')
     for (const cut of [0, 2, 4]) {
       const forged = signed(withoutRecord(lines, (_, index) => index === cut))
       await expect(audit(forged)).rejects.toMatchObject({ code: 'ERR_EXPORT_INCOMPLETE' })
@@ -228,7 +229,7 @@ describe('the command', () => {
     expect(await cipherlog(`audit export ${file('p1.jsonl')} --events-only`)).toContain(
       'These 3 versions are authentic.',
     )
-    expect(await cipherlog(`audit export ${file('p1.jsonl')}`, 1)).toContain('only a trail shows')
+    expect(await cipherlog(`audit export ${file('p1.jsonl')}`, 1)).toContain('Only a trail shows')
     expect(await cipherlog(`audit export ${file('p1.jsonl')} ${trail()}`)).toContain(
       'complete against this trail for these stored keys',
     )

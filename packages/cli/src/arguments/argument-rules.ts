@@ -122,7 +122,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
       with: ['--proof', '--self-contained', '--name', '--subject'],
       advice: 'An export with proofs has every record of its range.',
     },
-    { refuse: ['--since', '--until', '--allow-empty'], with: ['--name', '--subject'] },
+    { refuse: ['--since', '--until', '--allow-empty'], with: ['--name', '--subject'], advice: 'Leave it out.' },
     { refuse: ['NAMESPACE', '--name', '--partition'], with: ['--subject'], advice: 'Narrow it with --namespaces.' },
     { refuse: ['--namespaces', '--schema'], without: ['--subject'] },
     { refuse: ['--withhold', '--include'], without: ['--name', '--subject'] },

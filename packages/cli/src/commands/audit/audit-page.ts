@@ -16,6 +16,8 @@ export function addAuditPage(audit: CliCommand): void {
       const page = new URL('../../../../web/dist/cipherlog.html', import.meta.url)
       await writeNew(file, await readBytes(fileURLToPath(page)))
       output.result({ file }, `page written to ${file}`)
-      output.note('Open it in a browser, and drop the trust policy, a receipt with its bundle, and the export.')
+      output.note(
+        'Open it in a browser, and drop the disclosure that you have kept on “You trust”. Then drop the export.',
+      )
     })
 }

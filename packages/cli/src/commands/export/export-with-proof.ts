@@ -53,7 +53,7 @@ export async function exportWithProof(context: Context, namespace: string | unde
     allPartitions: options.partition === undefined,
   }
   noteTimes(output, { since: range.since, until: range.until })
-  let [header, trailer] = ['', '']
+  let [header, trailer, hasEdge] = ['', '', false]
   async function* linesOf(log: Cipherlog): AsyncGenerator<string> {
     const common: RecordExportOptions = {
       skipUnreadable: options.skipUnreadable,
@@ -80,6 +80,7 @@ export async function exportWithProof(context: Context, namespace: string | unde
           : appendLogOf(log, namespace!, options).exportWithProof({ ...common, ...range, selfContained })
     for await (const line of lines) {
       header ||= line
+      hasEdge ||= line.startsWith('{"after":')
       // A misspelt position would leave in the file what was meant to be withheld.
       if (line.startsWith('{"records":') && unmet.size > 0)
         throw new UsageError(`The export has no readable record at ${[...unmet].join(', ')}; check the position.`)
@@ -105,6 +106,9 @@ export async function exportWithProof(context: Context, namespace: string | unde
   }
   const id = partitionId === undefined ? '' : ` --namespace ${namespace} --partition-id ${partitionId}`
   const check = (step: string) => `cipherlog audit export ${out ?? 'FILE'} ${step} --policy trust-policy.cbor${id}`
-  if ((selfContained ?? name ?? subject) !== undefined) output.note(`To check it offline: ${check('--events-only')}`)
+  if (hasEdge && erased + unreadable === 0)
+    output.note(`A customer checks it offline: cipherlog verify ${out ?? 'FILE'} --known FIRST-DISCLOSURE`)
+  else if ((selfContained ?? name ?? subject) !== undefined)
+    output.note(`To check offline that its records are authentic: ${check('--events-only')}`)
   output.note(`To verify it against a trail: ${check('TRAIL')}`)
 }

@@ -86,6 +86,10 @@ export function requireScope(
   }
   const [from, to] = [Number(since ?? scope.since), Number(until ?? scope.until)]
   if (Number.isNaN(from + to)) throw new RangeError('since and until must be dates, or milliseconds since 1970')
+  if (kindOfExport(scope) !== 'events' && partitionId !== undefined)
+    throw outOfScope(
+      'The export is of one record or one person, and must not pass for the events of your partition. If you have asked for it, check it with the trust policy alone.',
+    )
   if (kindOfExport(scope) === 'subject' && namespace !== undefined)
     throw outOfScope(`The export has only the records of one person; ask for one of ${namespace}.`)
   if (scope.partitionId !== partitionId?.toLowerCase()) {

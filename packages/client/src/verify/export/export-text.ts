@@ -134,8 +134,8 @@ export function notComplete(matched: MatchedEvents): PolicyError | VerificationE
   const { checkedForMissing, records, numbers } = matched
   const lacksOnlyNames = checkedForMissing && records === numbers!.last - numbers!.first + 1
   const remedy = lacksOnlyNames
-    ? 'But only the file says whose events these are. Name those that you have asked for, with --known, or with --namespace and --partition-id.'
-    : 'But only a trail shows that the export is complete. Name one, or accept this result with --events-only.'
+    ? 'Only the file says whose events these are. Name those that you have asked for, with --known, or with --namespace and --partition-id.'
+    : 'Only a trail shows that the export is complete. Name one, or accept this result with --events-only.'
   const message = `${offlineHeadline(matched)}. ${remedy}`
   return lacksOnlyNames
     ? new VerificationError('ERR_EXPORT_SCOPE', message)
@@ -216,8 +216,10 @@ export function exportText(
     'left out',
     `${positionText(position)} of ${time(logTime)}: ${why}`,
   ]
+  const only = verified.namespaces === undefined ? '' : `, but only in ${verified.namespaces.join(', ')}`
   // Programs read these words in the verdict of a plain export.
-  const plain = exporter === undefined ? 'valid' : `valid and complete against this trail${completeFor[verified.scope]}`
+  const plain =
+    exporter === undefined ? 'valid' : `valid and complete against this trail${completeFor[verified.scope]}${only}`
   const verdict = verified.binding === 'committed' ? plain : `${plain}, if its writers were honest`
   const signed: Fact[] =
     exporter === undefined ? [] : [['exporter', `${exporterText(exporter, 'client')}, as of ${time(asOf!)}`]]
@@ -260,7 +262,7 @@ export function exportText(
       ['verdicts', verified.verdicts === 'recomputed' ? 'recomputed' : 'as the replicas have signed them'],
     ],
     verdict: gaps.length === 0 ? verdict : `${verdict}, but ${gaps.join(', and ')}`,
-    isPlain: gaps.length === 0 && verdict === plain,
+    isPlain: gaps.length === 0 && only === '' && verdict === plain,
     caveat: exporter === undefined || verified.isHistoryBound ? undefined : otherHistory,
   }
 }

@@ -118,7 +118,11 @@ export async function historyTarget(whole: LogContext, scope: NameScope, name: s
       return {
         scope: exported,
         entries: withReceipts(versions(), signal),
-        notFound: () => notFound(`The name has never had a value in ${where}`),
+        notFound: () =>
+          notFound(
+            `The name has never had a value in ${where}`,
+            ' A file has no history of this kind; export its subject.',
+          ),
       }
     },
   }
@@ -187,8 +191,8 @@ function subjectIn({ op, suite, args }: CommandHead): string | undefined {
   }
 }
 
-const notFound = (what: string): CipherlogError =>
-  new CipherlogError('ERR_NOT_FOUND', `${what}, so nothing was exported. Check its spelling.`)
+const notFound = (what: string, advice = ''): CipherlogError =>
+  new CipherlogError('ERR_NOT_FOUND', `${what}, so nothing was exported. Check its spelling.${advice}`)
 
 function ofAnotherOwner(entry: StoredEntry): PolicyError {
   const { namespace, position } = entry

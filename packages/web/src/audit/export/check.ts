@@ -35,6 +35,8 @@ export interface CheckedExport {
 export interface ExportContents extends Pick<ProvenExport, 'scope' | 'namespace' | 'since' | 'until' | 'records'> {
   /** The numbers of the events, or a trail, show that the file lists all of its range. */
   readonly checkedForMissing: boolean
+  /** Only after the offline step: the events that the file lists without their content. */
+  readonly withheld?: number
   readonly hasRows: boolean
   /** Undefined after the offline step, which cannot explain a gap. */
   readonly gaps: Pick<ProvenExport, 'erased' | 'expired' | 'unreadable' | 'restores' | 'erasedPartitions'> | undefined
@@ -84,14 +86,18 @@ export async function matchExport(
     since,
     until,
     records,
-    checkedForMissing: isComplete,
+    checkedForMissing: matched.checkedForMissing && matched.isPartitionChecked && matched.isNamespaceChecked,
+    withheld: matched.statedLeftOut + matched.unreadable + matched.withheld,
     gaps: undefined,
     hasRows: events?.hasRows === true,
     fitsViewer: events !== undefined,
-    trailTitle: isComplete ? 'Check who has written them' : `Check for missing ${nouns[scope]}s`,
+    trailTitle: matched.checkedForMissing
+      ? 'Check for erasures and revoked writers'
+      : `Check for missing ${nouns[scope]}s`,
   }
   const isPlain = isComplete && matched.binding === 'committed'
-  return { checked: { tone: isPlain ? 'good' : 'warning', ...eventsText(matched), contents }, events }
+  const { says, ...text } = eventsText(matched)
+  return { checked: { tone: isPlain ? 'good' : 'warning', ...text, says: says.replaceAll('`', ''), contents }, events }
 }
 
 /**
@@ -142,7 +148,11 @@ export async function checkExport(
     checked: {
       tone: isPlain ? 'good' : 'warning',
       headline: `This export is ${verdict}`,
-      says: [says, ...(revoked === 0 ? [] : [ofRevoked]), ...(caveat === undefined ? [] : [caveat])].join(' '),
+      says: [
+        says,
+        ...(revoked === 0 ? [] : [ofRevoked]),
+        ...(caveat === undefined ? [] : [caveat.replaceAll('`', '')]),
+      ].join(' '),
       facts,
       contents,
     },

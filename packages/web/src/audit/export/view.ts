@@ -25,8 +25,9 @@ const steps = {
 
 const titles = { events: 'Events', history: 'Versions', subject: 'Records' }
 
-function gapsView({ scope, gaps, checkedForMissing }: ExportContents): TemplateResult {
+function gapsView({ scope, gaps, checkedForMissing, withheld = 0 }: ExportContents): TemplateResult {
   if (!checkedForMissing) return html`<strong>The log may have others in that range.</strong>`
+  if (withheld > 0) return html`<strong>The table also lists ${countOfText(withheld, 'withheld event')}.</strong>`
   if (gaps === undefined) return html`The log has no others in that range.`
   const { erased, expired, unreadable, restores, erasedPartitions } = gaps
   const leftOut = Object.entries({ erased, expired, unreadable }).flatMap(([why, count]) =>

@@ -73,7 +73,8 @@ export class EventViewer {
     if (this.#isSaving) return
     this.#isSaving = true
     this.#draw()
-    const caveat = this.#contents.checkedForMissing ? undefined : 'not checked for missing events'
+    const caveat =
+      this.#contents.checkedForMissing && !this.#contents.withheld ? undefined : 'not checked for missing events'
     const file = await this.#orReport(this.#thread.call('eventsAsCsv', this.#query.filter, caveat))
     if (file !== undefined)
       download(`${`${this.#contents.namespace || 'person'} ${caveat ?? 'events'}`.replaceAll(/\W/g, '-')}.csv`, file)

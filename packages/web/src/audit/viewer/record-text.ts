@@ -44,7 +44,10 @@ export function placeOf({
   partition,
   name,
 }: Pick<OpenedRecord, 'namespace' | 'partition' | 'name'>): string {
-  return [namespace, partition, name].flatMap((part) => (part === undefined ? [] : shownText(part, 60))).join(' › ')
+  // The deletion of a file is a row of its own, in the partition of the manifests.
+  return [namespace, partition?.replace(/^cipherlog\/files\//, '') || undefined, name]
+    .flatMap((part) => (part === undefined ? [] : shownText(part, 60)))
+    .join(' › ')
 }
 
 const whyListed = {
