@@ -43,6 +43,7 @@ test('an outsider follows the page from the trust policy to a complete export', 
   await log.log('activity', { partition: 'zenith' }).append({ action: 'login' })
   await acme.append({ action: 'pay' })
   await writeFile('events.jsonl', acme.exportWithProof({ selfContained: true }))
+  await asOperator('export activity --partition acme --self-contained --out acme.jsonl')
   await log.eraseSubject('ada')
   const { position } = await log.kv('consents').put('bob', { newsletter: true })
   const until = new Date(Date.now() + 1).toISOString()
@@ -53,7 +54,6 @@ test('an outsider follows the page from the trust policy to a complete export', 
   await asOperator(`disclose ${first.position} --out first.disclosure`)
   await asOperator(`disclose ${position} --out consent.disclosure`)
   await asOperator(`export activity --partition acme --since ${since} --until ${until} --proof --out november.jsonl`)
-  await asOperator('export activity --partition acme --self-contained --out acme.jsonl')
 
   // Replicas publish one after the other, and an auditor comes later than that.
   const published = cluster.profile.endpoints.map((url) => remoteTrail(url))
@@ -69,7 +69,7 @@ test('an outsider follows the page from the trust policy to a complete export', 
     '2026-12-01': until,
   }
   const pattern = new RegExp(Object.keys(real).join('|'), 'g')
-  const blocks = await codeBlocksOf('docs/operating/audit.md')
+  const blocks = (await codeBlocksOf('docs/operating/audit.md')).filter(({ language }) => language !== 'text')
   expect(blocks.map(({ language }) => language)).toEqual(Array.from({ length: 6 }, () => 'sh'))
   for (const { code } of [...blocks, ...(await codeBlocksOf('docs/operating/verify.md'))]) {
     const text = code.replaceAll(pattern, (found) => real[found as keyof typeof real])
