@@ -44,7 +44,7 @@ await log.untilErased(await log.eraseSubject('acme/user-5'), { timeoutMs: 60_000
 for (const end = Date.now() + 50_000; Date.now() < end; await append())
   await sleep(170 + 120 * Math.sin((end - Date.now()) / 2500 + 1))
 
-const page = await viewer.open({ viewport: { width: 1120, height: 900 } })
+const page = await viewer.open({ viewport: { width: 1120, height: 1320 } })
 await viewer.receive(page, await viewer.filesOf('acme', first, true))
 await untilVerdict(page)
 await page.evaluate('scrollTo(0, 0)')

@@ -258,9 +258,7 @@ async function byPage(row: Row): Promise<string | undefined> {
         : (await auditor.export({ ...request, ...ofExport }))!
     if (row.trail === undefined) expect(checked.tone).not.toBe('good')
     if (checked.tone === 'critical') return codeIn(checked)
-    return / (is|are) authentic$/.test(checked.headline)
-      ? offline
-      : checked.headline.replace('This export is ', '')
+    return / (is|are) authentic$/.test(checked.headline) ? offline : checked.headline.replace('This export is ', '')
   }
   if (row.trail !== undefined) {
     const { report, failure } = await auditor.audit({

@@ -262,6 +262,7 @@ describe('a trail on a web server', () => {
     let calls = 0
     const working = serve(copyOf())
     const fetch: typeof globalThis.fetch = (...args) => {
+      if (!(args[0] as string).includes('/tile/')) return working(...args)
       calls++
       if (calls === 5) return Promise.reject(new TypeError('Failed to fetch'))
       if (calls === 6) return Promise.resolve(new Response(null, { status: 503 }))
