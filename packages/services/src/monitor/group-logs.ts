@@ -163,9 +163,10 @@ export async function followGroups(
       const origin = originOfGroup(list.policy, entry)
       const problems: Faults = new Map()
       const { log, shown } = await followGroup(list, { entry, origin, known: seen[origin] }, options, problems)
-      if (log !== undefined) now[origin] = log
       const ended = entry.successors !== undefined
       const end = (ended ? entry.recorded : undefined) ?? (log && endOf(log))
+      // A host may still have the leaves that a restore has given up. To note them now would raise an alarm at the next look.
+      if (log !== undefined && log.size <= end!.treeSize) now[origin] = log
       if (end !== undefined) logs.push(logToRead(origin, shown, end, ended))
       return {
         group: toHex(entry.group),
