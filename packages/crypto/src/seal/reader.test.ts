@@ -1,7 +1,7 @@
 import { concatBytes, emptyBytes, errorCode, fromHex, type Random, systemRandom, toHex, utf8 } from '@cipherlog/core'
-import { Aes256Gcm, CipherSuite, HkdfSha256 } from '@hpke/core'
+import { Aes256Gcm, CipherSuite, EncapError, HkdfSha256 } from '@hpke/core'
 import { XWing } from '@hpke/hybridkem-x-wing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { sha256Of } from '../hash/index.ts'
 import { generateReaderKey, openFromSender, readerKeyId, sealToReader } from './index.ts'
 
@@ -54,6 +54,18 @@ describe('HPKE with X-Wing', () => {
     expect(await openFromSender({ secretKey: pair.secretKey, info, ...first })).toEqual(plaintext)
     expect(turns).toBe(0)
     clearImmediate(turn)
+  })
+
+  test('with the randomness of the system, the library encapsulates only for keys that the runtime refuses', async () => {
+    const encap = vi.spyOn(XWing.prototype, 'encap')
+    onTestFinished(() => encap.mockRestore())
+    const seal = (publicKey: Uint8Array) => sealToReader({ publicKey, info, plaintext, random: systemRandom })
+    await seal(pair.publicKey)
+    expect(encap).toHaveBeenCalledTimes(0)
+    const [lowOrder, unreduced] = [pair.publicKey.slice().fill(0, 1184), pair.publicKey.slice().fill(0xff, 0, 3)]
+    await expect(seal(lowOrder)).rejects.toThrow(EncapError)
+    await expect(seal(unreduced)).rejects.toThrow(EncapError)
+    expect(encap).toHaveBeenCalledTimes(2)
   })
 
   test('takes views into larger memory, and Buffers', async () => {

@@ -6,14 +6,14 @@
  */
 import { Aes256Gcm, CipherSuite, HkdfSha256, type AeadEncryptionContext } from '@hpke/core'
 import { XWing } from '@hpke/hybridkem-x-wing'
-import { expand, extract } from '@noble/hashes/hkdf.js'
-import { sha256 } from '@noble/hashes/sha2.js'
-import type { Random } from '@cipherlog/core'
-import { aesGcmOpen, aesGcmSeal, xwingDecapsulate } from '#symmetric'
-import { labelledHash, labels } from '../hash/index.ts'
+import { systemRandom, type Random } from '@cipherlog/core'
+import { aesGcmOpen, aesGcmSeal, xwingDecapsulate, xwingEncapsulate } from '#symmetric'
+import { hmacSha256, labelledHash, labels } from '../hash/index.ts'
 import { openFailed } from './open-failed.ts'
 
 type Bytes = ArrayBufferLike | ArrayBufferView
+
+const firstBlock = Uint8Array.of(1)
 
 /**
  * The library's own HKDF and AES use WebCrypto, which takes a round trip to the thread pool for each of ten short inputs.
@@ -21,10 +21,12 @@ type Bytes = ArrayBufferLike | ArrayBufferView
  */
 class Hkdf extends HkdfSha256 {
   override extract(salt: Bytes, ikm: Bytes): Promise<ArrayBuffer> {
-    return Promise.resolve(copyOf(extract(sha256, viewOf(ikm), viewOf(salt))).buffer)
+    return Promise.resolve(copyOf(hmacSha256(viewOf(salt), viewOf(ikm))).buffer)
   }
+  /** The key schedule asks for at most 32 bytes, which are the block T(1) of RFC 5869 §2.3. */
   override expand(prk: Bytes, info: Bytes, length: number): Promise<ArrayBuffer> {
-    return Promise.resolve(copyOf(expand(sha256, viewOf(prk), viewOf(info), length)).buffer)
+    if (length > this.hashSize) throw new RangeError(`this HKDF gives at most ${this.hashSize} bytes, not ${length}`)
+    return Promise.resolve(copyOf(hmacSha256(viewOf(prk), viewOf(info), firstBlock).subarray(0, length)).buffer)
   }
   override async extractAndExpand(salt: Bytes, ikm: Bytes, info: Bytes, length: number): Promise<ArrayBuffer> {
     return this.expand(await this.extract(salt, ikm), info, length)
@@ -47,8 +49,14 @@ class AesGcm extends Aes256Gcm {
 /** The caller's array for each key object of the library. */
 const seeds = new WeakMap<object, Uint8Array>()
 
-/** The library expands the seed for each call and computes in JavaScript, so the runtime decapsulates where it can. */
+/** The library expands the seed for each call and computes in JavaScript, so the runtime computes where it can. */
 class Kem extends XWing {
+  override async encap(params: Parameters<XWing['encap']>[0]): ReturnType<XWing['encap']> {
+    if (params.ekm !== undefined) return super.encap(params)
+    const made = xwingEncapsulate(viewOf(await this.serializePublicKey(params.recipientPublicKey)))
+    if (made === undefined) return super.encap({ ...params, ekm: seedFrom(systemRandom) })
+    return { sharedSecret: copyOf(made.sharedSecret).buffer, enc: copyOf(made.enc).buffer }
+  }
   override decap(params: Parameters<XWing['decap']>[0]): Promise<ArrayBuffer> {
     const secret = xwingDecapsulate(seeds.get(params.recipientKey)!, viewOf(params.enc))
     return secret === undefined ? super.decap(params) : Promise.resolve(copyOf(secret).buffer)
@@ -59,7 +67,7 @@ const kem = new Kem()
 const suite = new CipherSuite({ kem, kdf: new Hkdf(), aead: new AesGcm() })
 
 /** Randomness of one encapsulation: `eseed` of the X-Wing draft. */
-const encapsulationSeedBytes = 64
+const seedFrom = (random: Random): ArrayBuffer => copyOf(random.bytes(64)).buffer
 
 /** Bytes of an X-Wing seed, public key and encapsulated key. */
 export const readerSecretKeyBytes = 32
@@ -86,7 +94,8 @@ export function readerKeyId(publicKey: Uint8Array): Uint8Array {
 }
 
 /**
- * Seals `plaintext` to the holder of one X-Wing key, with 64 bytes of `random`.
+ * Seals `plaintext` to the holder of one X-Wing key.
+ * @param input.random - gives 64 bytes. For `systemRandom`, the runtime may draw them itself.
  * @param input.publicKey - 1,216 bytes, which the caller has verified against the registry.
  * @param input.info - bound into the key schedule; for wraps CBOR [label, envelope id, wrapEpoch, reader key id].
  * @returns `enc` (1,120 bytes) and `ciphertext` (`plaintext.length + 16` bytes, tag last), new arrays.
@@ -101,8 +110,9 @@ export async function sealToReader(input: {
   if (input.publicKey.length !== readerPublicKeyBytes)
     throw new RangeError(`an X-Wing public key is ${readerPublicKeyBytes} bytes, not ${input.publicKey.length}`)
   const recipientPublicKey = await kem.deserializePublicKey(copyOf(input.publicKey))
-  const ekm = copyOf(input.random.bytes(encapsulationSeedBytes)).buffer
-  const params = { recipientPublicKey, info: copyOf(input.info).buffer, ekm }
+  // `node:crypto` takes no seed, so other randomness, such as that of a simulation, goes through the library.
+  const seeded = input.random !== systemRandom && { ekm: seedFrom(input.random) }
+  const params = { recipientPublicKey, info: copyOf(input.info).buffer, ...seeded }
   const { enc, ct } = await suite.seal(params, copyOf(input.plaintext))
   return { enc: new Uint8Array(enc), ciphertext: new Uint8Array(ct) }
 }

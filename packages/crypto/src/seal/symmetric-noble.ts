@@ -27,3 +27,5 @@ export const scrypt: typeof node.scrypt = (passphrase, salt, logN, r, p) =>
 export const native: typeof node.native = undefined
 
 export const xwingDecapsulate: typeof node.xwingDecapsulate = () => undefined
+
+export const xwingEncapsulate: typeof node.xwingEncapsulate = () => undefined

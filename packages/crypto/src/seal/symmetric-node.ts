@@ -2,7 +2,7 @@
 import { createCipheriv, createDecipheriv, createSecretKey, scrypt as scryptOfNode } from 'node:crypto'
 
 export { native } from './native.ts'
-export { xwingDecapsulate } from './xwing-node.ts'
+export { xwingDecapsulate, xwingEncapsulate } from './xwing-node.ts'
 
 const tagBytes = 16
 

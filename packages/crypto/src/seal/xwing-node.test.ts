@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { toHex } from '@cipherlog/core'
 import { XWing } from '@hpke/hybridkem-x-wing'
 import { expect, test } from 'vitest'
-import { xwingDecapsulate } from './xwing-node.ts'
+import { xwingDecapsulate, xwingEncapsulate } from './xwing-node.ts'
 
 const library = new XWing()
 const derived = (name: string, outputLength: number) =>
@@ -31,4 +31,18 @@ test('xwingDecapsulate() agrees with the library on valid and altered input, als
 test('xwingDecapsulate() falls back to the library for a low-order point or a wrong length', () => {
   expect(xwingDecapsulate(derived('seed', 32), new Uint8Array(1120))).toBeUndefined()
   expect(xwingDecapsulate(derived('seed', 32), derived('enc', 1119))).toBeUndefined()
+})
+
+test('the library decapsulates what xwingEncapsulate() makes, also when the public key is overwritten', async () => {
+  const bytes = new Uint8Array(1216)
+  const parts = new Set<string>()
+  for (let i = 0; i < 8; i++) {
+    const { publicKey, privateKey } = await library.generateKeyPairDerand(derived(`seed ${i % 3}`, 32))
+    bytes.set(new Uint8Array(await library.serializePublicKey(publicKey)))
+    const { sharedSecret, enc } = xwingEncapsulate(bytes)!
+    const expected = await library.decap({ recipientKey: privateKey, enc: new Uint8Array(enc).buffer })
+    expect(toHex(sharedSecret)).toBe(toHex(new Uint8Array(expected)))
+    parts.add(toHex(enc.subarray(0, 1088))).add(toHex(enc.subarray(1088)))
+  }
+  expect(parts.size).toBe(16)
 })
