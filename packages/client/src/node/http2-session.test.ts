@@ -8,10 +8,12 @@ import {
 } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
+import { CipherlogService } from '@cipherlog/api'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, test, vi } from 'vitest'
 import { cert, key } from '../fixtures/test-tls.fixture.ts'
 import { Http2Session } from './http2-session.ts'
+import { tickMs } from './silence.ts'
 
 test('a connection that refuses a stream with ENHANCE_YOUR_CALM is replaced, and closes after its last stream', async () => {
   const connections: ServerHttp2Session[] = []
@@ -66,6 +68,37 @@ test('the client announces a flow-control window of 4 MiB for each stream', asyn
   expect(windows).toEqual([4_194_304])
   session.close()
   server.close()
+})
+
+test('a connection is pinged often while it has a watch, but not for other streams or after the watch', async () => {
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
+  let pings = 0
+  const { server, session } = await serve((connection) => connection.on('ping', () => pings++))
+  const open = async (method: string) => {
+    const stream = await session.request('POST', `/${CipherlogService.typeName}/${method}`, {}, {})
+    await once(stream, 'response')
+    return stream
+  }
+  /** The answer to a request follows the answers to all earlier pings. */
+  const pingsIn = async (ticks: number): Promise<number> => {
+    pings = 0
+    vi.advanceTimersByTime(ticks * tickMs)
+    await open('ProposeStream')
+    return pings
+  }
+  try {
+    await open('ProposeStream')
+    const watch = await open('Watch')
+    // The requests so far earn a ping of their own.
+    await pingsIn(1)
+    expect(await pingsIn(4)).toBe(1)
+    await once(watch.resume().destroy(), 'close')
+    expect(await pingsIn(4)).toBe(0)
+  } finally {
+    session.close()
+    server.close()
+    vi.useRealTimers()
+  }
 })
 
 test('the client eventually closes the socket of a replica that sends GOAWAY but never closes its side', async () => {

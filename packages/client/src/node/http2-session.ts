@@ -17,7 +17,7 @@ import {
 } from 'node:http2'
 import { isIP, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls'
-import { replicaHeader } from '@cipherlog/api'
+import { CipherlogService, replicaHeader } from '@cipherlog/api'
 import { CipherlogError, Line, systemClock } from '@cipherlog/core'
 import { watchForSilence } from './silence.ts'
 
@@ -28,6 +28,11 @@ const noEd25519 = 'it shows no Ed25519 certificate; in Deno, set `ca` in cipherl
 const connectMsMax = 5_000
 /** Flow control: bytes that a replica may send before they are read, on a stream and on the connection. */
 const windowBytes = 4_194_304
+const watchPaths: ReadonlySet<string> = new Set(
+  CipherlogService.methods
+    .filter(({ methodKind }) => methodKind === 'server_streaming')
+    .map(({ name }) => `/${CipherlogService.typeName}/${name}`),
+)
 
 /** How a replica's certificate is checked. */
 export type TlsTrust =
@@ -62,6 +67,7 @@ export class Http2Session {
   #settings: Promise<unknown> | undefined
   #cancelHandshake: (() => void) | undefined
   #closed = false
+  readonly #watches = new Set<ClientHttp2Stream>()
 
   constructor(
     address: string,
@@ -112,7 +118,9 @@ export class Http2Session {
     const session = await connected
     const target = method === 'CONNECT' ? { ':authority': path } : { ':path': path }
     const stream = session.request({ ...headers, ...this.#routeHeader, ':method': method, ...target }, options)
+    if (watchPaths.has(path)) this.#watches.add(stream)
     stream.on('close', () => {
+      this.#watches.delete(stream)
       if (stream.rstCode !== constants.NGHTTP2_ENHANCE_YOUR_CALM) return
       // The replica may refuse every further stream. Running ones may end.
       this.#forget(connected)
@@ -149,6 +157,15 @@ export class Http2Session {
     return this.#session
   }
 
+  #isWatched(): boolean {
+    // A stream whose answer has arrived but is never read emits no `close`.
+    for (const stream of this.#watches) {
+      if (!stream.closed) return true
+      this.#watches.delete(stream)
+    }
+    return false
+  }
+
   #forget(session: Promise<ClientHttp2Session>): void {
     if (this.#session === session) this.#session = undefined
   }
@@ -171,7 +188,7 @@ export class Http2Session {
       over()
       socket.destroy()
     }
-    watchForSilence(session, socket, gone, this.line)
+    watchForSilence(session, socket, gone, () => this.#isWatched(), this.line)
     session.on('goaway', over)
     session.on('close', over)
     await new Promise<void>((resolve, reject) => {

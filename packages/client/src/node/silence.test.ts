@@ -7,6 +7,8 @@ import { tickMs, watchForSilence } from './silence.ts'
 /** A link that carries a given number of bytes in a tick, in order. The other side answers pings as they arrive. */
 class Link {
   bytesPerTick: number
+  isWatched = false
+  pings = 0
   readonly socket = Object.assign(new EventEmitter(), { bytesRead: 0, bytesWritten: 0 })
   readonly session = {
     closed: false,
@@ -20,10 +22,16 @@ class Link {
 
   constructor(bytesPerTick: number) {
     this.bytesPerTick = bytesPerTick
-    watchForSilence(this.session as unknown as ClientHttp2Session, this.socket as unknown as Socket, this.gone)
+    watchForSilence(
+      this.session as unknown as ClientHttp2Session,
+      this.socket as unknown as Socket,
+      this.gone,
+      () => this.isWatched,
+    )
   }
 
   #ask(answered: (error: Error | null) => void): void {
+    this.pings++
     this.write(17)
     this.#asked.push({ at: this.socket.bytesWritten, answered })
   }
@@ -60,8 +68,29 @@ describe('watchForSilence()', () => {
     expect(link.gone).not.toHaveBeenCalled()
   })
 
-  test('does not report a slow link that carries a large proposal', () => {
+  test('pings more often only while a watch is open, and then detects a loss within nine ticks', () => {
+    const link = new Link(8_192)
+    const pingsIn = (ticks: number): number => {
+      link.pings = 0
+      link.run(ticks)
+      return link.pings
+    }
+    expect(pingsIn(210)).toBe(10)
+    link.isWatched = true
+    expect(pingsIn(210)).toBe(70)
+    link.isWatched = false
+    expect(pingsIn(210)).toBeLessThanOrEqual(10)
+    expect(link.gone).not.toHaveBeenCalled()
+    link.isWatched = true
+    link.run(2)
+    link.bytesPerTick = 0
+    link.run(9)
+    expect(link.gone).toHaveBeenCalledOnce()
+  })
+
+  test.each([false, true])('does not report a slow link that carries a large proposal (watched: %s)', (isWatched) => {
     const link = new Link(30_000)
+    link.isWatched = isWatched
     link.run(3)
     link.write(1_000_000)
     link.run(100)

@@ -15,6 +15,8 @@ const silentTicksMax = 5
 const ticksMax = 40
 /** An idle connection gets a ping every ten seconds, so that its loss is noticed before it is needed. */
 const idleTicksMax = 20
+/** A watch sends nothing while it waits, so only a ping shows that it should move to another replica. */
+const watchedTicksMax = 2
 /** Bytes that even a poor link carries in a tick. */
 const bytesPerTickMin = 8_192
 /** Up to this size, written data consists of pings and their answers only. */
@@ -23,9 +25,16 @@ const pingBytesMax = 128
 /**
  * Calls `gone` if an answer is due and nothing arrives, or if the connection is closed and its socket stays open that
  * long.
+ * @param isWatched - whether a stream of leaves is open.
  * @param line - learns of bytes that no reader has asked for yet. If the answer to a ping waits behind them, so do all others.
  */
-export function watchForSilence(session: ClientHttp2Session, socket: Socket, gone: () => void, line?: Line): void {
+export function watchForSilence(
+  session: ClientHttp2Session,
+  socket: Socket,
+  gone: () => void,
+  isWatched: () => boolean,
+  line?: Line,
+): void {
   let read = 0
   let counted = 0
   let endWait: (() => void) | undefined
@@ -65,7 +74,7 @@ export function watchForSilence(session: ClientHttp2Session, socket: Socket, gon
     const ahead = socket.bytesWritten - arrived
     if (isAsked || session.destroyed) {
       if (silent > Math.min(ticksMax, silentTicksMax + ahead / bytesPerTick)) gone()
-    } else if (ahead > pingBytesMax || silent >= idleTicksMax) {
+    } else if (ahead > pingBytesMax || silent >= (isWatched() ? watchedTicksMax : idleTicksMax)) {
       ask()
     }
   }, tickMs)

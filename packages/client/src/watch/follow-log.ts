@@ -72,15 +72,15 @@ export async function* followLog<S extends Step>(
   const lacking = new Set<string>()
   /** Replicas that had no room for this watch, or could not be reached, since a replica last served it. */
   const full = new Set<string>()
-  /** The replica that has just said that it cannot follow the log. Its turn can come again at once if the leader has changed. */
-  let behind: string | undefined
+  /** The replica that has just failed. Its turn can come again at once, after a leaf or if the leader has changed. */
+  let failed: string | undefined
   for (let attempt = 0; !signal.aborted; attempt++) {
     if (isPastEnd(partEnd, next)) return undefined
     // Starts with the preferred replica, and tries others without changing the preference of writers.
     const { addresses, preferred } = replicas
     const address = addresses[(addresses.indexOf(preferred) + replicaOffset + attempt) % addresses.length]!
-    const isSkipped = address === behind && addresses.length > 1
-    behind = undefined
+    const isSkipped = address === failed && addresses.length > 1
+    failed = undefined
     if (isSkipped) continue
     const nobodyKept = lacking.size >= addresses.length
     if (treeSize !== undefined && (next >= treeSize || (nobodyKept && fromOldest && next === 0))) return undefined
@@ -162,14 +162,15 @@ export async function* followLog<S extends Step>(
     } catch (error) {
       if (signal.aborted) return undefined
       replicas.events.failed(address, error, addresses)
+      failed = address
       const code = errorCode(error) ?? ''
       if (code === logEnded && (await view.logs.hasEnded(view))) {
         return { ...start, leaf: next, commandsDone: next === firstLeaf ? commandsDone : 0 }
       }
       const isFull = code === 'ERR_BUSY' && (error as CipherlogError).details['limit'] === 'watches'
       // Such a replica has room, and serves again when its fault ends.
-      if (error instanceof CipherlogError && error.details['because'] === 'not-following') behind = address
-      if (isFull || (behind === undefined && clock.monotonic() < askedAt + servedMsMin)) full.add(address)
+      const isBehind = error instanceof CipherlogError && error.details['because'] === 'not-following'
+      if (isFull || (!isBehind && clock.monotonic() < askedAt + servedMsMin)) full.add(address)
       else full.clear()
       // In a proven stream, one replica can also cause errors of the client, with true proofs of an earlier generation.
       const isClaim =
