@@ -1,6 +1,6 @@
 /**
- * Stores a client's trusted state in one file, which is replaced atomically. After a crash the file is either the old
- * or the new one. Node only.
+ * Stores a client's trusted state in a file, and the positions of a large state in a second one. Each is replaced
+ * atomically, so after a crash it is either the old or the new one. Node only.
  */
 import { fsync } from 'node:fs'
 import { open, readFile, rm } from 'node:fs/promises'
@@ -9,7 +9,7 @@ import { promisify } from 'node:util'
 import { array, bytes, decode, encode, Semaphore, systemRandom, text, toHex, tuple } from '@cipherlog/core'
 import { followLinks, rename } from '@cipherlog/core/rename'
 import { group0 } from '@cipherlog/format'
-import { trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
+import { positionsSuffix, trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
 const originsMax = 64
 /** Several clients of this process may save to the same file, so saves are serialised. */
@@ -19,21 +19,42 @@ const memoryFile = array(tuple(text(256), bytes(1, trustedStateBytesMax)), origi
 /**
  * A {@link ClientMemory} in a file, which survives restarts.
  * @param path - created by the first save, with mode 0600, because it shows which keys were written and read.
- *   Several processes and threads may save to it. The last save wins as a whole.
+ *   Several processes and threads may save to it. The last save wins as a whole. The positions of a large state
+ *   are in a file beside it, whose name ends with `.positions`. They are discarded if `path` is missing.
  * @param temporary - written first and then renamed; by default, and if `path` is a symbolic link, a new name for each save.
  */
 export function fileMemory(path: string, temporary?: string): ClientMemory {
-  let contents: Promise<Map<string, Uint8Array>> | undefined
-  const load = () => (contents ??= readContents(path))
+  type Contents = Promise<Map<string, Uint8Array>>
+  let [states, positions]: (Contents | undefined)[] = []
+  const positionsPath = async () => `${await followLinks(path)}.positions`
+  const loadStates = () => (states ??= readContents(path))
+  const loadPositions = () =>
+    (positions ??= loadStates().then(async ({ size }) =>
+      size === 0 ? new Map() : readContents(await positionsPath()),
+    ))
+  const partOf = (name: string) =>
+    name.endsWith(positionsSuffix)
+      ? { origin: name.slice(0, -positionsSuffix.length), contents: loadPositions(), isState: false }
+      : { origin: name, contents: loadStates(), isState: true }
+  let hasSaved = false
   return {
-    load: async (origin) => (await load()).get(origin),
-    save: (origin, saved) =>
+    async load(name) {
+      const { origin, contents } = partOf(name)
+      return (await contents).get(origin)
+    },
+    save: (name, saved) =>
       saves.take(async () => {
-        const all = await load()
+        // Whoever has removed the file has accepted a loss, which the old positions would still refuse.
+        if (!hasSaved && (await loadStates()).size === 0) await rm(await positionsPath(), { force: true })
+        hasSaved = true
+        const { origin, contents, isState } = partOf(name)
+        const all = await contents
         all.delete(origin)
         all.set(origin, saved)
         if (all.size > originsMax) all.delete(originToForget([...all.keys()]))
-        await replaceFile(path, encode(memoryFile, [...all]), temporary)
+        const target = isState ? path : await positionsPath()
+        const isBeside = dirname(target) === dirname(path)
+        await replaceFile(target, encode(memoryFile, [...all]), isBeside ? temporary : undefined)
       }),
   }
 }

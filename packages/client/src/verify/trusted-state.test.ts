@@ -1,10 +1,11 @@
 import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { decode, encode, array, bytes, record, text, uint } from '@cipherlog/core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { privateMode } from '@cipherlog/testkit/skipping'
 import { fileMemory } from '../node/file-memory.ts'
-import { TrustedState, inMemory, type ClientMemory } from './trusted-state.ts'
+import { TrustedState, inMemory, keysInStateMax, positionsSuffix, type ClientMemory } from './trusted-state.ts'
 
 const origin = 'test.example/0011223344556677/00000000000000000000000000000000/0'
 const key = new Uint8Array(33).fill(3)
@@ -104,6 +105,115 @@ describe('TrustedState', () => {
     await expect(trusted.setSession(5)).rejects.toThrow('disk full')
     await trusted.setSession(6)
     expect((await TrustedState.load(origin, memory)).session).toBe(6)
+  })
+})
+
+describe('a state with many positions', () => {
+  const keyOf = (n: number) => new Uint8Array(new Uint32Array(8).fill(n).buffer)
+  const use = (trusted: TrustedState, from: number, count: number): void => {
+    for (let n = from; n < from + count; n++) trusted.record('orders', keyOf(n), { leaf: n, command: 0 })
+  }
+  const countKnown = (trusted: TrustedState, end: number): number =>
+    Array.from({ length: end }, (_, n) => trusted.position('orders', keyOf(n))?.leaf === n).filter(Boolean).length
+  const load = (name: string) => TrustedState.load(origin, fileMemory(join(folder, name)))
+
+  test('saves a head and a few positions without the others, also in the next process, and loses none in a crash', async () => {
+    const positions = async () => (await stat(join(folder, 'many.positions'), { bigint: true })).mtimeNs
+    const first = await load('many')
+    use(first, 0, 60_000)
+    await first.setHead(head)
+    const before = await positions()
+    use(first, 60_000, 1)
+    await first.setHead({ ...head, treeSize: 18 })
+    const second = await load('many')
+    use(second, 60_001, keysInStateMax - 1)
+    await second.setHead({ ...head, treeSize: 19 })
+    expect(await positions()).toBe(before)
+    expect((await stat(join(folder, 'many'))).size).toBeLessThan(30_000)
+    const third = await load('many')
+    expect([third.head!.treeSize, countKnown(third, 61_000)]).toEqual([19, 60_000 + keysInStateMax])
+    use(third, 60_000 + keysInStateMax, 1)
+    await third.flush()
+    expect((await stat(join(folder, 'many'))).size).toBeLessThan(300)
+    expect(countKnown(await load('many'), 61_000)).toBe(60_001 + keysInStateMax)
+  })
+
+  test.each([0, 1])(
+    'keeps what was saved if write %i of a save fails, and the next save has everything',
+    async (failing) => {
+      const memory = inMemory()
+      let left = Infinity
+      const trusted = await TrustedState.load(origin, {
+        load: (name) => memory.load(name),
+        save: (name, saved) => (left-- === 0 ? Promise.reject(new Error('disk full')) : memory.save(name, saved)),
+      })
+      use(trusted, 0, 100)
+      await trusted.setHead(head)
+      use(trusted, 100, 900)
+      left = failing
+      await expect(trusted.save()).rejects.toThrow('disk full')
+      const crashed = await TrustedState.load(origin, memory)
+      expect([crashed.head, countKnown(crashed, 100)]).toEqual([head, 100])
+      await trusted.save()
+      expect(countKnown(await TrustedState.load(origin, memory), 1000)).toBe(1000)
+    },
+  )
+
+  test('has the head of the last save when two processes share the files', async () => {
+    const [a, b] = [await load('shared'), await load('shared')]
+    use(a, 0, 1000)
+    await a.setHead(head)
+    use(b, 1000, 1000)
+    await b.setHead({ ...head, treeSize: 18 })
+    use(a, 2000, 1)
+    await a.setHead({ ...head, treeSize: 19 })
+    const next = await load('shared')
+    expect([next.head!.treeSize, countKnown(next, 2001)]).toEqual([19, 1001])
+  })
+
+  test('opens from one part with all positions, as release 0.6.0 has saved it', async () => {
+    const position = record('position', {
+      namespace: [1, text(64)],
+      key: [2, bytes(1, 512)],
+      leaf: [3, uint()],
+      command: [4, uint()],
+    })
+    const whole = record('state', {
+      version: [0, uint()],
+      number: [1, uint()],
+      digest: [2, bytes(32, 32)],
+      treeSize: [3, uint()],
+      rootHash: [4, bytes(32, 32)],
+      checkpoint: [5, text(64)],
+      session: [6, uint()],
+      keys: [7, array(position, 65_536)],
+    })
+    const keys = Array.from({ length: 1000 }, (_, n) => ({ namespace: 'orders', key: keyOf(n), leaf: n, command: 0 }))
+    const memory = inMemory()
+    await memory.save(origin, encode(whole, { version: 1, ...head, session: 3, keys }))
+    await (await TrustedState.load(origin, memory)).save()
+    expect(countKnown(await TrustedState.load(origin, memory), 1000)).toBe(1000)
+    expect(decode(whole, (await memory.load(origin))!, 1024)).toEqual({ version: 1, ...head, session: 3, keys: [] })
+  })
+
+  test('forgets its positions when the user removes the state', async () => {
+    const saved = new Map<string, Uint8Array>()
+    const custom: ClientMemory = {
+      load: (name) => Promise.resolve(saved.get(name)),
+      save: (name, content) => Promise.resolve(void saved.set(name, content)),
+    }
+    for (const [open, remove] of [
+      [() => load('removed'), () => rm(join(folder, 'removed'))],
+      [() => TrustedState.load(origin, custom), () => Promise.resolve(saved.delete(origin))],
+    ] as const) {
+      const trusted = await open()
+      use(trusted, 0, 1000)
+      await trusted.setHead(head)
+      await remove()
+      await (await open()).setHead(head)
+      expect(countKnown(await open(), 1000)).toBe(0)
+    }
+    expect(saved.has(origin + positionsSuffix)).toBe(true)
   })
 })
 
