@@ -3,7 +3,7 @@
  * their shapes are checked when they are read.
  *
  * Invariant: an upload has a lease only until it commits or is abandoned, and never gets one again. Parts and the manifest
- * are written only under that lease. So the parts of a loose upload without a lease can be deleted.
+ * are written only under that lease, or all in one transaction. So the parts of a loose upload without a lease can be deleted.
  */
 import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'

@@ -20,10 +20,15 @@ import { noSubjectOrExpiry } from '../write/update-options.ts'
 import { faultyFile } from './download.ts'
 import { housekeeping, isManifest, isUpload, leaseName, partCountOf, type Layout, type Upload } from './layout.ts'
 
-/** Marks the parts of a manifest as loose, in the transaction that replaces or deletes it. */
+/**
+ * Deletes the only part of a manifest, or marks its parts as loose, in the transaction that replaces or deletes it.
+ * @returns the upload if it is loose.
+ */
 export function releaseParts(layout: Layout, tx: Transaction, file: string, manifest: unknown): Upload | undefined {
   if (!isManifest(manifest)) return undefined
   const upload = { file, id: manifest.id, parts: partCountOf(manifest.size) }
+  if (upload.parts === 1) tx.delete(layout.partsOf(upload), '0', housekeeping)
+  if (upload.parts <= 1) return undefined
   markLoose(layout, tx, upload)
   return upload
 }

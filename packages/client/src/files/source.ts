@@ -8,6 +8,12 @@ const isIterable = (source: unknown): source is Iterable<Uint8Array> | AsyncIter
 
 export const tooLarge = (): RangeError => new RangeError(`a file has at most ${fileBytesMax} bytes; divide it`)
 
+/** The size of a source that cannot pause. Undefined for a stream or an iterable. */
+export function sizeAtHand(source: unknown): number | undefined {
+  if (isBlob(source)) return source.size
+  return ArrayBuffer.isView(source) || kindOf(source) === 'ArrayBuffer' ? (source as ArrayBuffer).byteLength : undefined
+}
+
 /** Refuses a source before anything is sent. The upload checks each chunk. */
 export function checkSource(source: unknown): void {
   if (isBlob(source)) {

@@ -15,7 +15,7 @@ import { RejectedError } from '../../../../packages/client/src/model/errors.ts'
 import { Reader } from '../../../../packages/client/src/read/reader.ts'
 import type { FilePutOptions, Files } from '../../../../packages/client/src/files/files.ts'
 import { fileBytesMax, Layout, partBytes } from '../../../../packages/client/src/files/layout.ts'
-import { leaseMs } from '../../../../packages/client/src/files/upload.ts'
+import { leaseMs, smallBytesMax } from '../../../../packages/client/src/files/upload.ts'
 
 const small = Buffer.from('a small file')
 const onePart = randomBytes(partBytes)
@@ -71,6 +71,60 @@ test('a file comes back whole at each boundary of its parts, and replaces the pa
   }
 })
 
+test('a small file at hand takes one leaf, as do its replacement and its deletion', async () => {
+  const { log, testLog, parts } = await started()
+  const files = log.files('orders', { partition: 'acme' })
+  const leavesOf = async (call: () => Promise<unknown>) => {
+    let leaves = 0
+    testLog.intercept = (request, next) => (request.method === 'propose' && leaves++, next())
+    await call()
+    return leaves
+  }
+  // The first writes bring their envelopes.
+  for (let i = 0; i < 2; i++) await files.put('first', small, { subject: 'ada' })
+  await files.delete('first')
+  const largest = onePart.subarray(0, smallBytesMax)
+  for (const source of [small, new Blob([small]), new Uint8Array(0), Uint8Array.from(small).buffer, largest]) {
+    const bytes = Buffer.from(await new Response(source).arrayBuffer())
+    const put = () => files.put('a', source, { subject: 'ada', meta: 'x'.repeat(65_000) })
+    expect(await leavesOf(put)).toBe(1)
+    const { position, sha256 } = await put()
+    const file = (await files.get('a'))!
+    expect([file.position, file.sha256, sha256]).toEqual([position, sha256, hash('sha256', bytes)])
+    expect((await buffer(file.stream())).equals(bytes)).toBe(true)
+    expect(await parts()).toHaveLength(Math.sign(bytes.length))
+  }
+  expect(await leavesOf(() => files.delete('a'))).toBe(1)
+  expect([await parts(), await files.sweep()]).toEqual([[], 0])
+  expect(await leavesOf(() => files.put('a', onePart.subarray(0, smallBytesMax + 1), { subject: 'ada' }))).toBe(3)
+})
+
+test('the part of a small file has the subject and the expiry of the file', async () => {
+  const { files, parts, testLog } = await started()
+  for (const expiry of [{ expiresIn: leaseMs }, { expiresAt: testLog.clock.time + leaseMs }]) {
+    await files.put('a', small, { subject: 'ada', ...expiry })
+    const { subjectId, expiresAt } = (await files.get('a'))!
+    expect([typeof subjectId, typeof expiresAt]).toEqual(['string', 'number'])
+    expect(await parts()).toMatchObject([{ subjectId, expiresAt }])
+  }
+})
+
+test.each(['name', 'subject'])('a small file is whole if the erasure of its %s overtakes its commit', async (what) => {
+  const { connect, files, parts, testLog } = await started()
+  const other = await connect()
+  await files.put('a', Buffer.from('old'), { subject: 'ada' })
+  let erasures = 0
+  testLog.intercept = async ({ method }, next) => {
+    if (method === 'propose' && erasures++ === 0)
+      await (what === 'name' ? other.files('orders').erase('a') : other.eraseSubject('ada'))
+    return next()
+  }
+  await files.put('a', small, { subject: 'ada' })
+  expect([await textOf(files, 'a'), (await parts()).length]).toEqual([String(small), 1])
+  await (what === 'name' ? files.erase('a') : other.eraseSubject('ada'))
+  expect([await files.get('a'), await parts()]).toEqual([undefined, []])
+})
+
 test('each partition has its own files, apart from values, and a reader of a deleted file gets an error', async () => {
   const { log, files, parts } = await started()
   const ofTenant = log.files('orders', { partition: 'acme' })
@@ -112,7 +166,7 @@ test('an upload that fails or is aborted keeps the old file, and deletes its par
   expect([await textOf(files, 'a'), (await parts()).length]).toEqual([String(small), 1])
 })
 
-test('an upload whose commit loses its answer keeps its parts', async () => {
+test.each(['leased', 'small'])('a %s upload whose commit loses its answer keeps its parts', async (kind) => {
   const { files, testLog } = await started()
   const stop = new AbortController()
   const loseAnswer = () => {
@@ -123,7 +177,8 @@ test('an upload whose commit loses its answer keeps its parts', async () => {
       throw new ProposalOutcomeUnknownError()
     }
   }
-  const put = files.put('a', small, { signal: stop.signal, onProgress: loseAnswer })
+  if (kind === 'small') await files.put('first', small).then(loseAnswer)
+  const put = files.put('a', small, { signal: stop.signal, ...(kind === 'leased' && { onProgress: loseAnswer }) })
   await expect(put).rejects.toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN' })
   expect([await files.sweep(), await textOf(files, 'a')]).toEqual([0, String(small)])
 })

@@ -1,4 +1,4 @@
-/** A file is stored as a lease, its parts and a manifest (docs/internals/files.md). To withhold it means to withhold them all. */
+/** A file is stored as its parts, a manifest and often a lease (docs/internals/files.md). To withhold it means to withhold them all. */
 import { PolicyError } from '@cipherlog/core'
 import { partsPrefix } from '../../verify/export/write-lines.ts'
 import type { StoredEntry } from '../log-entry.ts'
