@@ -6,6 +6,7 @@ import { closedLoop, type CallFigures } from '../closed-loop.ts'
 import { cpuSecondsOf, ownCpuSeconds } from '../cpu.ts'
 import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
 import { haveGroups, splitAt, spreadLeaders } from '../groups/group-cluster.ts'
+import { metricsPage } from '../metrics-page.ts'
 import { measured, ratio, type Measured, type Table } from '../report.ts'
 import { createKv, SealedCluster } from '../sealed.ts'
 import { loadSoftware, type Software } from '../size/software.ts'
@@ -34,11 +35,16 @@ interface Figures {
 export const transactions: Bench = {
   name: 'transactions',
   about: 'transfers between two keys, in one log and across two groups, against plain writes and the Txn of etcd',
-  takes: ['only', 'release'],
-  rows: ['transfers', 'watchers'],
+  takes: ['callers', 'only', 'release'],
+  rows: ['transfers', 'watchers', 'floors'],
   async run(context) {
     const { choices, folder, quick, scope } = context
     const isChosen = (row: string): boolean => choices.only?.includes(row) ?? true
+    if (choices.only?.includes('floors') === true) {
+      if (choices.only.length > 1) throw new RangeError('--only floors takes no other row')
+      return [await floors(context)]
+    }
+    if (choices.callers !== undefined) throw new RangeError('--callers applies only to floors')
     const loadProgram = await buildEtcdLoad(folder)
     const options = { members: quick ? 1 : 3, tls: false, loadProgram, scope }
     const [etcd] = await EtcdServers.createEach(join(folder, 'etcd'), [], options)
@@ -100,6 +106,46 @@ export const transactions: Bench = {
     await accounts.checkAll()
     return tables
   },
+}
+
+/** A short run without etcd, for the ratios to a release. */
+async function floors(context: BenchContext): Promise<Table> {
+  const banks: Awaited<ReturnType<typeof openBank>>[] = []
+  for (const software of await loadSoftware(context)) banks.push(await openBank(context, software))
+  const { callers: chosen } = context.choices
+  const rows: Table['rows'][number][] = []
+  const ms = context.quick ? 100 : 500
+  const measure = async (title: string, callers: number, pairs?: number): Promise<void> => {
+    const sides = banks.map(
+      ({ accounts }) =>
+        () =>
+          closedLoop({ callers, ms, callsMax: Infinity }, (_, caller) => accounts.transfer(caller, pairs ?? callers)),
+    )
+    const [own, ...others] = (await compare(context, title, callers, sides)) as [Figures, ...Figures[]]
+    rows.push([title, String(callers), own.rate, ...others.flatMap(({ rate }) => [rate, ratio(own.rate, rate)])])
+  }
+  for (const callers of chosen === undefined ? levels : [chosen]) await measure('one log', callers)
+  const { accounts, cluster } = banks[0]!
+  const [before, transfers] = [await sentFrames(cluster), context.quick ? 10 : 300]
+  for (let i = 0; i < transfers; i++) await accounts.transfer(0, 1)
+  const messages = ((await sentFrames(cluster)) - before) / transfers
+  await Promise.all(banks.map(({ split }) => split()))
+  for (const callers of chosen === undefined ? levels : [chosen]) await measure('two groups', callers)
+  // A caller that steps by all pairs stays at one.
+  await measure('two groups, the same names', 1, accounts.pairs)
+  await accounts.checkAll()
+  return {
+    title: 'Transfers beside a release',
+    columns: ['in', 'callers', 'per second', ...banks.slice(1).flatMap(() => releaseColumns.slice(0, 2))],
+    rows,
+    notes: [`A transfer of one caller in one log took ${messages.toFixed(1)} peer messages. The target is at most 11.`],
+  }
+}
+
+async function sentFrames({ endpoints }: SealedCluster): Promise<number> {
+  const pages = (await Promise.all(endpoints.map(metricsPage))).join('\n')
+  const counters = pages.matchAll(/^cipherlog_peer_sent_frames_total\{.*\} (\S+)$/gm)
+  return counters.reduce((sum, [, frames]) => sum + Number(frames), 0)
 }
 
 async function openBank(context: BenchContext, software: Software) {

@@ -160,6 +160,16 @@ const [locks, prepare, decide] = ['transactions/locks', 'transactions/prepare', 
 const [decisions, secondLeaf] = ['transactions/decisions', 'transactions/second-leaf']
 
 const nodeMutants: readonly UnitMutant[] = [
+  server(
+    'read-shares-a-begun-barrier',
+    [
+      'pipeline/consensus/raft-replicator',
+      'this.#nextBarrier = undefined\n      return this.#barrier((this.#options.config.leaseMs ?? 0) > 0)',
+      'return this.#barrier(false).finally(() => (this.#nextBarrier = undefined))',
+    ],
+    'pipeline/consensus/raft-replicator',
+    'a barrier that has begun',
+  ),
   ledger(
     'checks-starve-a-write',
     [locks, ' && !(isPrepared && this.#isReserved(key, logTime))', ''],

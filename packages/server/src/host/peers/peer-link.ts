@@ -91,6 +91,7 @@ export class PeerLink {
   /** The parts of the frames of this tick of the event loop. */
   #unsent: Uint8Array[] = []
   #unsentBytes = 0
+  #unsentFrames = 0
   /** Bytes handed to the socket since it was opened. */
   #written = 0
   /** The last ping, and the bytes that were handed to the socket before it. */
@@ -159,13 +160,15 @@ export class PeerLink {
       process.nextTick(() => {
         // A new connection has a list of its own.
         if (parts !== this.#unsent) return
-        const bytes = this.#unsentBytes
+        const [bytes, frames] = [this.#unsentBytes, this.#unsentFrames]
         this.#unsent = []
-        this.#unsentBytes = 0
+        this.#unsentBytes = this.#unsentFrames = 0
         // TLS would join the parts anyway, and each write to a stream has its own cost.
         if (bytes >= parts.length * largePartBytes) for (const part of parts) socket.write(part)
         else socket.write(parts.length === 1 ? parts[0]! : Buffer.concat(parts, bytes))
-        this.#options.metrics?.peerSentBytes.inc({ peer: this.#options.peer.peerId }, bytes)
+        const labels = { peer: this.#options.peer.peerId }
+        this.#options.metrics?.peerSentBytes.inc(labels, bytes)
+        this.#options.metrics?.peerSentFrames.inc(labels, frames)
       })
     }
     this.#unsent.push(head)
@@ -175,6 +178,7 @@ export class PeerLink {
       bytes += body.length
     }
     this.#unsentBytes += bytes
+    this.#unsentFrames++
     this.#written += bytes
   }
 
@@ -186,7 +190,7 @@ export class PeerLink {
     this.#checked = { written: 0, taken: 0 }
     this.#arrived = 0
     this.#unsent = []
-    this.#unsentBytes = 0
+    this.#unsentBytes = this.#unsentFrames = 0
     let problem: Error | undefined
     const fail = (error: Error): void => {
       problem ??= error

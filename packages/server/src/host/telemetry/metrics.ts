@@ -95,6 +95,7 @@ export function createMetrics() {
     ),
     walWriteBytes: counter('wal_write_bytes_total', 'Bytes written to the write-ahead log.'),
     peerSentBytes: counter('peer_sent_bytes_total', 'Bytes of frames handed to the connection of a peer.', ['peer']),
+    peerSentFrames: counter('peer_sent_frames_total', 'Frames handed to the connection of a peer.', ['peer']),
     peerReceivedBytes: counter('peer_received_bytes_total', 'Bytes of frames received from a peer.', ['peer']),
     peerDroppedFrames: counter('peer_dropped_frames_total', 'Frames dropped: not connected or queue full.', ['peer']),
     peerUnknownFrames: counter('peer_unknown_frames_total', 'Frames of unknown kind, ignored.', ['peer']),

@@ -157,6 +157,35 @@ describe('RaftReplicator', () => {
     expect(old.replicator.leadingSince()).toBeUndefined()
   })
 
+  it('takes one round of heartbeats for reads that arrive together', async () => {
+    raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+    const { replicator } = await raft.elect()
+    await raft.settle()
+    const receivers = [...raft.nodes.values()].map((node) => vi.spyOn(node.replicator, 'receive'))
+    await Promise.all([replicator.readBarrier(), replicator.readBarrier()])
+    await raft.settle()
+    expect(receivers.flatMap(({ mock }) => mock.calls)).toHaveLength(4)
+  })
+
+  it('lets no read share a barrier that has begun', async () => {
+    raft = await RaftCluster.start(['r1', 'r2', 'r3'])
+    const leader = await raft.elect()
+    await raft.settle()
+    const follower = raft.nodes.get(others(leader)[0]!)!.replicator
+    // The answer to the first read is on its way while a write is acknowledged.
+    const held = vi.spyOn(follower, 'receive').mockReturnValue()
+    const early = follower.readBarrier()
+    await raft.settle()
+    await leader.replicator.propose(kind, utf8('acknowledged'))
+    const { commitIndex } = leader.replicator.status()
+    const late = follower.readBarrier()
+    const { calls } = held.mock
+    held.mockRestore()
+    for (const call of calls) follower.receive(...call)
+    expect(await early).toBeLessThan(commitIndex)
+    expect(await late).toBe(commitIndex)
+  })
+
   it('leads from the index of its own no-op, which follows everything that earlier leaders committed', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const first = await raft.elect()
