@@ -83,6 +83,36 @@ test('a write to another table or tenant does not run a live query', async () =>
   expect(select.mock.calls.map(([{ text }]) => text)).toEqual(['select 1', 'select name from quiet'])
 })
 
+test('an expiry, a deletion or an erasure in another tenant does not run a live query', async () => {
+  const { db, kv, time } = await start('apart')
+  await kv({ partition: 'initech' }).put('expired', {}, { expiresIn: '30s' })
+  for (const name of ['deleted', 'erased', 'of a subject', 'last']) await kv(globex).put(name, {}, { subject: name })
+  const live = db.live('select name from apart', [], acme)
+  await live.next()
+  const next = namesOf(live)
+  const select = vi.spyOn(Database.prototype, 'select')
+  onTestFinished(() => select.mockRestore())
+  const counts: unknown[] = []
+  for (const remove of [
+    () => kv(globex).delete('deleted'),
+    () => kv(globex).erase('erased'),
+    () => world.log.eraseSubject('of a subject'),
+    () => world.log.erasePartition('globex', { namespaces: ['apart'] }),
+    () => (time.aheadMs = 30_000),
+  ]) {
+    await remove()
+    counts.push(
+      ...(
+        await db.table('select count(*) from apart', [], { allPartitions: true, linearizable: time.aheadMs === 0 })
+      ).rows.flat(),
+    )
+  }
+  expect(counts).toEqual([4, 3, 2, 1, 0])
+  await kv(acme).put('ours', {})
+  expect(await next).toBe('ours')
+  expect(select.mock.calls.filter(([{ text }]) => text === 'select name from apart')).toHaveLength(1)
+})
+
 test('a waiting live query ends quietly by return, by its signal, and when its view or log closes', async () => {
   const { app, db } = await start('waits')
   const stop = new AbortController()

@@ -8,6 +8,7 @@ import type { TimedClock } from '@cipherlog/core'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Database } from './database.ts'
 import type { Partitions } from './query.ts'
+import type { Change } from './source.ts'
 import { Table, type TableLayout } from './table.ts'
 
 /** After a rewrite of the file, the next one waits this many times as long as that one took. */
@@ -34,13 +35,16 @@ export class Store {
   readonly tables = new Map<string, Table>()
   readonly #database: Database
   readonly #clock: TimedClock
+  readonly #onRemove: (change: Change) => void
   #state: ViewState = {}
   /** Each query asks for these, so they are kept until the tables change. */
   #known: { hasProblems?: boolean; nextExpiry?: number } = {}
   #rewriteAt = -Infinity
   #rewrittenAt = -Infinity
 
-  constructor(database: Database, clock: TimedClock) {
+  /** @param onRemove - as for a {@link Table}. */
+  constructor(database: Database, clock: TimedClock, onRemove: (change: Change) => void = () => undefined) {
+    this.#onRemove = onRemove
     this.#database = database
     this.#clock = clock
     database.transaction(() => {
@@ -59,7 +63,10 @@ export class Store {
     this.#database.use('write', () => {
       const unseen = new Map(this.#state.unseen)
       for (const layout of layouts)
-        this.tables.set(layout.namespace, new Table(this.#database, layout, unseen.get(layout.namespace)))
+        this.tables.set(
+          layout.namespace,
+          new Table(this.#database, layout, this.#onRemove, unseen.get(layout.namespace)),
+        )
     })
   }
 
@@ -100,18 +107,16 @@ export class Store {
     this.#commit({ ...this.#state }, work)
   }
 
-  /** @returns whether a row has expired. */
-  expire(now: number): boolean {
+  expire(now: number): void {
     const tables = [...this.tables.values()]
     this.#known.nextExpiry ??= this.#database.use('read', () => Math.min(...tables.map((table) => table.nextExpiry())))
-    if (now < this.#known.nextExpiry) return false
+    if (now < this.#known.nextExpiry) return
     const due = this.#database.use('read', () => Math.max(...tables.map((table) => table.lastDue(now))))
     this.change((state) => {
       for (const table of tables) table.expire(now)
       state.expiredUntil = Math.max(due, state.expiredUntil ?? 0)
       state.hasExpired = true
     })
-    return true
   }
 
   removeRemains(): void {

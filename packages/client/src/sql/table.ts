@@ -18,6 +18,7 @@ import { builtInOf, cellsOf, requireFreeNames, type Column } from './columns.ts'
 import { isFaultOfSql } from './connection.ts'
 import type { Database } from './database.ts'
 import { quoted, type Partitions } from './query.ts'
+import type { Change } from './source.ts'
 import type { SqlValue } from './sql-view.ts'
 import { textIndexOf } from './text-search.ts'
 
@@ -121,22 +122,35 @@ export class Table {
       database.exec(`create index if not exists ${quoted(`_name ${namespace}`)} on ${quoted(namespace)} (name)`)
   }
 
+  /** @param onRemove - is called for each partition that loses a row, unless a put replaces that row. */
   constructor(
     database: Database,
     layout: TableLayout,
+    onRemove: (change: Change) => void,
     unseen: readonly string[] = layout.columns.map(({ name }) => name),
   ) {
     const { rows, keys, gone } = namesOf(layout.namespace)
     const columns = [...Object.keys(builtInOf(layout.isLog)), ...layout.columns.map(({ name }) => quoted(name))]
     const adding = (table: string, width: number, count: number): StatementSync =>
       database.prepare(`insert into ${table} values ${repeated(`(${repeated('?', width)})`, count)}`)
-    const removing = (condition: string) => database.prepare(`delete from ${keys} where ${condition}`)
+    const removing = (condition: string) => {
+      const partitions = database.prepare(
+        `select distinct partition from ${rows} where id in (select id from ${keys} where ${condition})`,
+      )
+      const deletion = database.prepare(`delete from ${keys} where ${condition}`)
+      return (...parameters: SqlValue[]): void => {
+        for (const { partition } of partitions.all(...parameters))
+          onRemove({ namespace: layout.namespace, partition: (partition as string | null) ?? undefined })
+        deletion.run(...parameters)
+      }
+    }
     this.#rowsPerInsert = Math.min(rowsPerInsertMax, Math.floor(parametersMax / columns.length))
     this.#statements = {
       addKey: adding(keys, keyWidth, 1),
       addKeys: adding(keys, keyWidth, this.#rowsPerInsert),
       addRow: adding(`${rows} (${columns.join()})`, columns.length, 1),
       addRows: adding(`${rows} (${columns.join()})`, columns.length, this.#rowsPerInsert),
+      removeReplaced: database.prepare(`delete from ${keys} where key = ?`),
       remove: removing('key = ?'),
       removeEarlier: removing('earlier = ?'),
       removeRange: removing('key between ? and ? and length(key) = ?'),
@@ -170,10 +184,10 @@ export class Table {
 
   /** @returns the problem of a record that does not fit. */
   put(row: Row): UnreadableValue | undefined {
-    const { addKey, addRow, remove } = this.#statements
+    const { addKey, addRow, removeReplaced } = this.#statements
     const { ofKey, ofRow, problem } = this.#cellsOf(row)
     try {
-      remove.run(row.key)
+      removeReplaced.run(row.key)
       addKey.run(...ofKey)
       if (ofRow.length > 0) addRow.run(...ofRow)
     } catch (cause) {
@@ -216,15 +230,15 @@ export class Table {
   }
 
   remove(key: Row['key']): void {
-    this.#statements.remove.run(key)
-    this.#statements.removeEarlier.run(key)
+    this.#statements.remove(key)
+    this.#statements.removeEarlier(key)
   }
 
   removePartition(id: Uint8Array): void {
     const last = new Uint8Array(partitionedNameBytes).fill(0xff)
     last.set(id)
-    this.#statements.removeRange.run(id, last, last.length)
-    this.#statements.removeEarlier.run(id)
+    this.#statements.removeRange(id, last, last.length)
+    this.#statements.removeEarlier(id)
   }
 
   /**
@@ -232,7 +246,7 @@ export class Table {
    * @returns whether the file may have traces of the subject.
    */
   removeSubject(subjectId: string, origins: readonly string[]): boolean {
-    this.#statements.removeSubject.run(subjectId, JSON.stringify(origins))
+    this.#statements.removeSubject(subjectId, JSON.stringify(origins))
     return this.#statements.forgetSubject.run(subjectId).changes > 0
   }
 
@@ -252,7 +266,7 @@ export class Table {
   }
 
   expire(now: number): void {
-    this.#statements.expire.run(now)
+    this.#statements.expire(now)
   }
 
   /** @returns false if a record is at fault. Adding the rows singly then names it. */
