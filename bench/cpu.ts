@@ -63,6 +63,9 @@ export function ownCpuSeconds(): number {
 /** Memory that a process holds, its threads and their heaps included. */
 export const residentMegabytes = (pid: number): Promise<number> => megabytesOf(pid, 'VmRSS')
 
+/** The part of that memory which no file backs, and which the kernel therefore cannot reclaim. */
+export const anonymousMegabytes = (pid: number): Promise<number> => megabytesOf(pid, 'RssAnon')
+
 /** The most memory that a process has held. */
 export const peakMegabytes = (pid: number): Promise<number> => megabytesOf(pid, 'VmHWM')
 

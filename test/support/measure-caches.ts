@@ -40,7 +40,7 @@ const payloads = await measure(2 ** 22, (bytesMax) => {
 const puts = Array.from({ length: 4000 }, (_, key) => [{ namespace: 'a', key: `${key}`, value: new Uint8Array(100) }])
 const trail = await fill(await openMemoryTrail(0), puts)
 const values = await measure(3 * 2 ** 20, async (bytesMax) => {
-  const cache = new ValueCache({ bytesMax })
+  const cache = new ValueCache({ layoutBytesMax: bytesMax / 3, valueBytesMax: (bytesMax * 2) / 3 })
   for (const leaf of puts.keys()) await cache.readValue(await cache.readLeaf(trail, leaf), 0)
   return cache
 })

@@ -15,8 +15,9 @@ if (parseInt(process.versions.node) < 26) {
 // young heap, which is worth as much, can only be set on the command line.
 setFlagsFromString('--no-concurrent-array-buffer-sweeping')
 setFlagsFromString('--no-allocation-site-pretenuring')
-// Buffers count like the rest of the heap, which is collected when it has doubled. By default every 64 MB of buffers,
-// a few dozen vectors on their way through a node, start a collection: those took a third of all CPU.
+// Buffers count like the rest of the heap. By default every 64 MB of buffers, a few dozen vectors on their way through
+// a node, start a collection: those took a third of all CPU.
 setFlagsFromString('--external-memory-accounted-in-global-limit')
-setFlagsFromString('--heap-growing-percent=100')
+// The heap is collected when it has grown by this much. src/host/config/memory-budget.ts reckons with the same figure.
+setFlagsFromString('--heap-growing-percent=60')
 await import('../src/main.ts')

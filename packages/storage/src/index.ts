@@ -59,6 +59,7 @@ export {
   type LeafRange,
   type LoggedErasures,
 } from './trail/logged-erasures.ts'
+export { limitTileCaches } from './trail/tiles.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
 export {
   beginFileTrail,

@@ -12,6 +12,7 @@ import type { Choice } from '@cipherlog/placement/choices'
 import { cachedVerifier } from '@cipherlog/proof'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { openGenesis, rulesVersionMax } from '@cipherlog/registry'
+import { limitTileCaches } from '@cipherlog/storage'
 import type { GroupMember } from '../pipeline/group-member.ts'
 import type { NodeGroups } from '../pipeline/groups/node-groups.ts'
 import { NodePipeline } from '../pipeline/node.ts'
@@ -28,6 +29,7 @@ import { createApiServer, type ApiServer } from './api/http.ts'
 import { fileGroupStores } from './group-stores.ts'
 import { HostProblems, lookAtHost } from './health/host-problems.ts'
 import { readNodeKeys } from './config/keys.ts'
+import { cacheLimitsOf } from './config/memory-budget.ts'
 import { loadMachines } from './config/machine-files.ts'
 import { notify, type NodeListeners } from './telemetry/listeners.ts'
 import { createLogger, type NodeLogger } from './telemetry/logging.ts'
@@ -136,6 +138,8 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
   const machines = [...(options.machines ?? []), ...(await loadMachines(config.machinesDir))]
   const { context, keysUsed, signedGenesis } = await createContext(config, options)
   const { selfId, logger, metrics, findings, diskSpace } = context
+  const { layoutBytesMax, valueBytesMax, tileBytesMax } = cacheLimitsOf(config.tuning.memoryBudgetBytes)
+  limitTileCaches(tileBytesMax)
   const opened = new Disposables()
   const faults: unknown[] = []
   let isUp = false
@@ -174,7 +178,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       admit: options.admit,
       version: nodeVersion,
       trailIndex: indexer.index,
-      valueCache: new ValueCache({ index: indexer.index }),
+      valueCache: new ValueCache({ layoutBytesMax, valueBytesMax, index: indexer.index }),
       onFatal(error) {
         if (!(error instanceof CipherlogError) || error.code !== 'ERR_WAL_SET_BACK') return onFatal(error)
         groups.halt()

@@ -19,12 +19,18 @@ interface ParsedTile {
 }
 
 /** Parsed tiles of leaf records, by their size in memory. All trails share the limit, because a node may have hundreds. */
-const parsedTiles = new BoundedCache<string, ParsedTile>(16 * 1024 * 1024)
-/** Verified tiles of hashes. They take 16 MiB. */
-const verifiedTiles = new BoundedCache<string, Uint8Array>(2048)
+let parsedTiles = new BoundedCache<string, ParsedTile>(16 * 1024 * 1024)
+/** Verified tiles of hashes, by their number. The default takes 16 MiB. */
+let verifiedTiles = new BoundedCache<string, Uint8Array>(2048)
 /** The memory that the view of one record takes. */
 const viewBytes = 120
 let trailCount = 0
+
+/** Empties the caches of tiles, which all trails of this process share, and gives them a new limit together. */
+export function limitTileCaches(bytesMax: number): void {
+  parsedTiles = new BoundedCache(bytesMax / 2)
+  verifiedTiles = new BoundedCache(bytesMax / 2 / (tileWidthMax * hashBytes))
+}
 
 export class Tiles {
   readonly #disk: Disk

@@ -42,5 +42,6 @@ export const configFields: OptionsOf<NodeConfig> = {
     proofThreads: true,
     unappliedCostMsMax: true,
     signatureTableBytesMax: true,
+    memoryBudgetBytes: true,
   } satisfies OptionsOf<NodeConfig['tuning']>,
 }

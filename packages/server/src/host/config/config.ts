@@ -18,6 +18,7 @@ import { logLevels, type LoggerOptions } from '../telemetry/logging.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
 export { ConfigError } from './config-error.ts'
+import { memoryBudgetBytesDefault, memoryBudgetBytesMin } from './memory-budget.ts'
 import { splitPaths } from './path-list.ts'
 
 /** The default of `tuning.signature_table_bytes_max`. */
@@ -177,6 +178,7 @@ const schema = z.strictObject({
       proof_threads: count(0, 64).default(1),
       unapplied_cost_ms_max: count(1, 60_000).default(200),
       signature_table_bytes_max: count(0, 17_179_869_184).default(signatureTableBytesMax),
+      memory_budget_bytes: count(memoryBudgetBytesMin, 4_000_000_000).default(memoryBudgetBytesDefault),
     })
     .refine((tuning) => tuning.election_ticks > tuning.heartbeat_ticks, {
       path: ['election_ticks'],
@@ -261,6 +263,8 @@ export interface NodeConfig {
     readonly unappliedCostMsMax: number
     /** Memory for tables that verify signatures faster. 0: none. Only `cipherlog-node run` uses it, not `startNode`. */
     readonly signatureTableBytesMax?: number | undefined
+    /** The resident memory that the node aims at under load. The limits of its caches follow from it. Default: 400 MB. */
+    readonly memoryBudgetBytes?: number | undefined
   }
 }
 
@@ -359,6 +363,7 @@ export const configKeys: readonly ConfigKey[] = [
     '<bytes>',
     'memory for tables that verify signatures faster; 0: OpenSSL verifies all',
   ),
+  key('tuning.memory_budget_bytes', 'integer', '<bytes>', 'memory that the node aims at under load; sizes its caches'),
 ]
 
 const knownKeys = new Map(configKeys.map((entry) => [entry.path, entry]))
@@ -661,6 +666,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
       proofThreads: tuning.proof_threads,
       unappliedCostMsMax: tuning.unapplied_cost_ms_max,
       signatureTableBytesMax: tuning.signature_table_bytes_max,
+      memoryBudgetBytes: tuning.memory_budget_bytes,
     },
   }
 }

@@ -23,6 +23,7 @@ const others: Readonly<Record<string, string>> = {
   'storage.on_damage': 'refuseStart',
   'storage.snapshot_bytes_per_second': '70000',
   'tuning.idle_mark_ms': '77',
+  'tuning.memory_budget_bytes': '800000000',
   'archive.place': '/cheap',
   'archive.location': '/cheap',
   'archive.keep_leaves': '5000',

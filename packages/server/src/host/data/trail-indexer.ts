@@ -8,6 +8,7 @@ import { isIndexDamage, openIndexRecords, type IndexRecords, type TrailReader } 
 import type { Pace } from '../../pipeline/trail-index/leaf-terms.ts'
 import { termsVersion } from '../../pipeline/trail-index/terms.ts'
 import { TrailIndex } from '../../pipeline/trail-index/trail-index.ts'
+import { cacheLimitsOf } from '../config/memory-budget.ts'
 import type { NodeContext } from '../node-context.ts'
 
 const roundMs = 500
@@ -23,6 +24,7 @@ export interface TrailIndexerOptions {
   readonly openRecords: (discard: boolean, signal: AbortSignal) => Promise<IndexRecords>
   readonly trails: () => Iterable<TrailReader>
   readonly isDiskFull: () => boolean
+  readonly termBytesMax?: number
   readonly clock: TimedClock
   readonly logger: Logger
   /** Called with the number of leaves in full packs that are not indexed yet. */
@@ -38,6 +40,7 @@ export function openTrailIndexer(
     openRecords: (discard, signal) =>
       openIndexRecords(join(config.dataDir, 'index'), discard, signal, `${termsVersion}/`),
     trails,
+    termBytesMax: cacheLimitsOf(config.tuning.memoryBudgetBytes).termBytesMax,
     isDiskFull: () => diskSpace.reserve.isShort,
     clock,
     logger,
@@ -50,7 +53,7 @@ export function openTrailIndexer(
 }
 
 export class TrailIndexer {
-  readonly index: TrailIndex = new TrailIndex()
+  readonly index: TrailIndex
   readonly #options: TrailIndexerOptions
   readonly #reads = new Semaphore(1)
   readonly #retryAt = new WeakMap<TrailReader, number>()
@@ -69,6 +72,7 @@ export class TrailIndexer {
   /** The node does not wait for the records, because a large index takes seconds to open. */
   constructor(options: TrailIndexerOptions) {
     this.#options = options
+    this.index = new TrailIndex(options.termBytesMax)
     this.#working = this.#opening = this.#open(false).finally(() => (this.#working = undefined))
   }
 

@@ -13,7 +13,7 @@ async function scene() {
   ])
   const cached = { bundle: (await trail.readSigned(0)).slice(), body: (await trail.readBody(0)).slice() }
   trail.fillAtOnce = (kind, _leaf, start, into) => (into.set(cached[kind].subarray(start, start + into.length)), true)
-  const cache = new ValueCache({ bytesMax: 1 })
+  const cache = new ValueCache({ layoutBytesMax: 1, valueBytesMax: 1 })
   return { values, trail, cached, cache, leaf: await cache.readLeaf(trail, 0), reads: new ImmediateReads(30) }
 }
 

@@ -17,7 +17,11 @@ const tableBytes = 2048
 async function scene(bytesMax: number) {
   const disk = countingDisk()
   const trail = await fill(await openMemoryTrail(0, disk), leaves)
-  const cache = new ValueCache({ bytesMax, index: new MemoryRecords().openIndex() })
+  const cache = new ValueCache({
+    layoutBytesMax: bytesMax / 3,
+    valueBytesMax: (bytesMax * 2) / 3,
+    index: new MemoryRecords().openIndex(),
+  })
   const costOf = async (leaf: number, command: number): Promise<number> => {
     disk.bytesRead = 0
     expect(await cache.readValue(await cache.readLeaf(trail, leaf), command)).toEqual(valueOf(leaf, command))

@@ -14,7 +14,7 @@ import { fanOut, leavesAt, type Span } from './span.ts'
 import { termsOf, termsVersion } from './terms.ts'
 
 const hashBytes = 32
-const termBytesMax = 16 * 1024 * 1024
+const termBytesMaxDefault = 16 * 1024 * 1024
 const entryOverheadBytes = 400
 const tilesMax = 256
 /** If the bundles of a span are larger, they come from the archive one by one. */
@@ -36,10 +36,14 @@ export class LeafTerms {
   /** Shows whether the node is busy. */
   appliedBundles = 0
   /** By the digest of a bundle that was applied, or by the position of a leaf that was searched. */
-  readonly #terms = new BoundedCache<string, Uint32Array>(termBytesMax)
+  readonly #terms: BoundedCache<string, Uint32Array>
   readonly #tiles = new BoundedCache<string, Uint8Array>(tilesMax)
   readonly #readingTerms = new Map<string, Promise<Uint32Array>>()
   readonly #readingTiles = new Map<string, Promise<Uint8Array>>()
+
+  constructor(termBytesMax = termBytesMaxDefault) {
+    this.#terms = new BoundedCache(termBytesMax)
+  }
 
   /** Remembers the terms of a new bundle, so that it need not be read and decoded again. */
   applied(digest: Uint8Array, heads: readonly CommandHead[]): void {
