@@ -1,17 +1,13 @@
 /** The CPU that `cipherlog agent` adds to a call, compared with the same call to the SDK. */
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { Agent, request, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
-import { buffer } from 'node:stream/consumers'
 import { systemRandom } from '@cipherlog/core'
-import { root } from '../scripts/pack/entries.ts'
 import { inTurns, type Bench } from './bench.ts'
 import { closedLoop } from './closed-loop.ts'
 import { cpuSecondsOf } from './cpu.ts'
 import { valueBytes } from './load.ts'
 import { measured, ratio, type Table } from './report.ts'
 import { namespace, SealedCluster } from './sealed.ts'
+import { startAgent } from './wide/agent-process.ts'
 
 const names = 64
 
@@ -21,28 +17,12 @@ export const agent: Bench = {
   async run(context) {
     const { folder, quick, rounds, say, scope } = context
     const cluster = await SealedCluster.create(join(folder, 'sealed'), context)
-    const socketPath = join(folder, 'agent.sock')
-    const env = { ...process.env, CIPHERLOG_DIR: cluster.profile.directory, CIPHERLOG_PASSPHRASE: cluster.passphrase }
-    const words = [join(root, 'packages/cli/bin/cipherlog.js'), 'agent', '--socket', socketPath]
-    const child = spawn(process.execPath, words, { env, stdio: ['ignore', 'pipe', 'inherit'] })
-    const exited = once(child, 'exit')
-    scope.defer(async () => void (await (child.kill() && exited)))
-    await Promise.race([once(child.stdout, 'data'), exited])
-
+    const { directory } = cluster.profile
+    const child = await startAgent(cluster.software.command, { directory, passphrase: cluster.passphrase }, scope)
     const value = systemRandom.bytes(valueBytes)
-    const connections = new Agent({ keepAlive: true })
-    async function viaAgent(method: 'PUT' | 'GET', name: string): Promise<unknown> {
-      const [path, headers] = [
-        `/v1/kv/${encodeURIComponent(namespace)}/${name}`,
-        { 'content-type': 'application/octet-stream' },
-      ]
-      const sending = request({ socketPath, agent: connections, method, path, headers })
-      const [response] = (await once(sending.end(method === 'PUT' ? value : undefined), 'response')) as [
-        IncomingMessage,
-      ]
-      const body = await buffer(response)
-      if (response.statusCode !== 200) throw new Error(`The agent has answered: ${body.toString()}`)
-      return body
+    const viaAgent = (method: 'PUT' | 'GET', name: string): Promise<unknown> => {
+      const path = `/v1/kv/${encodeURIComponent(namespace)}/${name}`
+      return child.call(method, path, 'application/octet-stream', method === 'PUT' ? value : undefined)
     }
     const kv = cluster.log.kv(namespace)
     const direct = (method: 'PUT' | 'GET', name: string) => (method === 'PUT' ? kv.put(name, value) : kv.get(name))
@@ -59,7 +39,7 @@ export const agent: Bench = {
           const { calls } = await closedLoop(load, async (n) => void (await call(method, `name-${n % names}`)))
           into.push((((await cpuSecondsOf([pid])) - before) * 1e6) / calls)
         }
-        const sides = [side(viaAgent, child.pid!, own), side(direct, process.pid, sdk)]
+        const sides = [side(viaAgent, child.pid, own), side(direct, process.pid, sdk)]
         for (let round = 0; round <= rounds; round++) await inTurns(round, sides)
         // The first round warms up.
         const [ofAgent, ofSdk] = [own.slice(1), sdk.slice(1)]

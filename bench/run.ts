@@ -65,6 +65,7 @@ import { sums } from './sums.ts'
 import { traces } from './traces.ts'
 import { transactions } from './transactions/transactions.ts'
 import { wal } from './wal.ts'
+import { wide } from './wide/wide.ts'
 import { year } from './year.ts'
 
 const benches: readonly Bench[] = [
@@ -76,6 +77,7 @@ const benches: readonly Bench[] = [
   starts,
   firstPut,
   agent,
+  wide,
   files,
   load,
   stored,

@@ -73,6 +73,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['starts', 1],
     ['first-put', 1],
     ['agent', 1],
+    ['wide', 1, '--release', newestRelease.name],
     ['files', 1, '--release', newestRelease.name],
     ['follow', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],
@@ -163,7 +164,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { rows } = (JSON.parse(stdout) as JsonReport).tables[0]!
-    expect(rows).toHaveLength(13)
+    expect(rows).toHaveLength(16)
     for (const row of rows) {
       const [, own, etcd, toEtcd, release, toRelease] = row.map((cell) => (cell as { median: number }).median)
       expect([toEtcd, toRelease]).toEqual([own! / etcd!, own! / release!])

@@ -21,6 +21,8 @@ export interface Workload {
   readonly callers: number
   /** Puts write 1,000 bytes instead of an object. */
   readonly raw: boolean
+  /** Each record is its own subject. With `new`, every put has a new name, and so creates a key. */
+  readonly subjects?: 'known' | 'new'
   /** Each window starts a new process. Only uniform gets can do that. */
   readonly isCold?: boolean
 }
@@ -32,15 +34,20 @@ export interface Window extends Workload {
 
 export type WindowFigures = Pick<CallFigures, 'calls' | 'callsPerSecond' | 'p50Ms' | 'p99Ms'>
 
-export const namespaceOf = (scans: boolean): string => (scans ? 'ordered' : 'blinded')
+export function namespaceOf({ scans, subjects }: Workload): string {
+  if (subjects !== undefined) return 'people'
+  return scans ? 'ordered' : 'blinded'
+}
+
+const optionsOf = ({ subjects }: Workload, name: string) => subjects && { subject: name }
 
 /** Two primes scatter the order of writing and the popular records over the names. */
 const [writingStride, rankStride] = [1_000_003, 7_368_787]
 
-export async function fill(deployment: Deployment, scans: boolean, records: number): Promise<void> {
-  await deployment.createKv(namespaceOf(scans), scans ? { ordered: true } : {})
-  const kv = deployment.owner.kv<MixedRecord>(namespaceOf(scans))
-  const put = (name: string) => kv.put(name, recordOf(name, largeNote))
+export async function fill(deployment: Deployment, workload: Workload, records: number): Promise<void> {
+  await deployment.createKv(namespaceOf(workload), workload.scans ? { ordered: true } : {})
+  const kv = deployment.owner.kv<MixedRecord>(namespaceOf(workload))
+  const put = (name: string) => kv.put(name, recordOf(name, largeNote), optionsOf(workload, name))
   await repeat(records, 256, (i) => put(nameOf((i * writingStride) % records)))
   await (await put(nameOf(0))).receipt()
 }
@@ -63,17 +70,21 @@ export async function prepareWindow(
   const endpoints = leaderFirst.map(({ endpoint }) => endpoint)
   if (window.isCold === true) {
     return async () =>
-      (await inNewProcess(deployment, { namespace: namespaceOf(scans), endpoints, records, callers, ms })).gets!
+      (await inNewProcess(deployment, { namespace: namespaceOf(window), endpoints, records, callers, ms })).gets!
   }
   const log = await deployment.connect(endpoints)
-  const [kv, ofBytes] = [log.kv<MixedRecord>(namespaceOf(scans)), log.kv(namespaceOf(scans))]
+  const [kv, ofBytes] = [log.kv<MixedRecord>(namespaceOf(window)), log.kv(namespaceOf(window))]
   if (keys === 'cached') await repeat(records / 10, 256, (i) => kv.get(nameOf((i * writingStride) % records)))
   else if (writes < 1) await kv.page({ limit: records })
+  else if (window.subjects === 'known')
+    await repeat(records, 256, (i) => kv.put(nameOf(i), recordOf(nameOf(i), largeNote), optionsOf(window, nameOf(i))))
   const choose = chooserOf(window)
   const acknowledged = new Map<string, number>()
   const orderOf = ({ leaf, command }: { leaf: number; command: number }): number => leaf * 256 + command
   const put = async (name: string): Promise<void> => {
-    const order = orderOf(await (raw ? ofBytes.put(name, valueOf(name)) : kv.put(name, recordOf(name, largeNote))))
+    const order = orderOf(
+      await (raw ? ofBytes.put(name, valueOf(name)) : kv.put(name, recordOf(name, largeNote), optionsOf(window, name))),
+    )
     acknowledged.set(name, Math.max(acknowledged.get(name) ?? 0, order))
   }
   const get = async (name: string): Promise<void> => {
@@ -83,7 +94,8 @@ export async function prepareWindow(
     if (orderOf(read!) < orderMin) throw new Error(`stale value of ${name}`)
   }
   const call = (): Promise<void> => {
-    if (Math.random() < writes) return put(scans ? `${nameOf(below(records))}+${randomUUID()}` : nameOf(choose()))
+    if (Math.random() < writes)
+      return put(scans || window.subjects === 'new' ? `${nameOf(below(records))}+${randomUUID()}` : nameOf(choose()))
     return scans ? scan(kv, choose(), records) : get(nameOf(choose()))
   }
   return () => closedLoop({ callers, ms, callsMax: Infinity }, call)

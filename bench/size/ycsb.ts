@@ -25,6 +25,9 @@ const workloads: Readonly<Record<string, Workload>> = {
   'put-16': { ...puts, title: 'puts, 16 callers' },
   'put-256': { ...puts, title: 'puts, 256 callers', callers: 256 },
   'bytes-256': { ...puts, title: 'puts of bytes, 256 callers', callers: 256, raw: true },
+  'subject-get': { ...gets, title: 'uniform gets, a subject for each record', keys: 'uniform', subjects: 'known' },
+  'subject-put': { ...puts, title: 'puts, a subject for each record, 256 callers', callers: 256, subjects: 'known' },
+  'subject-new': { ...puts, title: 'first puts for a subject, 256 callers', callers: 256, subjects: 'new' },
   E: { ...gets, title: 'E, short scans', writes: 0.05, scans: true },
 }
 
@@ -50,15 +53,16 @@ export const ycsb: Bench = {
   rounds: 3,
   async run(context) {
     const { choices, quick, say } = context
-    const records = choices.entries ?? (quick ? 1000 : 100_000)
+    const entries = choices.entries ?? (quick ? 1000 : 100_000)
     const chosen = Object.entries(workloads).flatMap(([name, each]) =>
       choices.only?.includes(name) === false ? [] : [each],
     )
-    const { plain, early, others, deployments, fillAll } = await startSides(context, records)
+    const { plain, early, others, deployments, fillAll } = await startSides(context)
     const pids = [plain, ...others].flatMap((side) => side.pids)
     const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
     for (const [row, workload] of chosen.entries()) {
-      if (workload.scans !== chosen[row - 1]?.scans) await fillAll(workload.scans)
+      const records = workload.subjects === undefined ? entries : entries / 10
+      if (row === 0 || namespaceOf(workload) !== namespaceOf(chosen[row - 1]!)) await fillAll(workload, records)
       // A host's speed drifts by more than two versions differ, so the sides alternate often.
       const [slices, ms] = quick ? [1, 300] : workload.isCold === true ? [1, 3000] : [3, 1000]
       const rounds = context.rounds * slices
@@ -91,12 +95,13 @@ export const ycsb: Bench = {
     }
     return [
       {
-        title: `Calls per second on ${records.toLocaleString('en-US')} records`,
+        title: `Calls per second on ${entries.toLocaleString('en-US')} records`,
         columns: ['workload', plain.name, ...others.flatMap(({ name }) => [name, `to ${name}`])],
         rows: rates,
         notes: [
           "A record is an object of ten mixed fields and about 1 KB, which etcd's client encodes and decodes as JSON.",
           "A client has met every bundle and has run its load for six seconds, except in a new process. It has 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
+          'The rows with subjects have a tenth of the records. etcd has no subjects, and runs plain calls on as many records.',
           'A round is three windows of one second, or the first three seconds of a new process.',
         ],
       },
@@ -110,7 +115,7 @@ export const ycsb: Bench = {
   },
 }
 
-async function startSides(context: BenchContext, records: number) {
+async function startSides(context: BenchContext) {
   const { folder, scope, quick, say } = context
   const members = quick ? 1 : 3
   const loadProgram = await buildEtcdLoad(folder, new URL('./etcd-ycsb/main.go', import.meta.url))
@@ -120,24 +125,22 @@ async function startSides(context: BenchContext, records: number) {
   const servers = (
     await EtcdServers.createEach(join(folder, 'etcd'), [], { members, tls: false, loadProgram, scope })
   )[0]!
-  const fillAll = async (scans: boolean): Promise<void> => {
+  const fillAll = async (workload: Workload, records: number): Promise<void> => {
     for (const deployment of deployments) {
       say(`filling ${deployment.software.name}`)
-      await fill(deployment, scans, records)
+      await fill(deployment, workload, records)
     }
     say('filling etcd')
-    await servers.load({ fill: true, prefix: namespaceOf(scans), records, note: largeNote })
+    await servers.load({ fill: true, prefix: namespaceOf(workload), records, note: largeNote })
   }
   const etcd: Side = {
     name: 'etcd',
     pids: servers.pids,
-    prepare: ({ title: _, isCold: __, ...flags }) =>
-      Promise.resolve(
-        async () =>
-          JSON.parse(
-            await servers.load({ ...flags, prefix: namespaceOf(flags.scans), note: largeNote }),
-          ) as WindowFigures,
-      ),
+    prepare(window) {
+      const { title: _, isCold: __, subjects: ___, ...flags } = window
+      const load = () => servers.load({ ...flags, prefix: namespaceOf(window), note: largeNote })
+      return Promise.resolve(async () => JSON.parse(await load()) as WindowFigures)
+    },
   }
   const sideOf = (deployment: Deployment, isEarly = false): Side => ({
     name: `${deployment.software.name}${isEarly ? ', early' : ''}`,
