@@ -27,6 +27,7 @@ export const tour: readonly Step[] = [
   disclose,
   { op: 'count', by, namespace: 'revenue', cell: 'acme', amount: 250 },
   { op: 'measure', by, cell: 'acme', sample: 2 },
+  { op: 'measure', by, cell: 'acme', sample: -5 },
   { op: 'applySchema' },
   { op: 'addTickets' },
   { op: 'ticket', by, call: 'raise', name: 'ada' },

@@ -128,8 +128,11 @@ export const writes = {
     }
     const short = (await scene.handle('admin')).vector('latency').addSample([], { cell: step.cell })
     await assert.rejects(short, RangeError, 'a sample without its measurement')
-    await contribute(scene, { ...step, namespace: 'latency', values: [step.sample, step.sample ** 2] }, (log) =>
-      log.vector('latency').addSample([step.sample], { cell: step.cell, idempotencyKey: step.key }),
+    const [values, options] = [[step.sample, step.sample ** 2], { cell: step.cell, idempotencyKey: step.key }]
+    await contribute(scene, { ...step, namespace: 'latency', values }, (log) =>
+      step.sample < 0
+        ? log.vector('latency').add(values, options)
+        : log.vector('latency').addSample([step.sample], options),
     )
   }),
 
