@@ -243,7 +243,9 @@ async function upload(
   }
   cluster.wire.takeParts()
   const options = stated({ subject, hours: expiresAt && expiresAt - model.hour })
-  file.position = (await filesOf(log, file).put(name, source(), options)).position
+  // Small bytes that are at hand take no lease.
+  const given = meanwhile === undefined && file.n % 2 === 0 ? bytes : source()
+  file.position = (await filesOf(log, file).put(name, given, options)).position
   file.pieces.push(...cluster.wire.takeParts())
   assert.ok(file.pieces.length >= file.size / partBytes, 'the wire has missed parts')
 }

@@ -141,7 +141,8 @@ export class Snapshots {
 
   /** Stores and deletes a file. @throws the error with which a snapshot would fail, such as that of a missing grant. */
   async checkWritable(id: string, signal: AbortSignal): Promise<void> {
-    await this.files.put(`.trial-${id}`, Uint8Array.of(0), { subject: null, expiresIn: trialMs, signal })
+    // An iterable takes a lease, as a snapshot does.
+    await this.files.put(`.trial-${id}`, [Uint8Array.of(0)], { subject: null, expiresIn: trialMs, signal })
     await this.files.delete(`.trial-${id}`, { signal })
   }
 

@@ -139,16 +139,21 @@ test('each partition has its own files, apart from values, and a reader of a del
   expect(await parts()).toHaveLength(1)
 })
 
-test('of concurrent uploads under one condition, one wins and the others leave no parts', async () => {
-  const { files, parts } = await started()
-  const { position: ifPosition } = await files.put('a', small, { ifAbsent: true })
-  const texts = ['1', '2', '3', '4']
-  const outcomes = await Promise.allSettled(texts.map((text) => files.put('a', Buffer.from(text), { ifPosition })))
-  expect(texts.filter((_, i) => outcomes[i]!.status === 'fulfilled')).toEqual([await textOf(files, 'a')])
-  await expect(files.put('a', small, { ifPosition: undefined })).rejects.toBeInstanceOf(RejectedError)
-  await expect(files.delete('a', { ifPosition })).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
-  expect(await parts()).toHaveLength(1)
-})
+test.each(['leased', 'small'])(
+  'of concurrent %s uploads under one condition, one wins and the others leave no parts',
+  async (kind) => {
+    const { files, parts } = await started()
+    const { position: ifPosition } = await files.put('a', small, { ifAbsent: true })
+    const texts = ['1', '2', '3', '4']
+    const outcomes = await Promise.allSettled(
+      texts.map((text) => files.put('a', kind === 'small' ? Buffer.from(text) : [Buffer.from(text)], { ifPosition })),
+    )
+    expect(texts.filter((_, i) => outcomes[i]!.status === 'fulfilled')).toEqual([await textOf(files, 'a')])
+    await expect(files.put('a', small, { ifPosition: undefined })).rejects.toBeInstanceOf(RejectedError)
+    await expect(files.delete('a', { ifPosition })).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
+    expect(await parts()).toHaveLength(1)
+  },
+)
 
 test('an upload that fails or is aborted keeps the old file, and deletes its parts', async () => {
   const { files, parts, paused } = await started()
