@@ -8,7 +8,7 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import http from 'node:http'
 import { isAbsolute, join, relative, resolve } from 'node:path'
-import { rolldown, type Plugin } from 'rolldown'
+import { rolldown, type OutputChunk, type OutputOptions, type Plugin } from 'rolldown'
 import { bundleFolder, pathTo } from './entries.ts'
 import { sealInside } from './seal.ts'
 
@@ -57,17 +57,28 @@ export async function writeBundle(
       isOwn(importer) &&
       !/^(?:[.#]|node:)/.test(specifier) &&
       !libraries.some((name) => specifier === name || specifier.startsWith(`${name}/`)),
+    // Groups of chunks require this. No entry may use it, which is checked below.
+    ...(into === bundleFolder && { preserveEntrySignatures: 'allow-extension' }),
     plugins: [keepLocations(folder, isOwn), httpWithoutWebSocket, sealInside],
   })
-  const { output } = await build.write({
+  const options: OutputOptions = {
     dir: folder,
     format: 'esm',
     keepNames: true,
     comments: { jsdoc: false },
     // The polyfill needs `import.meta.url` as it loads, which is missing once an application bundles the SDK as CommonJS.
     polyfillRequire: into !== bundleFolder,
-  })
+  }
+  const groups =
+    into === bundleFolder
+      ? groupsOfSdk((await build.generate(options)).output.filter((file) => file.type === 'chunk'))
+      : []
+  const { output } = await build.write({ ...options, codeSplitting: { groups } })
   await build.close()
+  for (const file of output) {
+    if (into === bundleFolder && file.type === 'chunk' && file.isEntry && file.exports.some((name) => name.length <= 2))
+      throw new Error(`${file.fileName} exports an internal name of the bundle.`)
+  }
   // Node parses the `exports` of the nearest manifest again for each import.
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }\n')
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
@@ -79,6 +90,33 @@ export async function writeBundle(
   )
   await writeFile(join(folder, 'MODULES.txt'), `${names.toSorted().join('\n')}\n`)
   await writeFile(join(folder, 'NOTICES.txt'), await noticesOf(modules.filter((file) => !isOwn(file))))
+}
+
+/**
+ * Each late import cuts the modules that it shares with the SDK into further chunks, and Node resolves and links each of them.
+ * This joins the SDK's chunks as far as no entry gains a module by that, either at its start or later.
+ */
+function groupsOfSdk(chunks: readonly OutputChunk[]) {
+  const byName = new Map(chunks.map((chunk) => [chunk.fileName, chunk]))
+  const loadedBy = (entry: OutputChunk, isLate: boolean): Set<OutputChunk> => {
+    const loaded = new Set([entry])
+    for (const { imports, dynamicImports } of loaded) {
+      for (const name of isLate ? [...imports, ...dynamicImports] : imports)
+        if (byName.has(name)) loaded.add(byName.get(name)!)
+    }
+    return loaded
+  }
+  // The entry of the command only imports its program.
+  const entries = chunks.filter(
+    ({ isEntry, fileName }) => isEntry || byName.get('command.js')!.dynamicImports.includes(fileName),
+  )
+  const loads = entries.flatMap((entry) => [loadedBy(entry, false), loadedBy(entry, true)])
+  const ofSdk = [...loadedBy(byName.get('index.js')!, false)].filter(({ isEntry }) => !isEntry)
+  const groups = Map.groupBy(ofSdk, (chunk) => loads.map((loaded) => Number(loaded.has(chunk))).join(''))
+  return [...groups.values()].map((joined, i) => {
+    const modules = new Set(joined.flatMap(({ moduleIds }) => moduleIds))
+    return { name: `sdk-${i}`, test: (id: string) => modules.has(id), includeDependenciesRecursively: false }
+  })
 }
 
 /** The program of a node is a build of its own, so it contains no module that can decrypt. */

@@ -86,10 +86,12 @@ const otherCommands = [addDisclose, addReceipt, addAudit, addVerify, addWitness,
 interface ProgramOptions {
   /** Receives commander's complaints about the command line. */
   readonly onComplaint?: (text: string) => void
+  /** The first word of the command line. If it names a command, the later ones are left out, which shortens the start. */
+  readonly upTo?: string | undefined
 }
 
 /** Builds the tree of all commands. */
-export function createProgram(io: Io, { onComplaint }: ProgramOptions = {}): CliCommand {
+export function createProgram(io: Io, { onComplaint, upTo }: ProgramOptions = {}): CliCommand {
   const program = new CliCommand('cipherlog', io)
     .description('a replicated log of encrypted commands: servers order and check what they cannot read')
     .version(version, '-V, --version', 'print the version')
@@ -102,8 +104,10 @@ export function createProgram(io: Io, { onComplaint }: ProgramOptions = {}): Cli
     })
     .exitOverride()
   addGlobalOptions(program)
-  for (const add of [...dataCommands, ...clusterCommands, ...accessCommands, ...pollCommands, ...otherCommands])
+  for (const add of [...dataCommands, ...clusterCommands, ...accessCommands, ...pollCommands, ...otherCommands]) {
     add(program)
+    if (program.commands.some((command) => command.name() === upTo)) break
+  }
   addExamples(program)
   return program
 }
@@ -112,7 +116,7 @@ export function createProgram(io: Io, { onComplaint }: ProgramOptions = {}): Cli
 export async function run(args: readonly string[], io: Io): Promise<ExitCode> {
   let complaint = ''
   const json = args.includes('--json')
-  const program = createProgram(io, { onComplaint: (text) => (complaint += text) })
+  const program = createProgram(io, { onComplaint: (text) => (complaint += text), upTo: args[0] })
   try {
     await program.parseAsync(args, { from: 'user' })
     return exitCodes.done
