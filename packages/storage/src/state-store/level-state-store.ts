@@ -21,13 +21,18 @@ import { copyLevel } from './copy-level.ts'
 import { StateDamagedError, StorageFailedError } from '../errors.ts'
 import { type Level, type LevelCheck, LevelDamage, openLevel, scrubLevel } from '../level/open-level.ts'
 import { JoinedBackend, joinedKey, takenAtOnce, wholeRanges } from './joined-backend.ts'
-import { keyOfBytes, offHeap } from './keys.ts'
+import { bytesOfKey, keyOfBytes, offHeap } from './keys.ts'
 import { batchBytesMax, OpenIterators } from './open-iterators.ts'
 import { OverlayStateStore, type StateBackend } from './overlay-state-store.ts'
+import { ReplacedKeys } from './replaced-keys.ts'
 import { type KeyRange, type StateStore, stateKeyBytesMax } from './state-store.ts'
 
 const generationPath = 'generation'
 const joinedPath = 'joined'
+/** LevelDB's smallest tables, because an erasure rewrites whole ones. 2 GB of them may be open. */
+const tableSettings = { maxFileSize: 1024 * 1024, maxOpenFiles: 2000 }
+/** The compaction of one key also rewrites its neighbours: LevelDB lets a table overlap ten tables of the next level. */
+const keyCompactionBytes = 10 * tableSettings.maxFileSize
 
 /**
  * Verifies the checksums of the store in `directory` and opens it, or creates it.
@@ -136,7 +141,11 @@ function openDatabase(
   check: LevelCheck,
   createIfMissing = false,
 ): Promise<Level> {
-  return openLevel(path.join(directory, String(generation)), check, { compression: false, createIfMissing })
+  return openLevel(path.join(directory, String(generation)), check, {
+    compression: false,
+    createIfMissing,
+    ...tableSettings,
+  })
 }
 
 interface LevelDatabase {
@@ -148,6 +157,8 @@ interface LevelDatabase {
 
 function levelBackend({ directory, disk, generation, level }: LevelDatabase): StateBackend {
   const iterators = new OpenIterators(systemClock)
+  const replaced = new ReplacedKeys()
+  let writing: Promise<void> | undefined
   return {
     get(key) {
       const value = level.getSync(offHeap(key))
@@ -169,21 +180,31 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       }
     },
     async purge(prefix) {
+      const { ranges, done } = replaced.begin(keyOfBytes(prefix))
+      if (ranges.length === 0) return true
+      // A write that began before the first purge lists nothing. Its caller gets its error.
+      await Promise.allSettled([writing])
       if (!(await iterators.haveEnded())) return false
-      await rewriteTables(level, prefix)
+      const isWholeCheaper =
+        (ranges.length - 1) * keyCompactionBytes > (await level.approximateSize(prefix, endOf(prefix)))
+      for (const range of isWholeCheaper ? [prefix] : ranges.map(bytesOfKey)) await rewriteTables(level, range)
       // Iterators that were opened meanwhile keep the old tables.
       if (!(await iterators.haveEnded())) return false
       // LevelDB deletes unused tables only after a compaction. No table has this key, so none is written.
       await level.compactRange(behindAllKeys, behindAllKeys)
+      done()
       return true
     },
     async write(changes) {
       const batch = level.batch()
+      const replacing: string[] = []
       for (const [key, value] of changes) {
+        if (replaced.isListed(key) && level.getSync(keyBuffer.key(key)) !== undefined) replacing.push(key)
         if (value === undefined) batch.del(keyBuffer.key(key))
         else batch.put(keyBuffer.key(key), valueBuffer.value(value))
       }
-      await batch.write({ sync: true })
+      await (writing = batch.write({ sync: true }))
+      for (const key of replacing) replaced.add(key)
     },
     async prepare() {
       const next = generation + 1
@@ -258,14 +279,18 @@ const valueBuffer = new ScratchBuffer()
  * into it that spans the range: it deletes two keys that are too long to be in use.
  */
 async function rewriteTables(level: LevelDatabase['level'], prefix: Uint8Array): Promise<void> {
-  const end = upperBound(prefix).lt ?? behindAllKeys
+  const end = endOf(prefix)
   await level.compactRange(prefix, end)
   const unused = [0x00, 0xff].map((byte) => concatBytes(prefix, new Uint8Array(stateKeyBytesMax + 1).fill(byte)))
+  // Without it, a higher level drops a deletion that lies outside all deeper tables, and the merge never happens.
+  await using _keepsDeletions = level.snapshot()
   await level.batch(unused.map((key) => ({ type: 'del', key })))
   await level.compactRange(prefix, end)
 }
 
 const behindAllKeys = new Uint8Array(2 * stateKeyBytesMax + 2).fill(0xff)
+
+const endOf = (prefix: Uint8Array): Uint8Array => upperBound(prefix).lt ?? behindAllKeys
 
 /** The first key after all keys that start with `prefix`; no bound if there is none. */
 function upperBound(prefix: Uint8Array): { lt?: Uint8Array } {

@@ -8,6 +8,7 @@ import { codeOf } from '../../../../packages/storage/src/wal/compliance.fixture.
 import { createLevelStateStore, stateDatabase } from '../../../../packages/storage/src/state-store/level-state-store.ts'
 import { createMemoryStateStore } from '../../../../packages/storage/src/state-store/memory-state-store.ts'
 import { OverlayStateStore } from '../../../../packages/storage/src/state-store/overlay-state-store.ts'
+import { replacedKeysMax } from '../../../../packages/storage/src/state-store/replaced-keys.ts'
 import type { StateLocation, StateStore } from '../../../../packages/storage/src/state-store/state-store.ts'
 
 const key = (text: string) => utf8(text)
@@ -478,6 +479,56 @@ describe('createLevelStateStore()', () => {
     const secrets = ['secret 0', 'secret 1', 'secret 2', 'secret 3', 'old secret']
     expect(await Promise.all(secrets.map(holds))).toEqual(secrets.map(() => false))
     expect(utf8ToString(store.get(key('e77'))!)).toBe('new')
+    await store.close()
+    await rm(directory, { recursive: true })
+  })
+
+  it('a later purge() rewrites only the tables near changed keys, and leaves none of their old values', async () => {
+    const at = path.join(await makeDirectory(), 'state')
+    const store = await createLevelStateStore(at)
+    const persist = (): Promise<void> => store.persist(store.checkpoint())
+    const nameOf = (i: number): string => `e${String(i).padStart(5, '0')}x`
+    const tables = async () => (await readdir(path.join(at, '0'))).filter((name) => name.endsWith('.ldb'))
+    const rewrittenByPurge = async (): Promise<number> => {
+      const before = await tables()
+      expect(await store.purge(utf8('e'))).toBe(true)
+      const after = await tables()
+      return before.filter((name) => !after.includes(name)).length
+    }
+    const count = 1500
+    // The old and the new value get into one table, which is too large for the next one to be placed right above it.
+    put(store, nameOf(5), 'first secret')
+    await persist()
+    for (let i = 0; i < count; i++) put(store, nameOf(i), `secret ${i}.`.padEnd(10_000))
+    await persist()
+    await rewrittenByPurge()
+    expect(await holdsIn(at, 'first secret')).toBe(false)
+    expect((await tables()).length).toBeGreaterThan(13)
+
+    put(store, 'e00000y', 'a new key')
+    await persist()
+    expect(await rewrittenByPurge()).toBe(0)
+
+    // The last key of all is the last one of its table.
+    for (const i of [1234, count - 1]) {
+      put(store, nameOf(i), 'erased')
+      await persist()
+      expect(await holdsIn(at, `secret ${i}.`)).toBe(true)
+      expect(await rewrittenByPurge()).toBeLessThan(13)
+      expect(await holdsIn(at, `secret ${i}.`)).toBe(false)
+    }
+
+    // A purge that a listing holds up forgets no key, and neither does a list that grows too long.
+    for (const changed of [[7], Array.from({ length: replacedKeysMax + 2 }, (_, i) => 100 + i)]) {
+      const listing = store.iterate(utf8('k'))[Symbol.asyncIterator]()
+      for (const i of changed) store.delete(key(nameOf(i)))
+      await persist()
+      expect(await store.purge(utf8('e'))).toBe(false)
+      await listing.next()
+      await rewrittenByPurge()
+      for (const i of [changed[0], changed.at(-1)]) expect(await holdsIn(at, `secret ${i}.`)).toBe(false)
+    }
+    expect(await holdsIn(at, 'secret 8.')).toBe(true)
     await store.close()
     await rm(directory, { recursive: true })
   })
