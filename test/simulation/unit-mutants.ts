@@ -520,6 +520,29 @@ const identityMutants: readonly UnitMutant[] = [
   ),
 ]
 
+const storage = mutantsOf('storage')
+const stateStore = 'test/promises/packages/storage/state-store.test.ts'
+const erasureMutants: readonly UnitMutant[] = [
+  storage(
+    'purge-misses-a-replaced-key',
+    ['state-store/level-state-store', 'for (const key of replacing) replaced.add(key)', ''],
+    stateStore,
+    'a later purge',
+  ),
+  storage(
+    'purge-leaves-the-deepest-table',
+    ['state-store/level-state-store', 'await using _keepsDeletions = level.snapshot()', ''],
+    stateStore,
+    'a later purge',
+  ),
+  server(
+    'eraser-never-rests',
+    ['pipeline/snapshots/own-snapshots', '(restFactor + 1) * workMs', '0'],
+    'pipeline/erase/eraser',
+    'a stream of erasures',
+  ),
+]
+
 export const unitMutants: readonly UnitMutant[] = [
   ...sdkMutants,
   ...appendUnitMutants,
@@ -529,5 +552,6 @@ export const unitMutants: readonly UnitMutant[] = [
   ...restoreMutants,
   ...recoveryMutants,
   ...discardedMutants,
+  ...erasureMutants,
   ...identityMutants,
 ]

@@ -1,5 +1,5 @@
-import { CipherlogError, encode, every, silentLogger, sleep, toHex, utf8 } from '@cipherlog/core'
-import { commandArguments, group0, suites } from '@cipherlog/format'
+import { CipherlogError, decode, encode, every, silentLogger, sleep, toHex, utf8 } from '@cipherlog/core'
+import { commandArguments, erasureStatement, group0, signedErasureStatement, suites } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import {
   createMemoryDisk,
@@ -11,7 +11,8 @@ import {
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { OverlayStateStore } from '../../../../storage/src/state-store/overlay-state-store.ts'
 import { idOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { createMemberDisk, openMemoryMember } from '../fixtures/member.fixture.ts'
 import { inMemoryMarker } from '../marker.ts'
@@ -186,6 +187,34 @@ it('a backfill that a lost leaf holds up still takes the older leaves, and an er
   await poll(() => disks.holding(body)).not.toContain('trail')
   expect([second.member.trail.trailFrom, second.member.erasures().step]).toEqual([512, 'trail'])
   await second.stop()
+})
+
+it('a stream of erasures is carried out in rounds, which rest four times as long as they take', async () => {
+  const cluster = await TestCluster.build(['r1'], 'values', 3)
+  const disks = new Disks(cluster)
+  const { member, propose, stop } = await disks.start()
+  for (const event of cluster.setup) await propose(event)
+  await propose(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }])))
+  const dpo = new Writer(cluster.fixture, 'dpo')
+  await propose(dpo.open())
+  // Each round purges two prefixes, so it takes four seconds of simulated time.
+  let purges = 0
+  vi.spyOn(OverlayStateStore.prototype, 'purge').mockImplementation(async () => {
+    purges++
+    await sleep(clock, 2000)
+    return true
+  })
+  onTestFinished(() => void vi.restoreAllMocks())
+  const signedLeaves = new Set<number>()
+  for (const end = clock.monotonic() + 55_000; clock.monotonic() < end;) {
+    await propose(dpo.bundle([dpo.command({ ...head, key: opaque('key a', 33) }, {})]))
+    await sleep(clock, 500)
+    const { statement } = member.erasures()
+    if (statement !== undefined)
+      signedLeaves.add(decode(erasureStatement, decode(signedErasureStatement, statement)[0]).leaf)
+  }
+  expect([purges, signedLeaves.size]).toEqual([6, 3])
+  await stop()
 })
 
 it('a log that has handed its data over outlasts snapshots that come and go while it reads them', async () => {

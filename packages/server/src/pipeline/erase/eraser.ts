@@ -9,6 +9,9 @@
  * 4. The state store rewrites the files that held wrapped keys and prepared bundles.
  * 5. Other replicas and nodes that have the predecessors do the same (earlier-logs.ts).
  *
+ * A round costs a snapshot, and covers all erasures that wait at its start. The eraser then rests, so that rounds take at most
+ * a fifth of the time.
+ *
  * A new log carries out the erasures of its predecessors once more, as if its first leaf were an erasure. Their
  * replicas may have ended before they were done. After a restore, the first leaf has erasures of its own.
  *
@@ -16,7 +19,7 @@
  *
  * Each step can be repeated, and after a restart all are. The marker is written after the last one.
  */
-import { equalBytes, errorCode, type Logger } from '@cipherlog/core'
+import { equalBytes, errorCode, type Clock, type Logger } from '@cipherlog/core'
 import { trailFromOf, type StoredErasure } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import {
@@ -71,12 +74,15 @@ export interface EraserOptions {
   readonly dropFetched: (index: number) => Promise<boolean>
   /** Asks every replica to take a snapshot. */
   readonly wantSnapshot: () => Promise<unknown>
+  /** Takes the duration of a round without its snapshot, and returns the time at which the next round may begin. */
+  readonly restAfter: (workMs: number) => number
   /**
    * Removes the write-ahead log up to an entry. Resolves with false if that is not possible now.
    * @param index - the index of a snapshot.
    */
   readonly dropLog: (index: number) => Promise<boolean>
   readonly marker: ErasureMarker
+  readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
 }
@@ -92,6 +98,13 @@ export class Eraser {
   #overwritten: { readonly upTo: StoredErasure; readonly earlier: EarlierErasures } | undefined
   /** While a trail has a gap: its extent, the tries that found it so, and the newest erasure that was done outside it. */
   #gap: { readonly extent: string; tries: number; doneAround?: StoredErasure } | undefined
+  /** The erasure that waits for its checkpoint. Newer ones do not replace it, or a stream of them would never be done. */
+  #unpublished: StoredErasure | undefined
+  /** The same for the erasure that waits for its snapshot and the later steps. */
+  #clearing: StoredErasure | undefined
+  /** The time that the steps of this round have taken, without their waits. */
+  #workMs = 0
+  #restsUntil = -Infinity
   /** The newest erasure that is complete in this log's own files. */
   #cleared: StoredErasure | undefined
   /** Leaves before this one remain only in the trail ({@link Eraser.forget}). */
@@ -119,15 +132,19 @@ export class Eraser {
     if (this.#pause > 0) this.#pause--
     if (this.#working !== undefined || this.#stopped || this.#pause > 0) return
     if (this.#hasNewCopy()) return this.#run(this.#beginAgain())
-    const { ledger } = this.#options.applied()
+    const { applied, clock, marker } = this.#options
+    const { ledger } = applied()
     if (ledger.treeSize === this.#doneAtSize) return
     const newest = newestFor(ledger)
-    if (newest === undefined || !isBehind(newest, this.#options.marker.read())) {
+    if (newest === undefined || !isBehind(newest, marker.read())) {
       this.#doneAtSize = ledger.treeSize
       return
     }
+    // During the rest, the last round may still wait for other nodes.
+    const upTo = clock.monotonic() < this.#restsUntil ? this.#cleared! : newest
+    if (!isBehind(upTo, marker.read())) return void (this.#step = 'snapshot')
     this.#pause = waitTicks
-    this.#run(this.#erase(this.#pass?.upTo ?? newest))
+    this.#run(this.#erase(this.#pass?.upTo ?? this.#unpublished ?? upTo))
   }
 
   #hasNewCopy(): boolean {
@@ -165,9 +182,10 @@ export class Eraser {
 
   /** Runs the steps until one has to wait. */
   async #erase(newest: StoredErasure): Promise<void> {
-    const { applied, olderTrails, publishedSize, marker, logger } = this.#options
+    const { applied, olderTrails, publishedSize, marker, clock, logger } = this.#options
     this.#step = 'checkpoint'
-    if (publishedSize() <= newest.leaf) return
+    this.#unpublished = publishedSize() <= newest.leaf ? newest : undefined
+    if (this.#unpublished !== undefined) return
     this.#step = 'trail'
     if (applied().trail.trailFrom > 0 || olderTrails().areWhole?.() === false || olderTrails().areKnown?.() === false) {
       // Packs that are fetched again may have bodies that an interrupted pass had overwritten.
@@ -176,22 +194,35 @@ export class Eraser {
     }
     this.#gap = undefined
     if (this.#overwritten === undefined || isBehind(newest, this.#overwritten.upTo)) {
+      const start = clock.monotonic()
       const packs = await this.#overwrite(newest)
       if (this.#stopped) return
+      this.#workMs += clock.monotonic() - start
       const earlier = { by: applied().ledger.group, erasure: newest.leaf, packs }
       this.#overwritten = { upTo: newest, earlier }
     }
-    if (isBehind(newest, this.#cleared)) {
-      const covers = ({ manifest }: StoredSnapshot): boolean => manifest.treeSize > newest.leaf
-      if ((await this.#clear(covers)) === undefined) return
-      this.#cleared = newest
-    }
+    if (isBehind(newest, this.#cleared) && !(await this.#clearErased(newest))) return
+    const done = isBehind(newest, this.#cleared) ? this.#cleared! : newest
     this.#step = 'earlier logs'
     if ((await olderTrails().forget?.(this.#overwritten.earlier)) === false) return
-    await marker.write(newest)
+    await marker.write(done)
     this.#step = undefined
     this.#pause = 0
-    logger.info({ leaf: newest.leaf }, 'erased records are gone from this disk')
+    logger.info({ leaf: done.leaf }, 'erased records are gone from this disk')
+  }
+
+  /** Ends the round, for `newest` if the snapshot covers it. @returns false if a step has to wait. */
+  async #clearErased(newest: StoredErasure): Promise<boolean> {
+    const { snapshots, restAfter, clock } = this.#options
+    const isCovered = (snapshots.list()[0]?.manifest.treeSize ?? 0) > newest.leaf
+    const upTo = (this.#clearing = isCovered ? newest : (this.#clearing ?? newest))
+    const start = clock.monotonic()
+    if ((await this.#clear(({ manifest }) => manifest.treeSize > upTo.leaf)) === undefined) return false
+    this.#cleared = upTo
+    this.#clearing = undefined
+    this.#restsUntil = restAfter(this.#workMs + clock.monotonic() - start)
+    this.#workMs = 0
+    return true
   }
 
   /**

@@ -73,7 +73,7 @@ const edgeShareMax = 1 / 4
 const edgeBytesMin = 1024 * 1024
 /** The wait after a snapshot did not fit. It doubles with each attempt, because the other replicas take one too. */
 const [postponedMsMin, postponedMsMax] = [10_000, 240_000]
-/** While space is short, a log waits this many times as long as its last snapshot took, before it asks for another. */
+/** Before it asks for a snapshot to free space or to erase, a log waits this many times as long as the last one took. */
 const restFactor = 4
 /** A peer asks every second until a majority names one digest. After this many questions, the digests probably differ. */
 const disputeQueries = 20
@@ -256,6 +256,20 @@ export class OwnSnapshots {
     // Not awaited: without a quorum the mark has no outcome, and a node that stops waits for this call.
     else void replicator.propose(entryKinds.mark, encode(mark, { reason: markReasons.snapshot }))
     return true
+  }
+
+  /** As {@link OwnSnapshots.request}, unless the log still rests from its last snapshot, which any replica may have requested. */
+  async requestIfRested(): Promise<boolean> {
+    return this.#options.clock.monotonic() >= this.#restsUntil && this.request(true)
+  }
+
+  /**
+   * Lengthens the rest for other work that went with the last snapshot. That work may itself have used up a part of the rest.
+   * @returns the monotonic time at which the rest ends.
+   */
+  restAfter(workMs: number): number {
+    const from = Math.max(this.#restsUntil, this.#options.clock.monotonic() - workMs)
+    return (this.#restsUntil = from + (restFactor + 1) * workMs)
   }
 
   get #isPostponed(): boolean {
