@@ -36,7 +36,9 @@ import { rules } from './local/rules.ts'
 import { views } from './local/views.ts'
 import { watchDelay } from './local/watch-delay.ts'
 import { describeMachine } from './machine.ts'
+import { erasure } from './memory/erasure.ts'
 import { memory } from './memory/memory.ts'
+import { nodeMemory } from './memory/node-memory.ts'
 import { placement } from './groups/placement.ts'
 import { pauses } from './pauses/pauses.ts'
 import { parsersBench } from './parsers.ts'
@@ -112,6 +114,8 @@ const benches: readonly Bench[] = [
   audit,
   follow,
   memory,
+  nodeMemory,
+  erasure,
   fhe,
   statistics,
   sums,

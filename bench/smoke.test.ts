@@ -83,6 +83,8 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['pauses', 1, '--only', 'cut-off-leader,full-leader,split'],
     ['audit', 1],
     ['memory', 2],
+    ['node-memory', 2, '--only', 'burst,plateau', '--release', newestRelease.name],
+    ['erasure', 1, '--release', newestRelease.name],
     ['fhe', 1],
     ['statistics', 2],
     ['sums', 1],
