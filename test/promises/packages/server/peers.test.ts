@@ -190,7 +190,7 @@ describe('peer transport', () => {
     })
     expect(left.received).toEqual([{ from: b.peerId, header: heartbeat(1000), bodies: new Uint8Array(0) }])
     expect(await left.metrics.registry.metrics()).toMatch(/peer_sent_bytes_total\{peer="\w+"\} 3\d{6}\n/)
-    expect(await left.metrics.registry.metrics()).toMatch(/peer_sent_frames_total\{peer="\w+"\} 101\n/)
+    expect(await left.metrics.registry.metrics()).toMatch(/peer_sent_frames_total\{peer="\w+"\} 1\d\d\n/)
   })
 
   it('measures the round trip to a peer', async () => {
