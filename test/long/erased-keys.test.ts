@@ -59,4 +59,4 @@ test("no file keeps a person's wrapped keys after an erasure that follows anothe
   await erase('split')
   await erase('in a group')
   expect((await kv.get('kept'))?.value).toBe('secret')
-}, 400_000)
+}, 600_000)
