@@ -11,8 +11,7 @@ import {
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
-import { expect, it, onTestFinished, vi } from 'vitest'
-import { OverlayStateStore } from '../../../../storage/src/state-store/overlay-state-store.ts'
+import { expect, it } from 'vitest'
 import { idOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { createMemberDisk, openMemoryMember } from '../fixtures/member.fixture.ts'
 import { inMemoryMarker } from '../marker.ts'
@@ -42,6 +41,7 @@ class Disks {
     await until(() => member.replicator.leadingSince() !== undefined, 'it leads')
     return {
       member,
+      wal,
       propose: (proposal: Proposal) => member.replica.propose({ ...proposal, receipt: true }),
       async stop() {
         stopTicks()
@@ -192,19 +192,19 @@ it('a backfill that a lost leaf holds up still takes the older leaves, and an er
 it('a stream of erasures is carried out in rounds, which rest four times as long as they take', async () => {
   const cluster = await TestCluster.build(['r1'], 'values', 3)
   const disks = new Disks(cluster)
-  const { member, propose, stop } = await disks.start()
+  const { member, wal, propose, stop } = await disks.start()
   for (const event of cluster.setup) await propose(event)
   await propose(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }])))
   const dpo = new Writer(cluster.fixture, 'dpo')
   await propose(dpo.open())
-  // Each round purges two prefixes, so it takes four seconds of simulated time.
-  let purges = 0
-  vi.spyOn(OverlayStateStore.prototype, 'purge').mockImplementation(async () => {
-    purges++
-    await sleep(clock, 2000)
-    return true
-  })
-  onTestFinished(() => void vi.restoreAllMocks())
+  // Each round takes four seconds of simulated time.
+  let rounds = 0
+  const purge = wal.purge.bind(wal)
+  wal.purge = async () => {
+    rounds++
+    await sleep(clock, 4000)
+    return purge()
+  }
   const signedLeaves = new Set<number>()
   for (const end = clock.monotonic() + 55_000; clock.monotonic() < end;) {
     await propose(dpo.bundle([dpo.command({ ...head, key: opaque('key a', 33) }, {})]))
@@ -213,7 +213,7 @@ it('a stream of erasures is carried out in rounds, which rest four times as long
     if (statement !== undefined)
       signedLeaves.add(decode(erasureStatement, decode(signedErasureStatement, statement)[0]).leaf)
   }
-  expect([purges, signedLeaves.size]).toEqual([6, 3])
+  expect([rounds, signedLeaves.size]).toEqual([3, 3])
   await stop()
 })
 
