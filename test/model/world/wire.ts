@@ -21,6 +21,7 @@ export const failingCalls = [
   'session',
   'keyEvents',
   'findEnvelope',
+  'findLeaves',
   'findCommand',
   'cell',
   'confirm',

@@ -2,6 +2,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { FoundLeaves, WatchedLeaf } from '@cipherlog/api'
 import { Keyring, type SqlView } from '@cipherlog/client'
 import { CipherlogError, systemClock } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
@@ -268,6 +269,30 @@ test('the column id has the order of a log, whose load skips the leaves before i
   expect(entries[0]!.leaf - Math.min(...starts)).toBeLessThan(8)
 })
 
+test('the load of a log gets no head of other writes, also if it must explain an erased record', async () => {
+  await create('sparse', { machine: 'log' })
+  const others = new Set<number>()
+  for (const subject of ['kept', 'gone', 'kept too']) {
+    await world.log.log('sparse').append(subject, { subject })
+    for (let i = 0; i < 10; i++) others.add((await world.log.kv('orders').put('noise', i)).leaf)
+    others.add((await world.log.kv('orders').erase('noise')).leaf)
+  }
+  await world.log.eraseSubject('gone')
+  const received: number[] = []
+  async function* noted(leaves: AsyncIterable<WatchedLeaf>) {
+    for await (const leaf of leaves) {
+      if (leaf.signed.length > 0) received.push(leaf.leaf)
+      yield leaf
+    }
+  }
+  const dial = interceptedDial(({ method }, send) =>
+    method === 'readLeaves' || method === 'watch' ? noted(send() as never) : send(),
+  )
+  await using log = await world.connect({ dial })
+  expect(await valuesOf(await log.sql(['sparse']), 'sparse')).toEqual(['kept', 'kept too'])
+  expect(received.filter((leaf) => others.has(leaf))).toEqual([])
+})
+
 test('a record without a readable name fails a view with advice that needs no name', async () => {
   await create('nameless')
   await sendRaw(world.log, { namespace: 'nameless', name: 'x', key: new Uint8Array(32).fill(7), wraps: 'flipped' })
@@ -307,6 +332,48 @@ describe('beside one faulty replica of three', () => {
       return method === 'list' ? (send() as Promise<object>).then((page) => ({ ...page, values: [] })) : send()
     })
     expect(await valuesOf(await log.sql(['orders']), 'orders')).toEqual(['x', 'y'])
+  })
+
+  describe('the load of a log is complete although that replica', () => {
+    beforeAll(async () => {
+      for (const subject of ['a', 'b', 'c']) {
+        await three.log.log('audit').append(subject, { subject })
+        await three.log.kv('orders').put('x', 'x')
+      }
+      await three.log.eraseSubject('b')
+    })
+    const lies: Record<string, (found: FoundLeaves) => unknown> = {
+      'lists nothing': ({ end }) => ({ leaves: [], end }),
+      'lists leaves that do not exist': () => ({ leaves: [2 ** 40, 0, 0], end: 2 ** 41 }),
+      'searches almost nothing': ({ end }) => ({ leaves: [], end: Math.min(end, 2) }),
+      'lacks the call': () => refuse('ERR_UNIMPLEMENTED'),
+      'refuses the call': () => refuse('ERR_NOT_FOUND'),
+    }
+
+    test.each(Object.keys(lies))('%s', async (lie) => {
+      const lied = Promise.withResolvers<void>()
+      let requests = 0
+      await using log = await connect(({ address, method }, send) => {
+        if (method !== 'findLeaves') return send()
+        // The faulty replica answers first, so that it is part of the quorum.
+        if (address !== three.cluster.endpoints[0]) return lied.promise.then(() => send())
+        requests++
+        return (send() as Promise<FoundLeaves>).then(lies[lie]).finally(lied.resolve)
+      })
+      expect(await valuesOf(await log.sql(['audit']), 'audit')).toEqual(['a', 'c'])
+      // The present cursor and the load need one each, and one more if they must explain the erased record.
+      expect([3, 4]).toContain(requests)
+    })
+
+    test('ends each range without a leaf', async () => {
+      let [faulty, ranges]: [string | undefined, number] = [undefined, 0]
+      await using log = await connect(({ address, method, args }, send) => {
+        const isRange = method === 'readLeaves' && (args[0] as { lastLeaf: number }).lastLeaf < Number.MAX_SAFE_INTEGER
+        return isRange && address === (faulty ??= address) ? (ranges++, (async function* () {})()) : send()
+      })
+      expect(await valuesOf(await log.sql(['audit']), 'audit')).toEqual(['a', 'c'])
+      expect(ranges).toBeGreaterThan(0)
+    })
   })
 
   test.each(['ERR_POLICY_RESTORED', 'ERR_TRAIL_NOT_HERE'])('%s does not make a view discard its rows', async (code) => {

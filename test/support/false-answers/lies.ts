@@ -38,6 +38,7 @@ const methodsOf: Record<keyof typeof CipherlogService.method, readonly Method[]>
   getErasures: ['erasures'],
   getSession: ['session'],
   findEnvelope: ['findEnvelope'],
+  findLeaves: ['findLeaves'],
   findCommand: ['findCommand'],
   watch: ['watch'],
   readLeaves: ['readLeaves'],

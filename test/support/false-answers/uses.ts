@@ -130,6 +130,17 @@ export const uses: Record<string, Use> = {
       return () => expect([desk, accounts]).toEqual([[{ value: `${number}` }], accountsNow.map((row) => ({ row }))])
     },
   },
+  'a view of a log': {
+    mustSucceed: true,
+    async run(handle) {
+      await using view = await handle.sql(['events'], patient)
+      const { rows } = await view.table("select value->>'$' from events order by id", [], {
+        partition: 'acme',
+        ...patient,
+      })
+      return () => expect(rows.flat()).toEqual([0, 1, 2, 3])
+    },
+  },
   'a machine': {
     mustSucceed: true,
     async run(handle, { number }) {

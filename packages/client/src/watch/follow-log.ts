@@ -103,16 +103,16 @@ export async function* followLog<S extends Step>(
       }
       const query = { fromLeaf: next, generation, knownSize, ...reading.filters }
       const leaves = withEnvelopesAhead(context, namespace, signal, (left) => {
-        const open = (until: AbortSignal) =>
+        const open = (until: AbortSignal, fromLeaf = query.fromLeaf) =>
           treeSize === undefined && (tellsEnd || partEnd !== undefined)
             ? presentThenNew(
                 context,
                 connection,
-                { ...query, sizeMin: verifiedSize(view) },
+                { ...query, fromLeaf, sizeMin: verifiedSize(view) },
                 partEnd && { lastLeaf: partEnd.lastLeaf },
                 until,
               )
-            : connection.watch(query, until)
+            : connection.watch({ ...query, fromLeaf }, until)
         const hasEnd = treeSize !== undefined || tellsEnd || partEnd !== undefined
         const silentMsMax = hasEnd && idleMsMax === Infinity ? silentMsMin * 2 ** Math.min(attempt, 6) : undefined
         const source = { part, connection, fromLeaf: next, treeSize, silentMsMax, tellsEnd, signal: left, open }

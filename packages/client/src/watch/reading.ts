@@ -20,8 +20,8 @@ export interface LeafSource {
   readonly tellsEnd: boolean
   /** Aborts when the reader has left. */
   readonly signal: AbortSignal
-  /** Sends the request, which ends when its signal aborts. */
-  open(signal: AbortSignal): AsyncIterable<WatchedLeaf>
+  /** Sends the request, which ends when its signal aborts. @param fromLeaf - a later leaf than that of the source. */
+  open(signal: AbortSignal, fromLeaf?: number): AsyncIterable<WatchedLeaf>
 }
 
 export interface Reading<S extends Step> {

@@ -14,7 +14,9 @@ export function batchOf(
   fromLeaf: number,
 ): Promise<{ readonly leaf: number; readonly record: BatchRecord }> {
   const lastLeaf = fromLeaf + batchLeavesMax
-  const query = { namespace: undefined, generation, fromLeaf, lastLeaf, bodies: { commands: [] } }
+  // Only the kinds of the leaves matter, so the replica can leave out their bundles. The field has 32 bits.
+  const knownLeaves = lastLeaf < 2 ** 32 ? Array.from({ length: batchLeavesMax + 1 }, (_, i) => fromLeaf + i) : []
+  const query = { namespace: undefined, generation, fromLeaf, lastLeaf, knownLeaves, bodies: { commands: [] } }
   return replicas.read(async (connection) => {
     const over = new AbortController()
     let leaf = -1

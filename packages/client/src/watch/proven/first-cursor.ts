@@ -5,7 +5,6 @@
  * Invariant: a cursor is not later than a proven batch record which shows that no wanted command precedes it. So a replica can
  * make a follower begin too early, but never too late. The follower of a partition [asks a quorum](./partition-start.ts) first.
  */
-import { CipherlogError } from '@cipherlog/core'
 import type { BatchRecord } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import { backupPointOf } from '../../verify/positions.ts'
@@ -13,7 +12,7 @@ import { joinPositions } from '../cursor.ts'
 import type { LogContext } from '../log-entry.ts'
 import { batchOf } from './batch-records.ts'
 import { leafReading, type FollowedScope } from './leaf-reading.ts'
-import { partitionStart } from './partition-start.ts'
+import { allowsEarlierStart, partitionStart } from './partition-start.ts'
 
 export interface FirstCursorOptions {
   /** Also skips the records that are past the present retention time, by proven log time. */
@@ -94,7 +93,3 @@ async function countSkipped(
   }
   return low
 }
-
-/** An earlier start is right too. If the follower needs leaves that no replica has, it reports that. */
-const allowsEarlierStart = (error: unknown): boolean =>
-  error instanceof CipherlogError && error.code !== 'ERR_VERIFY_SPLIT_VIEW'

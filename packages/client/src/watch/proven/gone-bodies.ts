@@ -17,7 +17,7 @@ import {
   verdicts,
   verifyLeaf,
 } from '@cipherlog/format'
-import type { CommandHead } from '@cipherlog/format'
+import type { CommandBundle, CommandHead } from '@cipherlog/format'
 import { judgeBody, RetentionPeriods, routingKeyOf } from '@cipherlog/registry'
 import { EnvelopeFetcher } from '../../keys/envelope-fetcher.ts'
 import { isErasure } from '../../model/value-problems.ts'
@@ -29,6 +29,7 @@ import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
 import { grantsMsMax, mayRead } from '../../read/withheld-bodies.ts'
 import { lost } from './accepted-losses.ts'
+import { listedLeaves } from './listed-leaves.ts'
 import { kindOf, provenLeaves } from './proven-leaves.ts'
 import { keyName, partitionName, RemovalRules } from './removal-rules.ts'
 
@@ -171,16 +172,18 @@ export class GoneBodies {
 
   /** Reads the heads of a log and its successors up to the present. */
   async #continue(search: Search, origin: string, signal: AbortSignal): Promise<void> {
+    const bodies = { commands: [] }
+    const wants = ({ heads }: CommandBundle): boolean => heads.some((head) => this.#isNoted(head))
     const reading: Reading<never> = {
       namespace: undefined,
       // A replica can end a search early, so the next one asks another.
       replicaOffset: this.#streams++,
-      filters: { namespace: undefined, bodies: { commands: [] } },
+      filters: { namespace: undefined, bodies },
       contexts: async () =>
         (await this.#contexts())
           .filter(({ view }) => view.logAt(origin) !== undefined)
           .map((context) => ({ ...context, opensLater: true })),
-      proven: (source) => provenLeaves(source, { wants: ({ heads }) => heads.some((head) => this.#isNoted(head)) }),
+      proven: (source) => listedLeaves(source, { wants, bodies }, provenLeaves),
       stepsOf: (context, leaf) => this.#see(search, context, leaf).then(() => []),
     }
     for await (const { position } of followWith(

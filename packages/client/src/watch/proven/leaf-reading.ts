@@ -7,6 +7,7 @@ import { servesNamespace } from '../../verify/logs.ts'
 import { logTimeOf } from '../../verify/stored-command.ts'
 import type { LogContext, StoredEntry } from '../log-entry.ts'
 import type { Reading, Step } from '../reading.ts'
+import { listedLeaves } from './listed-leaves.ts'
 import type { Interest, ProvenLeaf } from './proven-leaves.ts'
 import { provenReading } from './proven-reading.ts'
 import { sharedLeaves } from './shared-leaves.ts'
@@ -44,8 +45,9 @@ export function leafReading(
     { ...whole, ...(selection && { selection }), withStored: true, needsEveryLog: true },
     namespaces,
   )
-  // One log has all commands of a partition.
-  const isPart = ({ transaction }: CommandBundle): boolean => transaction !== undefined && selection === undefined
+  // One log has all commands of a partition. A list lacks the parts that concern only other namespaces.
+  const isPart = ({ transaction }: CommandBundle): boolean =>
+    transaction !== undefined && selection === undefined && whole.isListed !== true
   const prepares = new BoundedCache<string, number>(preparesMax)
   const isFollowed = new Map<string, boolean>()
 
@@ -73,11 +75,15 @@ export function leafReading(
   return {
     ...reading,
     proven: (source) =>
-      sharedLeaves(source, {
-        wants: (bundle) => isPart(bundle) || reading.wants(bundle),
-        bodies: reading.filters.bodies,
-        onPassed,
-      }),
+      listedLeaves(
+        source,
+        {
+          wants: (bundle: CommandBundle) => isPart(bundle) || reading.wants(bundle),
+          bodies: reading.filters.bodies,
+          onPassed,
+        },
+        sharedLeaves,
+      ),
     async stepsOf(context, read: ProvenLeaf & { readonly generation: number }, isLastResort, signal) {
       const { view } = context
       const { generation, leaf, hasNext = false } = read

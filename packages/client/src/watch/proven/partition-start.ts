@@ -4,6 +4,7 @@
  *
  * Invariant: if one member of that quorum is honest, no applied append of the partition precedes the cursor.
  */
+import { CipherlogError } from '@cipherlog/core'
 import { quorumRead } from '../../transport/quorum-read.ts'
 import { backupPointOf } from '../../verify/positions.ts'
 import { joinPositions } from '../cursor.ts'
@@ -74,3 +75,7 @@ async function firstLeafOf(
     over.abort()
   }
 }
+
+/** An earlier start is right too. If the follower needs leaves that no replica has, it reports that. */
+export const allowsEarlierStart = (error: unknown): boolean =>
+  error instanceof CipherlogError && error.code !== 'ERR_VERIFY_SPLIT_VIEW'

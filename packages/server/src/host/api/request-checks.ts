@@ -29,9 +29,7 @@ export function checkSelection({ partition, tags }: AppendSelection): void {
 }
 
 export function checkBodyFilter({ namespaces = [], selection, commands = [] }: BodyFilter): void {
-  if (namespaces.length > filterNamespacesMax)
-    throw badRequest('bodies.namespaces', `must have at most ${filterNamespacesMax} names`)
-  for (const namespace of namespaces) checkNamespace(namespace)
+  checkNamespaces('bodies.namespaces', namespaces)
   if (commands.length > commandsPerBundleMax || commands.some((command) => command >= commandsPerBundleMax))
     throw badRequest(
       'bodies.commands',
@@ -43,6 +41,11 @@ export function checkBodyFilter({ namespaces = [], selection, commands = [] }: B
 }
 
 /** Checks the length only. The registry checks the grammar of the name. */
+export function checkNamespaces(field: string, namespaces: readonly string[]): void {
+  if (namespaces.length > filterNamespacesMax) throw badRequest(field, `must have at most ${filterNamespacesMax} names`)
+  for (const namespace of namespaces) checkNamespace(namespace)
+}
+
 export function checkNamespace(namespace: string): void {
   if (namespace.length < 1 || namespace.length > 128) throw badRequest('namespace', 'must have 1 to 128 characters')
 }
