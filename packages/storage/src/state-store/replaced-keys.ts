@@ -25,8 +25,7 @@ export class ReplacedKeys {
       if (!key.startsWith(prefix)) continue
       const isWhole = list.has(prefix) || list.size >= replacedKeysMax
       if (isWhole) list.clear()
-      // A range without the last byte begins before the key, so it overlaps a table that ends with the key.
-      list.set(isWhole || key === prefix ? prefix : key.slice(0, -1), ++this.#changes)
+      list.set(isWhole ? prefix : rangeAround(key, prefix), ++this.#changes)
     }
   }
 
@@ -42,4 +41,14 @@ export class ReplacedKeys {
       },
     }
   }
+}
+
+/**
+ * A purge marks the start of a range with its prefix and zeros. That mark must precede the key, or it misses a table that ends
+ * with the key. So the range leaves out the last byte that is not zero.
+ */
+function rangeAround(key: string, prefix: string): string {
+  let last = key.length - 1
+  while (key[last] === '\0') last--
+  return key.slice(0, Math.max(last, prefix.length))
 }

@@ -533,6 +533,24 @@ describe('createLevelStateStore()', () => {
     await rm(directory, { recursive: true })
   })
 
+  it.each(['e3x', 'e3\0', 'e3\0\0'])('a later purge() rewrites a table that ends with the key %j', async (name) => {
+    const at = path.join(await makeDirectory(), 'state')
+    const store = await createLevelStateStore(at)
+    const persist = (): Promise<void> => store.persist(store.checkpoint())
+    // Each fills a table, so both values of a key between them get into a table of their own.
+    for (const neighbour of ['e1', 'e5']) put(store, neighbour, 'x'.repeat(1_100_000))
+    await persist()
+    expect(await store.purge(utf8('e'))).toBe(true)
+    for (const value of ['old secret', 'erased']) {
+      put(store, name, value)
+      await persist()
+    }
+    expect(await store.purge(utf8('e'))).toBe(true)
+    expect(await holdsIn(at, 'old secret')).toBe(false)
+    await store.close()
+    await rm(directory, { recursive: true })
+  })
+
   it('purge() rewrites the only table of a new store, and reports failure while a listing can still read the old value', async () => {
     const at = path.join(await makeDirectory(), 'state')
     const store = await createLevelStateStore(at)
