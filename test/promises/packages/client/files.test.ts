@@ -99,6 +99,16 @@ test('a small file at hand takes one leaf, as do its replacement and its deletio
   expect(await leavesOf(() => files.put('a', onePart.subarray(0, smallBytesMax + 1), { subject: 'ada' }))).toBe(3)
 })
 
+test('a Blob that yields more than its size is stored whole', async () => {
+  const { files } = await started()
+  const chunks = [small, onePart, small]
+  class Grown extends Blob {
+    override stream = () => new Blob(chunks).stream()
+  }
+  await files.put('a', new Grown([small]))
+  expect((await buffer((await files.get('a'))!.stream())).equals(Buffer.concat(chunks))).toBe(true)
+})
+
 test('the part of a small file has the subject and the expiry of the file', async () => {
   const { files, parts, testLog } = await started()
   for (const expiry of [{ expiresIn: leaseMs }, { expiresAt: testLog.clock.time + leaseMs }]) {
