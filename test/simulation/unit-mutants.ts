@@ -531,9 +531,9 @@ const erasureMutants: readonly UnitMutant[] = [
   ),
   storage(
     'purge-leaves-the-deepest-table',
-    ['state-store/level-state-store', 'await using _keepsDeletions = level.snapshot()', ''],
+    ['state-store/level-state-store', 'if (missed.length === 0) return true', 'return true'],
     stateStore,
-    'a later purge',
+    'rewrites a table although',
   ),
   server(
     'eraser-never-rests',

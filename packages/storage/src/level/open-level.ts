@@ -92,6 +92,26 @@ export function tablesInUse(level: Pick<Level, 'getProperty'>): Map<number, numb
   return new Map(Array.from(lines, ([, number, size]) => [Number(number), Number(size)]))
 }
 
+/**
+ * The tables whose first and last keys both start with `prefix`: those two keys, by number. Keys are in their string form.
+ * LevelDB does not escape a backslash, so a key that looks like an escape is misread, and the prefix is misread alike.
+ */
+export function tablesWithin(
+  level: Pick<Level, 'getProperty'>,
+  prefix: string,
+): Map<number, readonly [string, string]> {
+  const unescaped = (key: string): string =>
+    key.replaceAll(/\\x([\da-f]{2})/g, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)))
+  const lines = level
+    .getProperty('leveldb.sstables')
+    .matchAll(/^ (\d+):\d+\['(.*)' @ \d+ : \d \.\. '(.*)' @ \d+ : \d\]$/gm)
+  const tables = lines.map(
+    ([, number, first, last]) => [Number(number), [unescaped(first!), unescaped(last!)]] as const,
+  )
+  const start = unescaped(prefix)
+  return new Map(tables.filter(([, keys]) => keys.every((key) => key.startsWith(start))))
+}
+
 /** Verifies the manifest and the logs, and returns the tables in use. A crash may have left other, unfinished tables. */
 async function verifyLogs(folder: string, mayBeNew: boolean): Promise<Map<number, number>> {
   const names = (await ifThere(readdir(folder))) ?? []

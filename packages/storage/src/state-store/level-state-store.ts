@@ -14,12 +14,20 @@
  * Compression is off. With Snappy a test could not find planted plaintext in the files of a server.
  */
 import path from 'node:path'
-import { compareBytes, concatBytes, plainBytes, systemClock, utf8 } from '@cipherlog/core'
+import { compareBytes, plainBytes, systemClock, utf8 } from '@cipherlog/core'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { type Disk, removeFolder, replaceFile } from '../disk/disk.ts'
 import { copyLevel } from './copy-level.ts'
 import { StateDamagedError, StorageFailedError } from '../errors.ts'
-import { type Level, type LevelCheck, LevelDamage, openLevel, scrubLevel } from '../level/open-level.ts'
+import {
+  type Level,
+  type LevelCheck,
+  LevelDamage,
+  openLevel,
+  scrubLevel,
+  tablesInUse,
+  tablesWithin,
+} from '../level/open-level.ts'
 import { JoinedBackend, joinedKey, takenAtOnce, wholeRanges } from './joined-backend.ts'
 import { bytesOfKey, keyOfBytes, offHeap } from './keys.ts'
 import { batchBytesMax, OpenIterators } from './open-iterators.ts'
@@ -33,6 +41,8 @@ const joinedPath = 'joined'
 const tableSettings = { maxFileSize: 1024 * 1024, maxOpenFiles: 2000 }
 /** The compaction of one key also rewrites its neighbours: LevelDB lets a table overlap ten tables of the next level. */
 const keyCompactionBytes = 10 * tableSettings.maxFileSize
+/** After this many merges that have missed a table, a purge leaves it to the next call. */
+const mergesMax = 3
 
 /**
  * Verifies the checksums of the store in `directory` and opens it, or creates it.
@@ -187,7 +197,8 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       if (!(await iterators.haveEnded())) return false
       const isWholeCheaper =
         (ranges.length - 1) * keyCompactionBytes > (await level.approximateSize(prefix, endOf(prefix)))
-      for (const range of isWholeCheaper ? [prefix] : ranges.map(bytesOfKey)) await rewriteTables(level, range)
+      for (const range of isWholeCheaper ? [prefix] : ranges.map(bytesOfKey))
+        if (!(await rewriteTables(level, range))) return false
       // Iterators that were opened meanwhile keep the old tables.
       if (!(await iterators.haveEnded())) return false
       // LevelDB deletes unused tables only after a compaction. No table has this key, so none is written.
@@ -277,15 +288,29 @@ const valueBuffer = new ScratchBuffer()
  * level only if a table above it overlaps (https://github.com/google/leveldb/issues/454), and such a table can hold an
  * old value beside the new one. So the first round brings everything to that level, and the second one merges a table
  * into it that spans the range: it deletes two keys that are too long to be in use.
+ *
+ * A compaction may put those deletions into different tables, and the merge then misses the tables between them. So it is
+ * repeated with a further deletion inside each of those.
+ * @returns false if a table was still missed.
  */
-async function rewriteTables(level: LevelDatabase['level'], prefix: Uint8Array): Promise<void> {
+async function rewriteTables(level: LevelDatabase['level'], prefix: Uint8Array): Promise<boolean> {
   const end = endOf(prefix)
   await level.compactRange(prefix, end)
-  const unused = [0x00, 0xff].map((byte) => concatBytes(prefix, new Uint8Array(stateKeyBytesMax + 1).fill(byte)))
-  // Without it, a higher level drops a deletion that lies outside all deeper tables, and the merge never happens.
-  await using _keepsDeletions = level.snapshot()
-  await level.batch(unused.map((key) => ({ type: 'del', key })))
-  await level.compactRange(prefix, end)
+  const start = keyOfBytes(prefix)
+  const unusedAfter = (key: string, filler = '\0'): string => key.padEnd(start.length + stateKeyBytesMax + 1, filler)
+  const bounds = [unusedAfter(start), unusedAfter(start, '\xff')]
+  const inside = [...tablesWithin(level, start)].filter(([, [, last]]) => last > bounds[0]!)
+  let missed: string[] = []
+  for (let merges = 0; merges < mergesMax; merges++) {
+    // Without it, a higher level drops a deletion that lies outside all deeper tables, and the merge never happens.
+    await using _keepsDeletions = level.snapshot()
+    await level.batch([...bounds, ...missed].map((key) => ({ type: 'del', key: bytesOfKey(key) })))
+    await level.compactRange(prefix, end)
+    const tables = tablesInUse(level)
+    missed = inside.filter(([number]) => tables.has(number)).map(([, [first]]) => unusedAfter(first))
+    if (missed.length === 0) return true
+  }
+  return false
 }
 
 const behindAllKeys = new Uint8Array(2 * stateKeyBytesMax + 2).fill(0xff)

@@ -97,7 +97,7 @@ export interface StateStore {
   /**
    * Removes from the disk the values that were deleted or replaced before the last persisted batch, under keys that
    * start with `prefix`. Without this a database keeps them until it has a reason to rewrite its files. Other calls
-   * continue. Resolves with false if an iterator still reads them: call it again later.
+   * continue. Resolves with false if an iterator still reads them, or a file was missed: call it again later.
    *
    * The first call for a prefix rewrites all its keys. Later ones rewrite only the files of the keys that have changed since.
    * @throws `ERR_STORAGE_FAILED`.

@@ -1,7 +1,8 @@
 import { cp, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { ClassicLevel } from 'classic-level'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { toHex, utf8, utf8ToString } from '@cipherlog/core'
 import { seededRandom } from '../../../../packages/storage/src/random.fixture.ts'
 import { codeOf } from '../../../../packages/storage/src/wal/compliance.fixture.ts'
@@ -545,6 +546,33 @@ describe('createLevelStateStore()', () => {
       put(store, name, value)
       await persist()
     }
+    expect(await store.purge(utf8('e'))).toBe(true)
+    expect(await holdsIn(at, 'old secret')).toBe(false)
+    await store.close()
+    await rm(directory, { recursive: true })
+  })
+
+  it('purge() rewrites a table although a write beside it makes a compaction separate the two deletions', async () => {
+    const at = path.join(await makeDirectory(), 'state')
+    const store = await createLevelStateStore(at)
+    const write = (name: string, value: string): Promise<void> => {
+      put(store, name, value)
+      return store.persist(store.checkpoint())
+    }
+    // A purge of another prefix only turns the log into a table. Level 2 gets both values, and then levels 2 and 1 get `d`.
+    for (const value of ['old secret', 'erased']) await write('e1', value)
+    await store.purge(utf8('x'))
+    for (const other of ['y', 'z']) {
+      await write('d', other)
+      await store.purge(utf8(other))
+    }
+    // The first deletion fills the table of this value, so the second one begins another table.
+    const compactions = vi.spyOn(ClassicLevel.prototype, 'compactRange')
+    onTestFinished(() => compactions.mockRestore())
+    compactions.mockImplementationOnce(async function (this: ClassicLevel<unknown, unknown>, start, end) {
+      await this.compactRange(start, end)
+      await write('d', 'x'.repeat(1024 * 1024 - 2000))
+    })
     expect(await store.purge(utf8('e'))).toBe(true)
     expect(await holdsIn(at, 'old secret')).toBe(false)
     await store.close()
