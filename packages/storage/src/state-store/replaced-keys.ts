@@ -23,7 +23,7 @@ export class ReplacedKeys {
   add(key: string): void {
     for (const [prefix, list] of this.#lists) {
       if (!key.startsWith(prefix)) continue
-      const isWhole = list.has(prefix) || list.size >= replacedKeysMax
+      const isWhole = list.size >= replacedKeysMax
       if (isWhole) list.clear()
       list.set(isWhole ? prefix : rangeAround(key, prefix), ++this.#changes)
     }
@@ -34,6 +34,11 @@ export class ReplacedKeys {
     const list = this.#lists.get(prefix) ?? new Map([[prefix, 0]])
     this.#lists.set(prefix, list)
     const changes = this.#changes
+    // The prefix covers all other ranges. Those of later changes are listed beside it, so that the next purge needs only them.
+    if (list.has(prefix)) {
+      list.clear()
+      list.set(prefix, changes)
+    }
     return {
       ranges: [...list.keys()],
       done() {

@@ -9,7 +9,7 @@ import { codeOf } from '../../../../packages/storage/src/wal/compliance.fixture.
 import { createLevelStateStore, stateDatabase } from '../../../../packages/storage/src/state-store/level-state-store.ts'
 import { createMemoryStateStore } from '../../../../packages/storage/src/state-store/memory-state-store.ts'
 import { OverlayStateStore } from '../../../../packages/storage/src/state-store/overlay-state-store.ts'
-import { replacedKeysMax } from '../../../../packages/storage/src/state-store/replaced-keys.ts'
+import { ReplacedKeys, replacedKeysMax } from '../../../../packages/storage/src/state-store/replaced-keys.ts'
 import type { StateLocation, StateStore } from '../../../../packages/storage/src/state-store/state-store.ts'
 
 const key = (text: string) => utf8(text)
@@ -577,6 +577,18 @@ describe('createLevelStateStore()', () => {
     expect(await holdsIn(at, 'old secret')).toBe(false)
     await store.close()
     await rm(directory, { recursive: true })
+  })
+
+  it('a key that is replaced during a purge of the whole prefix does not cause another such purge', () => {
+    const replaced = new ReplacedKeys()
+    const first = replaced.begin('e')
+    replaced.add('e1x')
+    // This purge was held up.
+    expect([first.ranges, replaced.begin('e').ranges]).toEqual([['e'], ['e']])
+    const whole = replaced.begin('e')
+    replaced.add('e2x')
+    whole.done()
+    expect(replaced.begin('e').ranges).toEqual(['e2'])
   })
 
   it('purge() rewrites the only table of a new store, and reports failure while a listing can still read the old value', async () => {
