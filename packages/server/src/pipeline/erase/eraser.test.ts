@@ -11,7 +11,7 @@ import {
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { clock, poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { idOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { createMemberDisk, openMemoryMember } from '../fixtures/member.fixture.ts'
 import { inMemoryMarker } from '../marker.ts'
@@ -214,6 +214,20 @@ it('a stream of erasures is carried out in rounds, which rest four times as long
       signedLeaves.add(decode(erasureStatement, decode(signedErasureStatement, statement)[0]).leaf)
   }
   expect([rounds, signedLeaves.size]).toEqual([3, 3])
+  await stop()
+})
+
+it('a round that has stalled for an hour holds up the next one for ten minutes, and no snapshot that frees space', async () => {
+  const cluster = await TestCluster.build(['r1'], 'values', 3)
+  const { member, propose, stop } = await new Disks(cluster).start()
+  for (const event of cluster.setup) await propose(event)
+  const { ownSnapshots } = member
+  const restMs = ownSnapshots.restAfter(3_600_000) - clock.monotonic()
+  const request = vi.spyOn(ownSnapshots, 'request')
+  vi.spyOn(ownSnapshots, 'neededLogBytes', 'get').mockReturnValue(Infinity)
+  expect(await ownSnapshots.requestIfRested()).toBe(false)
+  await ownSnapshots.shrink()
+  expect([Math.round(restMs / 60_000), request.mock.calls.length]).toEqual([10, 1])
   await stop()
 })
 

@@ -10,7 +10,7 @@
  * 5. Other replicas and nodes that have the predecessors do the same (earlier-logs.ts).
  *
  * A round costs a snapshot, and covers all erasures that wait at its start. The eraser then rests, so that rounds take at most
- * a fifth of the time.
+ * a fifth of the time, unless one takes minutes.
  *
  * A new log carries out the erasures of its predecessors once more, as if its first leaf were an erasure. Their
  * replicas may have ended before they were done. After a restore, the first leaf has erasures of its own.

@@ -75,6 +75,8 @@ const edgeBytesMin = 1024 * 1024
 const [postponedMsMin, postponedMsMax] = [10_000, 240_000]
 /** Before it asks for a snapshot to free space or to erase, a log waits this many times as long as the last one took. */
 const restFactor = 4
+/** A duration includes the waits for a stalled disk or archive, and their end must not be followed by a far longer rest. */
+const restMsMax = 600_000
 /** A peer asks every second until a majority names one digest. After this many questions, the digests probably differ. */
 const disputeQueries = 20
 /** A lost body in the edge may be the cause. So the edge is repaired before the peer asks for another snapshot. */
@@ -134,6 +136,8 @@ export class OwnSnapshots {
   #indexWithoutExpired: number | undefined
   #requestedAt = -Infinity
   #restsUntil = -Infinity
+  /** Also counts the other work of an erasure, which must not delay a snapshot that frees space. */
+  #erasureRestsUntil = -Infinity
   /** Whether the newest snapshot must be replaced. */
   #isOutdated = false
   /** Set while the newest snapshot that fell due did not fit. */
@@ -260,16 +264,17 @@ export class OwnSnapshots {
 
   /** As {@link OwnSnapshots.request}, unless the log still rests from its last snapshot, which any replica may have requested. */
   async requestIfRested(): Promise<boolean> {
-    return this.#options.clock.monotonic() >= this.#restsUntil && this.request(true)
+    return this.#options.clock.monotonic() >= this.#erasureRestsUntil && this.request(true)
   }
 
   /**
-   * Lengthens the rest for other work that went with the last snapshot. That work may itself have used up a part of the rest.
+   * Lengthens the rest of erasures for other work that went with the last snapshot. That work may itself have used up a part of the rest.
    * @returns the monotonic time at which the rest ends.
    */
   restAfter(workMs: number): number {
-    const from = Math.max(this.#restsUntil, this.#options.clock.monotonic() - workMs)
-    return (this.#restsUntil = from + (restFactor + 1) * workMs)
+    const now = this.#options.clock.monotonic()
+    const from = Math.max(this.#erasureRestsUntil, now - workMs)
+    return (this.#erasureRestsUntil = Math.min(from + (restFactor + 1) * workMs, now + restMsMax))
   }
 
   get #isPostponed(): boolean {
@@ -378,7 +383,7 @@ export class OwnSnapshots {
     await this.#check(manifest, digest)
     this.#failed = undefined
     const durationMs = clock.monotonic() - start
-    this.#restsUntil = clock.monotonic() + restFactor * durationMs
+    this.#restsUntil = this.#erasureRestsUntil = clock.monotonic() + Math.min(restFactor * durationMs, restMsMax)
     logger.info({ index: head.index, digest: toHex(digest), bytes: manifest.bytes, durationMs }, 'a snapshot was taken')
     observer.snapshotTaken(manifest.bytes, durationMs)
     this.#server.made(head.index, digest)
