@@ -1,12 +1,13 @@
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { systemRandom, toHex } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { Cipherlog, createKeyringFile, fileMemory, verifyReceipt } from '../index.ts'
 import { Operator } from '../operator/index.ts'
+import { positionsSuffix } from '../verify/trusted-state.ts'
 import { openFolder } from './cluster-folder.ts'
 import { formatProfile } from './profile.ts'
 
@@ -114,4 +115,24 @@ test('an application starts from the trusted state of the CLI, and saves its own
   await memory.save('a.example/log', Uint8Array.of(2))
   expect(await memory.load('a.example/log')).toEqual(Uint8Array.of(2))
   expect(await fileMemory(join(folder, 'me.memory')).load('a.example/log')).toEqual(Uint8Array.of(1))
+})
+
+test('an application keeps the positions that it has inherited, and does not read the memory of the CLI again', async () => {
+  const [origin, path] = ['b.example/log', join(folder, 'me.memory')]
+  onTestFinished(() => rm(path))
+  const commands = fileMemory(path)
+  await commands.save(origin + positionsSuffix, Uint8Array.of(7))
+  await commands.save(origin, Uint8Array.of(1))
+  await commands.save('c.example/log', Uint8Array.of(1))
+  const start = async (name: string) => {
+    const { memory } = await openFolder(folder, passphrase)
+    const loaded = [await memory.load(name), await memory.load(name + positionsSuffix)]
+    await memory.save(name, Uint8Array.of(2))
+    return loaded
+  }
+  expect(await start(origin)).toEqual([Uint8Array.of(1), Uint8Array.of(7)])
+  expect(await start('c.example/log')).toEqual([Uint8Array.of(1), undefined])
+  await writeFile(path, 'damaged')
+  expect(await start(origin)).toEqual([Uint8Array.of(2), Uint8Array.of(7)])
+  expect(await start('c.example/log')).toEqual([Uint8Array.of(2), undefined])
 })

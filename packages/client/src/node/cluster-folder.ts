@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { CipherlogError, DecodeError, plainBytes, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy } from '@cipherlog/registry'
-import type { ClientMemory } from '../verify/trusted-state.ts'
+import { positionsSuffix, type ClientMemory } from '../verify/trusted-state.ts'
 import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { holdsCluster } from './choose-cluster.ts'
@@ -92,10 +92,24 @@ async function readSecretText(path: string): Promise<string> {
 function memoryOf({ directory, memoryFile }: Profile): ClientMemory {
   const path = join(directory, applicationMemory)
   const own = fileMemory(path)
+  /** The positions from the command line that are not in the own file yet, by name. */
+  const inherited = new Map<string, Uint8Array>()
   return {
-    load: async (origin) => (await own.load(origin)) ?? (await fileMemory(memoryFile).load(origin)),
-    // After the folder was deleted, a save would fail. After it was emptied, a save would keep a new cluster out of it.
-    save: (origin, bytes) => (holdsCluster(directory) ? own.save(origin, bytes) : Promise.resolve()),
+    async load(name) {
+      const origin = name.endsWith(positionsSuffix) ? name.slice(0, -positionsSuffix.length) : name
+      if ((await own.load(origin)) !== undefined) return own.load(name)
+      const bytes = await fileMemory(memoryFile).load(name)
+      if (bytes !== undefined && name !== origin) inherited.set(name, bytes)
+      return bytes ?? own.load(name)
+    },
+    async save(name, bytes) {
+      // After the folder was deleted, a save would fail. After it was emptied, a save would keep a new cluster out of it.
+      if (!holdsCluster(directory)) return
+      const positions = inherited.get(name + positionsSuffix)
+      if (positions !== undefined) await own.save(name + positionsSuffix, positions)
+      await own.save(name, bytes)
+      for (const saved of [name, name + positionsSuffix]) inherited.delete(saved)
+    },
   }
 }
 

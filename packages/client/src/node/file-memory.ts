@@ -19,8 +19,8 @@ const memoryFile = array(tuple(text(256), bytes(1, trustedStateBytesMax)), origi
 /**
  * A {@link ClientMemory} in a file, which survives restarts.
  * @param path - created by the first save, with mode 0600, because it shows which keys were written and read.
- *   Several processes and threads may save to it. The last save wins as a whole. The positions of a large state
- *   are in a file beside it, whose name ends with `.positions`. They are discarded if `path` is missing.
+ *   Several processes and threads may save to it. The positions of a large state are in a file beside it, whose
+ *   name ends with `.positions`. They are discarded if `path` is missing. In each of the two files, the last save wins as a whole.
  * @param temporary - written first and then renamed; by default, and if `path` is a symbolic link, a new name for each save.
  */
 export function fileMemory(path: string, temporary?: string): ClientMemory {
