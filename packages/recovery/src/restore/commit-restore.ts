@@ -174,9 +174,9 @@ async function replaceNodes(
   }
   await writeEndpoints(profile, endpoints)
   // The restore accepts the loss of everything after the backup, so this client must not stop because it saw more.
-  const memorySetAside = await moveAside(profile.memoryFile, ended)
+  const memorySetAside = await moveMemoryAside(profile.memoryFile, ended)
   // The programs of a local node belong to the person who restores it.
-  if (isOnDemand(profile)) await moveAside(join(profile.directory, applicationMemory), ended)
+  if (isOnDemand(profile)) await moveMemoryAside(join(profile.directory, applicationMemory), ended)
   return { endpoints, setAside, memorySetAside, nodeWarnings: carried.warnings }
 }
 
@@ -187,6 +187,13 @@ async function replaceNodes(
 async function moveAside(path: string, generation: number): Promise<string | undefined> {
   const aside = `${path}.${generation}`
   return unlessMissing(renameDurably(path, aside).then(() => aside))
+}
+
+/** As {@link moveAside}, for a trusted state. Its positions follow it, because the next save would delete them. */
+export async function moveMemoryAside(path: string, generation: number): Promise<string | undefined> {
+  const aside = await moveAside(path, generation)
+  if (aside !== undefined) await unlessMissing(renameDurably(`${path}.positions`, `${aside}.positions`))
+  return aside
 }
 
 /** The APIs get their old ports, so that every client finds the cluster again. If one is taken, another is chosen. */
