@@ -88,17 +88,20 @@ const ofCommand =
 const ofWholeLog = (prepare: Row['prepare']): Row => ({
   ...forEachRecord('loaded get', prepare),
   records: (size) => 5 * size,
+  isCold: true,
 })
 
-const importing = (...flags: string[]): Row =>
-  forEachRecord('loaded put', async (scene, total) => {
+const importing = (...flags: string[]): Row => ({
+  isCold: true,
+  ...forEachRecord('loaded put', async (scene, total) => {
     const [files, { size }] = [Array.from({ length: total }, (_, n) => scene.path(`${flags.length}-${n}.csv`)), scene]
     for (const [n, file] of files.entries()) {
       const lines = Array.from({ length: size }, (_, i) => `${flags.length}-${nameOf(n * size + i)},city ${i % 500}`)
       await writeFile(file, ['id,city', ...lines].join('\n'))
     }
     return (n) => scene.command('import', 'imported', files[n]!, '--name-field', 'id', ...flags)
-  })
+  }),
+})
 
 export const commandRows: Rows = {
   'cipherlog audit verify': ofWholeLog(

@@ -22,6 +22,8 @@ export interface Row {
   readonly callers?: number
   /** The records that one call works on, if its cost is given for each record. */
   readonly records?: (size: number) => number
+  /** Each call starts a process, so it needs no round to warm up. */
+  readonly isCold?: true
   /** The release lacks the call. */
   readonly isNew?: true
   /** Does what is not timed. `n` counts from 0 to `total` − 1 over all rounds. */
@@ -77,7 +79,7 @@ export class Scene {
   static async create(software: Software, size: number, { folder, scope, choices, say }: BenchContext): Promise<Scene> {
     const local = join(folder, `${software.name}-${size}`)
     const deployment = await Deployment.create(software, local, choices.nodes ?? 1, scope)
-    // Nobody keeps a copy of these keys, which is the only warning that a bench expects.
+    // Nobody keeps a copy of a bench's keys.
     const onWarning = ({ code, message }: Warning): void => void (code === 'only-copy' || say(message))
     const app = scope.use(await (await software.loadApp()).open(schema, { local, passphrase, onWarning }))
     await deployment.owner.keyring.reload()

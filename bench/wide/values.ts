@@ -155,7 +155,7 @@ export const erasureRows: Rows = {
   }),
   erasePartition: once('put', 10, async ({ app }, total) => {
     await repeat(total, loadCallers, (i) => app.kv('tenants', { partition: `gone ${i}` }).put('a', i))
-    return (n) => app.erasePartition(`gone ${n}`, { namespaces: ['tenants'] })
+    return (n) => app.erasePartition(`gone ${n}`, { namespaces: ['tenants', 'events'] })
   }),
 }
 

@@ -86,6 +86,8 @@ async function measureAll(
   const costs: Costs = new Map()
   for (const [name, row] of ordered) {
     context.say(`${name}, with ${size} records`)
+    // The first plain puts follow reads only, and are slower than later ones.
+    if (row === units.put) await measure(context, scenes, row)
     costs.set(row, await measure(context, row.isNew ? scenes.slice(0, 1) : scenes, row))
   }
   return costs
@@ -94,7 +96,7 @@ async function measureAll(
 async function measure({ rounds, quick }: BenchContext, scenes: readonly Scene[], row: Row): Promise<Cost[]> {
   const calls = quick ? Math.min(row.calls, 2) : row.calls
   // The first round warms up.
-  const turns = quick ? rounds : rounds + 1
+  const turns = quick || row.isCold ? rounds : rounds + 1
   const prepared = await Promise.all(scenes.map(async (scene) => row.prepare(scene, turns * calls)))
   if (!quick) await settled(scenes.flatMap(({ deployment }) => deployment.pids))
   const costs = scenes.map((): Cost => ({ all: [], client: [] }))

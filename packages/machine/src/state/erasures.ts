@@ -260,15 +260,23 @@ export class Erasures {
     { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>,
     among: readonly number[] = [...heads.keys()],
   ): number[] {
-    return among.filter((command) => this.covers(heads[command]!, { generation, leaf, command }))
+    if (this.newest === undefined) return []
+    // The commands of a bundle often share their partition, and appends even their key.
+    const known = new Map<string, Uint8Array | undefined>()
+    const get = (key: Uint8Array): Uint8Array | undefined => {
+      const name = mapKey(key)
+      if (!known.has(name)) known.set(name, this.#state.get(key))
+      return known.get(name)
+    }
+    return among.filter((command) => this.covers(heads[command]!, { generation, leaf, command }, { get }))
   }
 
   /** Whether the body of a command is erased. */
-  covers(head: CommandHead, position: StoredErasure): boolean {
+  covers(head: CommandHead, position: StoredErasure, state: Pick<State, 'get'> = this.#state): boolean {
     if (!this.canErase(head)) return false
-    const ofPartition = partitionErasureOf(this.#state, head.namespace, head.key)
+    const ofPartition = partitionErasureOf(state, head.namespace, head.key)
     if (ofPartition !== undefined && isAfter(ofPartition, position)) return true
-    const bytes = head.key && this.#state.get(stateKeys.erasure(head.namespace, head.key))
+    const bytes = head.key && state.get(stateKeys.erasure(head.namespace, head.key))
     const isErased = bytes !== undefined && isAfter(decodeStored(storedErasure, bytes), position)
     return isErased || (head.envelope !== undefined && this.#envelopes.erasedAt(head.envelope) !== undefined)
   }

@@ -207,10 +207,7 @@ export class NodeJudge {
     const ledgers = isOwn ? [own] : [...new Set([own ?? [], this.#options.ledgersOf(generation)].flat())]
     if (transaction !== undefined && ledgers.some(({ locks }) => locks.isAborted(generation, leaf)))
       return among.filter((command) => heads[command]!.ciphertext !== undefined)
-    if (isOwn) return own.erasures.of(leaf, bundle, among)
-    const erased = ledgers.flatMap(({ erasures }) =>
-      erasures.newest === undefined ? [] : erasures.of(leaf, bundle, among),
-    )
+    const erased = ledgers.flatMap(({ erasures }) => erasures.of(leaf, bundle, among))
     return [...new Set(erased)].sort((a, b) => a - b)
   }
 

@@ -198,7 +198,7 @@ export class ValueSweep {
   /** @param isJudged - if false, the commands only count as replacements of earlier values. */
   #see(pack: Pack, { leaf, record, bundle }: BundleLeaf, { now, waiting, outdated }: Pass, isJudged: boolean): void {
     const { retention, erasures } = this.#log.ledger
-    const erased = isJudged && erasures.newest !== undefined ? erasures.of(leaf, bundle) : []
+    const erased = isJudged ? erasures.of(leaf, bundle) : []
     for (const [command, head] of bundle.heads.entries()) {
       const keepMs = retention.keepMsAfterEnd(head, bundle.generation)
       if (keepMs === undefined) continue
