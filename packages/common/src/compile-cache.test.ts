@@ -44,6 +44,11 @@ test('there is no compile cache in the folder of another user, behind a link, or
   expect(readdirSync(join(linked, '.cache'))).toEqual([])
 })
 
+test('a missing home is not made', () => {
+  const above = newHome()
+  expect([compileCacheFolder({ HOME: join(above, 'missing') }, user), readdirSync(above)]).toEqual([undefined, []])
+})
+
 test.each(['NODE_COMPILE_CACHE', 'NODE_DISABLE_COMPILE_CACHE'])('with %s, no folder is made', (name) => {
   const HOME = newHome()
   expect([compileCacheFolder({ HOME, [name]: '1' }, user), readdirSync(HOME)]).toEqual([undefined, []])

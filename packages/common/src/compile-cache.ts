@@ -4,7 +4,7 @@
  * Invariant: that code runs beside the keys, so it lies only where no other user can replace it. Node's default is in the shared
  * temporary folder, where any user could have made it first.
  */
-import { lstatSync, mkdirSync } from 'node:fs'
+import { existsSync, lstatSync, mkdirSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
 
 export function useCompileCache(): void {
@@ -21,10 +21,12 @@ export function useCompileCache(): void {
  */
 export function compileCacheFolder(env: NodeJS.ProcessEnv, user: number | undefined): string | undefined {
   const { NODE_COMPILE_CACHE, NODE_DISABLE_COMPILE_CACHE, XDG_CACHE_HOME, HOME = '' } = env
-  const folder = join(XDG_CACHE_HOME || join(HOME, '.cache'), 'cipherlog', 'compiled')
+  const cache = XDG_CACHE_HOME || join(HOME, '.cache')
+  const folder = join(cache, 'cipherlog', 'compiled')
   if (NODE_COMPILE_CACHE || NODE_DISABLE_COMPILE_CACHE || user === undefined || !isAbsolute(folder)) return undefined
   try {
-    return makeClosed(folder, user) ? folder : undefined
+    // The home of a system account is often missing on purpose.
+    return existsSync(dirname(cache)) && makeClosed(folder, user) ? folder : undefined
   } catch (error) {
     // The home may be read-only, full or closed to this process. The command then only starts more slowly.
     const { syscall, code } = error as NodeJS.ErrnoException
