@@ -122,18 +122,17 @@ async function measurePlateau(
   stop.abort()
   const steps = await load
 
-  // The period that ends the last quarter is compared with the one before that quarter.
-  const anonymousIn = (period: number): number =>
-    median(
-      measured(samples.slice((period - 1) * samplesPerPeriod, period * samplesPerPeriod).map((of) => of.anonymous)),
-    )
-  const growthPercent = (anonymousIn(periods) / anonymousIn(periods * 0.75) - 1) * 100
+  // Memory falls with each full collection, and these are minutes apart. So the highest values of two quarters are compared.
+  const quarter = samples.length / 4
+  const highestIn = (n: number): number =>
+    Math.max(...samples.slice((n - 1) * quarter, n * quarter).map(({ anonymous }) => anonymous))
+  const growthPercent = (highestIn(4) / highestIn(3) - 1) * 100
   return {
     title: `One node under mixed load, after ${entries.toLocaleString('en-US')} records have filled its caches`,
     columns: ['up to minute', 'resident, median MB', 'highest MB', 'anonymous, median MB', "node's CPU, % of a core"],
     rows,
     notes: [
-      `The last quarter changed the anonymous memory by ${growthPercent.toFixed(1)} %, which is ${growthPercent <= growthPercentMax ? 'within' : '**above**'} the limit of ${growthPercentMax} %.`,
+      `The last quarter changed the highest anonymous memory by ${growthPercent.toFixed(1)} %, which is ${growthPercent <= growthPercentMax ? 'within' : '**above**'} the limit of ${growthPercentMax} %.`,
       `The load had ${steps.toLocaleString('en-US')} steps, at up to ${stepsPerSecond} a second. The peak of resident memory, with the filling, was ${Math.round(await peakMegabytes(pid))} MB.`,
     ],
   }
