@@ -164,8 +164,8 @@ const nodeMutants: readonly UnitMutant[] = [
     'read-shares-a-begun-barrier',
     [
       'pipeline/consensus/raft-replicator',
-      'this.#nextBarrier = undefined\n      return this.#barrier((this.#options.config.leaseMs ?? 0) > 0)',
-      'return this.#barrier(false).finally(() => (this.#nextBarrier = undefined))',
+      'this.#nextBarrier = undefined\n      void this.#barrier((this.#options.config.leaseMs ?? 0) > 0, barrier)',
+      'void this.#barrier(false, barrier).finally(() => (this.#nextBarrier = undefined))',
     ],
     'pipeline/consensus/raft-replicator',
     'a barrier that has begun',

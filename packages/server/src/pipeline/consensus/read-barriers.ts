@@ -33,25 +33,27 @@ export class ReadBarriers {
     this.#clock = clock
   }
 
-  wait(lease: boolean): Promise<number> {
-    if (this.#reads.size >= readsMax) {
-      return Promise.reject(new CipherlogError('ERR_BUSY', 'Too many reads wait for a quorum; try again soon.'))
-    }
-    return new Promise((resolve, reject) => {
-      const context = this.#nextContext++
-      const cancel = this.#clock.after(waitMsMax, () => {
-        if (this.#reads.take(context) === undefined) return
-        reject(new CipherlogError('ERR_UNAVAILABLE', 'No quorum confirmed the leader in time; try again.'))
-      })
-      const done =
-        <T>(settle: (value: T) => void) =>
-        (value: T) => {
-          cancel()
-          settle(value)
-        }
-      this.#reads.set(context, { resolve: done(resolve), reject: done(reject), lease, ticks: 0 })
-      this.#ask(context, lease)
+  /** Settles a promise with the index. The caller makes it, so that it can share it before the wait begins. */
+  wait(lease: boolean, { resolve, reject }: PromiseWithResolvers<number>): void {
+    if (this.#reads.size >= readsMax)
+      return reject(new CipherlogError('ERR_BUSY', 'Too many reads wait for a quorum; try again soon.'))
+    const context = this.#nextContext++
+    const cancel = this.#clock.after(waitMsMax, () => {
+      if (this.#reads.take(context) === undefined) return
+      reject(new CipherlogError('ERR_UNAVAILABLE', 'No quorum confirmed the leader in time; try again.'))
     })
+    const done =
+      <T>(settle: (value: T) => void) =>
+      (value: T) => {
+        cancel()
+        settle(value)
+      }
+    this.#reads.set(context, { resolve: done(resolve), reject: done(reject), lease, ticks: 0 })
+    try {
+      this.#ask(context, lease)
+    } catch (error) {
+      reject(error)
+    }
   }
 
   /** Asks again: a follower's question or its answer may be lost. */
