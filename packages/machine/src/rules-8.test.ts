@@ -82,7 +82,7 @@ test('a group under rules 8 gives the recorded verdicts, aborted prepares, root,
       "bodies": "57f308554b0a3f2b680bfef82fdb165ae25f4dc92b35a790930ebfffa1da7e23",
       "numbers": [],
       "root": "3438d40b4a29d85b382faa9e89a910c87ac7c2ba70d80f1bfa11cae6a69fe189",
-      "state": "5fdc402dd26aee860e5637d52e7ad6d088ca846964fb884471cdb5438b303326",
+      "state": "626eafb7b8488f21a2d9b0a8216875bc74fefd12ecf8b7d281a3559e8f89274d",
       "verdicts": [
         "applied",
         "applied changed",

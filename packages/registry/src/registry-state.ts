@@ -39,7 +39,6 @@ import {
 } from './model/key-versions.ts'
 import type { DeclaredFlags } from './model/declarations.ts'
 import { rulesAfterStart } from './model/rules.ts'
-import { numbersAppends } from './model/append-counts.ts'
 
 /** The key operation of one type. */
 export type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { type: T }>
@@ -84,8 +83,8 @@ export interface RegistryState {
   readonly indexes: ReadonlyMap<string, NamespaceIndexes>
   /** By the name of the namespace. */
   readonly declarations: ReadonlyMap<string, DeclaredFlags>
-  /** The logs that were created under rules that number appends. */
-  readonly numberedFromStart: ReadonlySet<string>
+  /** By the name of the namespace. */
+  readonly rulesAtCreation: ReadonlyMap<string, number>
   /** The number of the event that created each poll. */
   readonly pollEvents: ReadonlyMap<string, number>
   /** The number of the event that ended each of a client's `earlierKeys`, by hex, and `earlierVoteGrants`, by client and index. */
@@ -120,7 +119,7 @@ export interface MutableRegistryState extends RegistryState {
   readonly namespaces: Map<string, NamespaceDefinition>
   readonly indexes: Map<string, NamespaceIndexes>
   readonly declarations: Map<string, DeclaredFlags>
-  readonly numberedFromStart: Set<string>
+  readonly rulesAtCreation: Map<string, number>
   readonly pollEvents: Map<string, number>
   readonly endEvents: Map<string, number>
   operators: OperatorSet
@@ -147,7 +146,7 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
     namespaces: new Map(),
     indexes: new Map(),
     declarations: new Map(),
-    numberedFromStart: new Set(),
+    rulesAtCreation: new Map(),
     pollEvents: new Map(),
     endEvents: new Map(),
     operators: operatorsOfGenesis(genesis),
@@ -176,7 +175,7 @@ export function copyOfState(state: MutableRegistryState): MutableRegistryState {
     namespaces: new Map(state.namespaces),
     indexes: new Map(state.indexes),
     declarations: new Map(state.declarations),
-    numberedFromStart: new Set(state.numberedFromStart),
+    rulesAtCreation: new Map(state.rulesAtCreation),
     pollEvents: new Map(state.pollEvents),
     endEvents: new Map(state.endEvents),
     circuits: [...state.circuits],
@@ -375,7 +374,7 @@ export function applyGroupStart(
 
 function addNamespace(state: MutableRegistryState, definition: NamespaceDefinition, { number }: EventStamp): void {
   state.namespaces.set(definition.name, definition)
-  if (numbersAppends(definition, state.rulesVersion)) state.numberedFromStart.add(definition.name)
+  state.rulesAtCreation.set(definition.name, state.rulesVersion)
   if (definition.poll !== undefined) state.pollEvents.set(definition.name, number)
   const nameKey = state.nameKeys.at(-1)
   if (nameKey !== undefined) state.firstNameKeys.set(definition.name, nameKey.version)

@@ -34,6 +34,7 @@ import { checkAddClient, checkNotChangedLately, checkPossession } from './events
 import type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 import { checkOperation } from './events/check-operation.ts'
 import { type CosignerSetEntry, isTransitionSize, setsFor } from './model/cosigner-sets.ts'
+import { numbersAppends } from './model/append-counts.ts'
 import { openGenesis, type OpenedGenesis } from './model/genesis.ts'
 import type { DeclaredFlags } from './model/declarations.ts'
 import { findGrant } from './model/grants.ts'
@@ -419,7 +420,12 @@ export class Registry {
    * numbers begin at 2.
    */
   isNumberedFromStart(namespace: string): boolean {
-    return this.#state.numberedFromStart.has(namespace)
+    return numbersAppends(this.namespace(namespace), this.rulesAtCreation(namespace))
+  }
+
+  /** The rules version under which a namespace was created; 0 if it does not exist. */
+  rulesAtCreation(namespace: string): number {
+    return this.#state.rulesAtCreation.get(namespace) ?? 0
   }
 
   /** A client without the keys and the grants to vote that had ended before a poll was created. */

@@ -56,7 +56,7 @@ export async function mergeStates(
   }
   const { envelopes, clientSessions, sessions } = statePrefixes
   const ofEndedLogs = [clientSessions, sessions, groupPrefixes.clientSessions, groupPrefixes.sessions]
-  for (const prefix of [envelopes, subjects, statePrefixes.aborted, ...ofEndedLogs]) {
+  for (const prefix of [envelopes, subjects, statePrefixes.aborted, statePrefixes.valueMarks, ...ofEndedLogs]) {
     for await (const [key, value] of right.state.iterate(prefix)) {
       const own = state.get(key)
       if (own === undefined || (prefix === envelopes && prevails(value, own))) state.put(key, value)

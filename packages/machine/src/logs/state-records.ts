@@ -37,6 +37,7 @@ import {
   storedWantedKeys,
 } from '@cipherlog/format/transaction-state'
 import { isSubjectRecord } from '../state/envelopes.ts'
+import { valueMark } from '../state/value-marks.ts'
 import {
   storedCut,
   storedFollowedEvent,
@@ -80,6 +81,7 @@ const kinds: Readonly<Record<string, RecordKind>> = {
       equalBytes(labelledHash(labels.envelopeId, encode(keyEnvelope, envelope)), key.subarray(1)),
   ),
   k: kind(undefined, storedValue),
+  m: { keyBytes: undefined, problem: (_key, value) => (equalBytes(value, valueMark) ? undefined : 'is malformed') },
   c: kind(9, storedCell, ({ number }, key) => number === readU64(key, 1)),
   n: kind(undefined, storedCellNames),
   o: kind(undefined, storedAppendCounter),

@@ -1,12 +1,14 @@
 import { encode, utf8 } from '@cipherlog/core'
 import { cleared, commandArguments, suites, verdicts, wholePartition, type CommandHead } from '@cipherlog/format'
+import { routingKeyOf } from '@cipherlog/registry'
 import { FixtureCluster, hourMs, keyEvent, minuteMs, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
+import { groups, merge, opening, split } from '../fixtures/groups.fixture.ts'
 import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { forAMinute, putsOf } from '../fixtures/omissions.fixture.ts'
 import { transacting } from '../fixtures/transactions.fixture.ts'
-import { stateKeys } from '../state/state-keys.ts'
+import { stateKeys, statePrefixes } from '../state/state-keys.ts'
 
 const { applied, omitted, changed, command, atomic } = verdicts
 const both = cleared.subject | cleared.expiry
@@ -133,4 +135,51 @@ test('the prepare of a transaction is rejected for an omission, and its second l
   await decide(descriptor)
   await learn()
   expect(await group.apply(part)).toEqual([applied, applied])
+})
+
+test('a put reads no value until one of its namespace has had a subject or an expiry', async () => {
+  const { driver, plain, ofAda, write } = await started()
+  const get = vi.spyOn(driver.state, 'get')
+  const readsOfTwoPuts = async () => {
+    get.mockClear()
+    expect(await write(plain('a'), plain('b'))).toEqual([applied, applied])
+    const kinds = get.mock.calls.map(([key]) => key[0])
+    return [statePrefixes.values, statePrefixes.valueMarks].map(
+      ([kind]) => kinds.filter((each) => each === kind).length,
+    )
+  }
+  expect(await readsOfTwoPuts()).toEqual([0, 1])
+  await write(ofAda('c'))
+  expect(await readsOfTwoPuts()).toEqual([2, 1])
+  await driver.mark()
+  await driver.reopen()
+  expect(await write(plain('c'))).toEqual([omitted])
+})
+
+test('the first value with an expiry is protected if a transaction has written it', async () => {
+  const { group, alice, begin, decide, learn } = await transacting({ rulesVersion: 8 })
+  const descriptor = begin()
+  const part = alice.part([alice.put('a', forAMinute)], descriptor)
+  await group.apply(part)
+  await decide(descriptor)
+  await learn()
+  expect(await group.apply(part)).toEqual([applied])
+  expect(await alice.write(alice.put('a'))).toEqual([omitted])
+})
+
+test('a value of the right-hand group is still protected after a merge', async () => {
+  const cluster = await FixtureCluster.build({ rulesVersion: 8 })
+  const root = await LedgerDriver.start(cluster)
+  await root.apply(keyEvent(cluster.event(groups)))
+  await root.mark()
+  const halves = await split(root, await root.successor(), 1, routingKeyOf('orders', undefined))
+  const put = async (driver: LedgerDriver, args?: typeof forAMinute) => {
+    const writer = new Writer(cluster, 'alice', driver.ledger)
+    await driver.apply(opening(writer, driver, 1 + driver.ledger.generation))
+    const { envelopes, plain } = putsOf(writer)
+    return (await driver.apply(writer.bundle([envelopes[0], plain('a', args)]))).at(-1)
+  }
+  expect(await put(halves[1], forAMinute)).toBe(applied)
+  for (const half of halves) await half.mark()
+  expect(await put(await merge(root, ...halves))).toBe(omitted)
 })

@@ -559,6 +559,7 @@ function applyCommand(
       envelopes: knowsErasures ? context.envelopes : undefined,
       hasEarlierNames: hasEarlierNames(context.registry, route.namespace),
       refusesOmissions: rulesVersion >= omissionsSince,
+      keepsMark: context.registry.rulesAtCreation(head.namespace) >= omissionsSince,
       kept: context.log.kept,
       client: bundle.client,
       slicesPerCellMax: slicesPerCellMax(context.registry, head.suite),

@@ -46,6 +46,7 @@ export const statePrefixes = {
   versionUses: utf8('v'),
   subjectErasures: utf8('Y'),
   values: utf8('k'),
+  valueMarks: utf8('m'),
   appendCounters: utf8('o'),
   erasures: utf8('z'),
   aborted: utf8('A'),
@@ -66,6 +67,8 @@ export const stateKeys = {
     out.set(key, prefix.length)
     return out
   },
+  /** Says that a value of the namespace has had a subject or an expiry. */
+  valueMark: (namespace: string) => concatBytes(statePrefixes.valueMarks, utf8(namespace)),
   /** The counter of the appends under a routing key. */
   appendCounter: (routingKey: Uint8Array) => concatBytes(statePrefixes.appendCounters, routingKey),
   /** The newest erasure of a key, or of a partition. */

@@ -7,6 +7,7 @@
  */
 import { invariant } from '@cipherlog/core'
 import { appendOperation, verdicts, type CommandBodies, type CommandBundle } from '@cipherlog/format'
+import { omissionsSince } from '@cipherlog/registry'
 import { kvMachine } from '../machines/kv.ts'
 import { leafOfBundle } from '../plan/bundle-leaf.ts'
 import { operatorsWork, type PlanContext, type Planned, type PlanMode } from '../plan/context.ts'
@@ -55,7 +56,8 @@ function write(
     const namespace = registry.namespace(head.namespace)!
     // A value may have expired under its lock, so the condition could fail by now.
     const args = { ...argumentsOf(head, namespace, registry.rulesVersion), condition: undefined }
-    const own = { namespace, args, hasEarlierNames: hasEarlierNames(registry, namespace) }
+    const keepsMark = registry.rulesAtCreation(head.namespace) >= omissionsSince
+    const own = { namespace, args, keepsMark, hasEarlierNames: hasEarlierNames(registry, namespace) }
     const verdict = kvMachine.apply(
       { ...shared, ...own, leaf, command, logTime, slicesPerCellMax },
       head,
