@@ -9,7 +9,7 @@ import { BehindError } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { backupPointBefore, restored } from '../verify/positions.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
-import type { LogPart, PartEnd, PartStart } from './log-parts.ts'
+import { isPastEnd, type LogPart, type PartStart } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
 import type { Reading, Step } from './reading.ts'
 import type { CheckedLeaf } from './log-entry.ts'
@@ -186,14 +186,6 @@ export async function* followLog<S extends Step>(
       await sleep(clock, replicas.backoff(attempt, error))
     }
   }
-}
-
-/**
- * Whether a leaf lies past the end of a part.
- * @param logTime - milliseconds, if it is known.
- */
-function isPastEnd(end: PartEnd | undefined, leaf: number, logTime = -Infinity): boolean {
-  return end !== undefined && (leaf > end.lastLeaf || logTime >= end.until)
 }
 
 /** Errors that may come from a restore: the replicas of a restored cluster have other keys and often a shorter log. */

@@ -31,6 +31,14 @@ export interface PartEnd {
   readonly until: number
 }
 
+/**
+ * Whether a leaf lies past the end of a part.
+ * @param logTime - milliseconds, if it is known.
+ */
+export function isPastEnd(end: PartEnd | undefined, leaf: number, logTime = -Infinity): boolean {
+  return end !== undefined && (leaf > end.lastLeaf || logTime >= end.until)
+}
+
 /** A log from which a part of the range is read. */
 export interface LogPart {
   /** The context of the replicas that have the log, as their own or as a predecessor. */

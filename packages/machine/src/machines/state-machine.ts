@@ -31,7 +31,7 @@ export interface CommandContext {
   readonly hasEarlierNames?: boolean
   /** For the machine `kv`: a put must state the subject and the expiry that the live value has. */
   readonly refusesOmissions?: boolean
-  /** For the machine `kv`: the namespace was created under those rules, so it has [a mark](../state/value-marks.ts) if it needs one. */
+  /** For the machine `kv`: the namespace was created under those rules, so the state says whether any value has had a subject or an expiry. */
   readonly keepsMark?: boolean
   /** For the machine `kv`: the key range of the log. The state may hold other keys for a while. */
   readonly kept?: KeyRange | undefined

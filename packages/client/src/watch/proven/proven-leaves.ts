@@ -12,8 +12,9 @@ import type { CommandBundle } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, parseTlogProof } from '@cipherlog/merkle/verify'
 import { withDeadline } from '../../model/deadline.ts'
-import { awaitProof, proofIn, signedBundleBytesMax, verifyRecord } from '../../verify/stored-command.ts'
+import { awaitProof, logTimeOf, proofIn, signedBundleBytesMax, verifyRecord } from '../../verify/stored-command.ts'
 import type { CheckedLeaf } from '../log-entry.ts'
+import { isPastEnd } from '../log-parts.ts'
 import { LeafBuffer } from '../read-ahead.ts'
 import type { LeafSource } from '../reading.ts'
 
@@ -21,6 +22,8 @@ import type { LeafSource } from '../reading.ts'
 const aheadMax = 256
 /** Unwanted leaves need a proof only so that the cursor advances. A proof for each would make a busy log sign more checkpoints. */
 export const unprovenMax = 1024
+/** A reader with an end proves unwanted leaves this often, so that it shows progress and repeats little after a fault. */
+const progressMs = 250
 
 /** The replica claims that no wanted leaf lies between those that were yielded, which end before `proven`, and `size`. */
 export interface Passed {
@@ -49,8 +52,6 @@ export interface ProvenLeaf extends CheckedLeaf {
 /** Yields the wanted bundles, the leaves of a rescue, markers, and the record of the last leaf of each proof. */
 export async function* provenLeaves(source: LeafSource, interest: Interest): AsyncGenerator<ProvenLeaf> {
   const { part, fromLeaf, treeSize = Infinity } = source
-  // A reader must see the leaf at which it ends.
-  const hasEnd = part.end !== undefined || treeSize < Infinity
   const left = new AbortController()
   const buffer = new LeafBuffer(source.open(AbortSignal.any([source.signal, left.signal]))[Symbol.asyncIterator]())
   let range = fromLeaf === 0 ? new CompactRange() : undefined
@@ -65,12 +66,20 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
     return withDeadline(clock, { timeoutMs, timer: line && limitClock(clock, line) }, () => buffer.take())
   }
 
+  let provenAt = clock.monotonic()
+  // A reader must see the leaf at which it ends.
+  const isDue = (): boolean =>
+    (part.end !== undefined || treeSize < Infinity) &&
+    hashes.length > 0 &&
+    (isPastEnd(part.end, next, logTimeOf(last!.record)) || clock.monotonic() - provenAt >= progressMs)
+
   async function* prove(): AsyncGenerator<ProvenLeaf> {
     if (hashes.length === 0) return
     const proving = proveHashes(source, range, hashes)
     const preparing = wanted.splice(0).map(async (leaf) => interest.prepare?.(leaf) ?? leaf)
     const [proven, ...leaves] = await Promise.all([proving, ...preparing])
     range = proven
+    provenAt = clock.monotonic()
     hashes = []
     if (leaves.at(-1)?.leaf !== next - 1) leaves.push({ ...last!, signed: emptyBytes })
     for (const leaf of leaves) yield { ...leaf, hasNext: leaf.leaf < next - 1 }
@@ -95,7 +104,7 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
         last = leaf
         if (++next >= treeSize) return yield* prove()
       }
-      if (hasEnd || wanted.length > 0 || hashes.length >= unprovenMax || interest.provesAt?.(next) === true)
+      if (wanted.length > 0 || isDue() || hashes.length >= unprovenMax || interest.provesAt?.(next) === true)
         yield* prove()
       else {
         const [known, unproven, proven] = [range, hashes, next - hashes.length]
