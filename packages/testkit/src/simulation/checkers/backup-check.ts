@@ -10,7 +10,7 @@ import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
 import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
 import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts'
-import { filesOf } from './final-checks.ts'
+import { diskOf, filesOf } from './disk-copies.ts'
 import type { AppendsChecker } from './appends-checker.ts'
 import { checkRanges, type LogsChecker } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
@@ -111,18 +111,6 @@ async function copyTrail(from: MemoryDisk, note: string): Promise<CutTrail> {
   await trail.publish({ checkpoint: note, size, policyChain: encode(policyChain, [signedGenesis, linksBefore]) })
   await trail.close()
   return { files: trailFiles(await filesOf(copy)), size }
-}
-
-export async function diskOf(files: Iterable<readonly [string, Uint8Array]>): Promise<MemoryDisk> {
-  const disk = createMemoryDisk()
-  for (const [path, bytes] of files) {
-    const folders = path.split('/').slice(0, -1)
-    for (const i of folders.keys()) await disk.makeDirectory(folders.slice(0, i + 1).join('/'))
-    const file = await disk.open(path)
-    await file.write(bytes, 0)
-    await file.close()
-  }
-  return disk
 }
 
 /** The whole trail of a group that had ended by the backup point. */

@@ -13,9 +13,10 @@ import {
   suites,
   verdicts,
 } from '@cipherlog/format'
-import { openMemoryTrail, type TrailReader } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { Counts } from '../world/counts.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
+import { openCopyOfTrail } from './disk-copies.ts'
 
 /** Nodes overwrite an aborted prepare within this time of its publication. */
 export const overwriteMs = 6000
@@ -28,7 +29,7 @@ export async function checkDiscardedOn(replicas: readonly SimulatedReplica[], co
       const files = (disk.groups.get(toHex(ledger.group)) ?? disk).stores.trail
       const size = Number(trail.checkpoint()?.split('\n')[1] ?? 0)
       if (trail.trailFrom === 0)
-        await checkDiscarded(await openMemoryTrail(size, files), { replica: name, origin: ledger.origin }, counts)
+        await checkDiscarded(await openCopyOfTrail(size, files), { replica: name, origin: ledger.origin }, counts)
     }
   }
 }

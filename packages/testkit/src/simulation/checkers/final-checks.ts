@@ -4,11 +4,12 @@ import { auditInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { invariant, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { openMemoryTrail, type MemoryDisk, type StateMemory } from '@cipherlog/storage'
+import type { MemoryDisk, StateMemory } from '@cipherlog/storage'
 import type { Checkers } from './checkers.ts'
 import { checkCommits } from './commits-checker.ts'
 import type { Counts } from '../world/counts.ts'
 import type { Fleet } from '../world/fleet.ts'
+import { filesOf, openCopyOfTrail } from './disk-copies.ts'
 import { LogsChecker } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
@@ -91,7 +92,7 @@ export async function checkNothingWithdrawn(
   const whole = living.find(({ damaged, running }) => !damaged && running!.member.trail.trailFrom === 0)
   if (whole === undefined) return
   const size = whole.running!.member.replica.publishedSize
-  const files = await openMemoryTrail(size, whole.disk.stores.trail)
+  const files = await openCopyOfTrail(size, whole.disk.stores.trail)
   const leaves = await leavesOf(files)
   root.ledger.kept(leaves.map(({ record }) => record))
   void new AppendsChecker([['0', leaves]], firstRules)
@@ -116,7 +117,7 @@ export async function checkTrails(
       // The replica has published nothing of this log.
       if (note === undefined) continue
       const { origin, size } = parseCheckpoint(parseNote(utf8ToString(note)).text)
-      await checker.read(name, origin, await openMemoryTrail(size, stores.trail))
+      await checker.read(name, origin, await openCopyOfTrail(size, stores.trail))
       origins.set(group, origin)
     }
   }
@@ -146,9 +147,4 @@ export async function stateOf(
     for await (const key of keys) own.delete(Buffer.from(key).toString('latin1'))
   }
   return { replica: name, state: own }
-}
-
-export async function filesOf(disk: MemoryDisk): Promise<Map<string, Uint8Array>> {
-  // All reads happen before the first wait, so the files are those of one moment.
-  return new Map(await Promise.all(disk.paths().map(async (path) => [path, (await disk.readFile(path))!] as const)))
 }

@@ -2,7 +2,7 @@
 import { invariant, toHex } from '@cipherlog/core'
 import { splitOrigin } from '@cipherlog/format'
 import type { OperatorWorld } from '../actors/workload.ts'
-import { filesOf } from '../checkers/final-checks.ts'
+import { filesOf } from '../checkers/disk-copies.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { trailsOn, type BodyRecord, type RecordedBody, type StoredBody, type Trails } from './body-record.ts'
 

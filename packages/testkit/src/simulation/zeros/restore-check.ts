@@ -12,8 +12,7 @@ import {
   type MemoryDisk,
 } from '@cipherlog/storage'
 import type { OperatorWorld } from '../actors/workload.ts'
-import { diskOf } from '../checkers/backup-check.ts'
-import { filesOf } from '../checkers/final-checks.ts'
+import { diskOf, filesOf } from '../checkers/disk-copies.ts'
 import { imageOf, sourceOf } from '../checkers/rescue-check.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
