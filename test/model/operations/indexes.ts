@@ -42,7 +42,7 @@ const definitions: Record<IndexName, { options: string; lookups: [Value, (fields
   mail: { options: '--field mail --unique', lookups: mails.map((mail) => [mail, (each) => each.mail === mail]) },
   tags: {
     options: '--field team --field tags',
-    lookups: [0, 1].map((tag) => [['red', tag], (each) => each.team === 'red' && each.tags!.includes(tag)]),
+    lookups: [0, 1].map((tag) => [['red', tag], (each) => each.team === 'red' && each.tags?.includes(tag) === true]),
   },
 }
 
