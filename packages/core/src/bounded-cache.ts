@@ -20,14 +20,19 @@ export class BoundedCache<K, V> {
   #newest: Entry<K, V> | undefined
   #weight = 0
   #hasOverflowed = false
-  readonly entriesMax: number
+  #entriesMax: number
 
   constructor(entriesMax: number) {
-    this.entriesMax = entriesMax
+    this.#entriesMax = entriesMax
   }
 
   get size(): number {
     return this.#entries.size
+  }
+
+  /** The sum of the weights of all entries. */
+  get weight(): number {
+    return this.#weight
   }
 
   /** Whether an entry was ever removed for lack of room. */
@@ -48,14 +53,24 @@ export class BoundedCache<K, V> {
   set(key: K, value: V, weight = 1): void {
     const replaced = this.#entries.get(key)
     if (replaced !== undefined) this.#remove(replaced)
-    while (this.#oldest !== undefined && this.#weight + weight > this.entriesMax) {
-      this.#remove(this.#oldest)
-      this.#hasOverflowed = true
-    }
+    this.#makeRoom(weight)
     const entry = { key, value, weight, older: undefined, newer: undefined }
     this.#entries.set(key, entry)
     this.#append(entry)
     this.#weight += weight
+  }
+
+  /** Changes the limit, and removes the oldest entries beyond it. */
+  resize(entriesMax: number): void {
+    this.#entriesMax = entriesMax
+    this.#makeRoom(0)
+  }
+
+  #makeRoom(weight: number): void {
+    while (this.#oldest !== undefined && this.#weight + weight > this.#entriesMax) {
+      this.#remove(this.#oldest)
+      this.#hasOverflowed = true
+    }
   }
 
   #remove(entry: Entry<K, V>): void {

@@ -14,12 +14,12 @@ const leaves = Array.from({ length: 20 }, (_, leaf) =>
 /** A disk in memory keeps no pack open, so each read includes the table. */
 const tableBytes = 2048
 
-async function scene(bytesMax: number) {
+async function scene(bytesMax: number, layoutBytesMax = bytesMax / 3) {
   const disk = countingDisk()
   const trail = await fill(await openMemoryTrail(0, disk), leaves)
   const cache = new ValueCache({
-    layoutBytesMax: bytesMax / 3,
-    valueBytesMax: (bytesMax * 2) / 3,
+    layoutBytesMax,
+    valueBytesMax: bytesMax - layoutBytesMax,
     index: new MemoryRecords().openIndex(),
   })
   const costOf = async (leaf: number, command: number): Promise<number> => {
@@ -33,6 +33,12 @@ async function scene(bytesMax: number) {
 
 test('while the cache has room, the first read of a leaf caches all its values', async () => {
   expect(await (await scene(10_000_000)).costOf(3, 50)).toBe(0)
+})
+
+test('values get the room that layouts do not use, and no more', async () => {
+  expect(await (await scene(10_000_000, 9_999_000)).costOf(3, 50)).toBe(0)
+  // All values and bundles take 2.4 MB.
+  expect(await (await scene(2_200_000, 2_199_000)).costOf(0, 50)).toBeGreaterThan(0)
 })
 
 test.each([
