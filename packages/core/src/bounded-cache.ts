@@ -20,10 +20,10 @@ export class BoundedCache<K, V> {
   #newest: Entry<K, V> | undefined
   #weight = 0
   #hasOverflowed = false
-  #entriesMax: number
+  entriesMax: number
 
   constructor(entriesMax: number) {
-    this.#entriesMax = entriesMax
+    this.entriesMax = entriesMax
   }
 
   get size(): number {
@@ -62,12 +62,12 @@ export class BoundedCache<K, V> {
 
   /** Changes the limit, and removes the oldest entries beyond it. */
   resize(entriesMax: number): void {
-    this.#entriesMax = entriesMax
+    this.entriesMax = entriesMax
     this.#makeRoom(0)
   }
 
   #makeRoom(weight: number): void {
-    while (this.#oldest !== undefined && this.#weight + weight > this.#entriesMax) {
+    while (this.#oldest !== undefined && this.#weight + weight > this.entriesMax) {
       this.#remove(this.#oldest)
       this.#hasOverflowed = true
     }
