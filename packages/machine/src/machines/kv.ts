@@ -22,7 +22,6 @@ import { hasExactly } from '../state/head-parts.ts'
 import { isGone } from '../state/newest-value.ts'
 import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
-import { isMarked, mark } from '../state/value-marks.ts'
 import type { CommandContext, StateMachine } from './state-machine.ts'
 import { decodeStored } from '../state/state.ts'
 import { isErasedAfterNameKey } from '../state/erasures.ts'
@@ -55,7 +54,7 @@ export const kvMachine: StateMachine = {
     const key = stateKeys.value(namespace.name, head.key!)
     if (head.op === 'put') {
       const value = valueOf(context, head)
-      if (context.keepsMark === true && (value.envelope ?? value.expiresAt) !== undefined) mark(state, namespace.name)
+      if ((value.envelope ?? value.expiresAt) !== undefined) context.valueMarks?.mark(state, namespace.name)
       state.put(key, encode(storedValue, value))
     } else if (context.hasEarlierNames === true)
       state.put(key, encode(storedValue, { ...positionOf(context), removed: true }))
@@ -93,8 +92,8 @@ function valueOf(context: CommandContext, { envelope: id }: CommandHead): Stored
 
 /** Whether a put says nothing of a subject or an expiry that the live value has. */
 function omits({ key, envelope }: CommandHead, context: CommandContext): boolean {
-  const { args: { clears = 0, expiry } = {}, envelopes, state, namespace, keepsMark } = context
-  if (keepsMark === true && !isMarked(state, namespace.name)) return false
+  const { args: { clears = 0, expiry } = {}, envelopes, state, namespace, valueMarks } = context
+  if (valueMarks?.isPlain(namespace.name) === true) return false
   const statesSubject = (clears & cleared.subject) !== 0 || envelopes!.hasSubject(state, envelope!)
   const statesExpiry = (clears & cleared.expiry) !== 0 || expiry !== undefined
   const live = statesSubject && statesExpiry ? undefined : liveAt(context, key!)

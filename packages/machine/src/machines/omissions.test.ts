@@ -149,11 +149,21 @@ test('a put reads no value until one of its namespace has had a subject or an ex
     )
   }
   expect(await readsOfTwoPuts()).toEqual([0, 1])
+  expect(await readsOfTwoPuts()).toEqual([0, 0])
   await write(ofAda('c'))
-  expect(await readsOfTwoPuts()).toEqual([2, 1])
+  expect(await readsOfTwoPuts()).toEqual([2, 0])
   await driver.mark()
   await driver.reopen()
   expect(await write(plain('c'))).toEqual([omitted])
+})
+
+test('a value is protected although the first one with a subject was rolled back', async () => {
+  const { driver, alice, plain, ofAda, write } = await started()
+  expect(await driver.apply(alice.bundle([ofAda('a'), plain('a')], { atomic: true }))).toEqual([atomic, omitted])
+  await write(ofAda('b'))
+  await driver.mark()
+  await driver.reopen()
+  expect(await write(plain('a'), plain('b'))).toEqual([applied, omitted])
 })
 
 test('the first value with an expiry is protected if a transaction has written it', async () => {

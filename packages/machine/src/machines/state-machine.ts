@@ -7,6 +7,7 @@ import type { CommandArguments, CommandBodies, CommandHead, NamespaceDefinition,
 import type { KeyRange } from '@cipherlog/registry'
 import type { EnvelopeOwners } from '../state/envelopes.ts'
 import type { Transaction } from '../state/state.ts'
+import type { ValueMarks } from '../state/value-marks.ts'
 import type { Cells } from '../cells/cells.ts'
 
 export interface CommandContext {
@@ -31,8 +32,8 @@ export interface CommandContext {
   readonly hasEarlierNames?: boolean
   /** For the machine `kv`: a put must state the subject and the expiry that the live value has. */
   readonly refusesOmissions?: boolean
-  /** For the machine `kv`: the namespace was created under those rules, so the state says whether any value has had a subject or an expiry. */
-  readonly keepsMark?: boolean
+  /** For the machine `kv`. */
+  readonly valueMarks?: Pick<ValueMarks, 'isPlain' | 'mark'>
   /** For the machine `kv`: the key range of the log. The state may hold other keys for a while. */
   readonly kept?: KeyRange | undefined
   /** The client that has signed the command, 16 bytes. */

@@ -559,7 +559,7 @@ function applyCommand(
       envelopes: knowsErasures ? context.envelopes : undefined,
       hasEarlierNames: hasEarlierNames(context.registry, route.namespace),
       refusesOmissions: rulesVersion >= omissionsSince,
-      keepsMark: context.registry.rulesAtCreation(head.namespace) >= omissionsSince,
+      valueMarks: context.valueMarks,
       kept: context.log.kept,
       client: bundle.client,
       slicesPerCellMax: slicesPerCellMax(context.registry, head.suite),

@@ -21,6 +21,7 @@ import type { RootLog } from '../logs/root-log.ts'
 import type { SeenTable } from '../state/seen-table.ts'
 import type { EndedSessions, StoredAnswer } from '../state/sessions.ts'
 import type { State } from '../state/state.ts'
+import type { ValueMarks } from '../state/value-marks.ts'
 import type { VersionUses } from '../state/version-uses.ts'
 import type { DecisionChain } from '../transactions/decision-chain.ts'
 import type { Locks } from '../transactions/locks.ts'
@@ -36,6 +37,7 @@ export interface PlanContext {
   readonly envelopes: EnvelopeOwners
   /** Not replicated. */
   readonly envelopeHints: EnvelopeHints
+  readonly valueMarks: ValueMarks
   readonly erasures: Erasures
   readonly idempotencyKeys: IdempotencyKeys
   readonly versionUses: VersionUses

@@ -7,7 +7,6 @@
  */
 import { invariant } from '@cipherlog/core'
 import { appendOperation, verdicts, type CommandBodies, type CommandBundle } from '@cipherlog/format'
-import { omissionsSince } from '@cipherlog/registry'
 import { kvMachine } from '../machines/kv.ts'
 import { leafOfBundle } from '../plan/bundle-leaf.ts'
 import { operatorsWork, type PlanContext, type Planned, type PlanMode } from '../plan/context.ts'
@@ -42,13 +41,13 @@ export function planSecondLeaf(
 }
 
 function write(
-  { registry, state, cells, envelopes, generation, log, idempotencyKeys }: PlanContext,
+  { registry, state, cells, envelopes, valueMarks, generation, log, idempotencyKeys }: PlanContext,
   { heads, client }: CommandBundle,
   bodies: readonly CommandBodies[],
   { leaf, logTime }: { readonly leaf: number; readonly logTime: number },
 ): void {
   const { slicesPerCellMax } = registry.genesis.limits
-  const shared = { state: new Transaction(state, false), cells, envelopes, generation, kept: log.kept }
+  const shared = { state: new Transaction(state, false), cells, envelopes, valueMarks, generation, kept: log.kept }
   const keys = idempotencyKeys.ofBundle(client, logTime)
   for (const [command, head] of heads.entries()) {
     // An append only gets a number, which comes with the leaf.
@@ -56,8 +55,7 @@ function write(
     const namespace = registry.namespace(head.namespace)!
     // A value may have expired under its lock, so the condition could fail by now.
     const args = { ...argumentsOf(head, namespace, registry.rulesVersion), condition: undefined }
-    const keepsMark = registry.rulesAtCreation(head.namespace) >= omissionsSince
-    const own = { namespace, args, keepsMark, hasEarlierNames: hasEarlierNames(registry, namespace) }
+    const own = { namespace, args, hasEarlierNames: hasEarlierNames(registry, namespace) }
     const verdict = kvMachine.apply(
       { ...shared, ...own, leaf, command, logTime, slicesPerCellMax },
       head,
