@@ -18,6 +18,6 @@ setFlagsFromString('--no-allocation-site-pretenuring')
 // Buffers count like the rest of the heap. By default every 64 MB of buffers, a few dozen vectors on their way through
 // a node, start a collection: those took a third of all CPU.
 setFlagsFromString('--external-memory-accounted-in-global-limit')
-// The heap is collected when it has grown by this much. src/host/config/memory-budget.ts reckons with the same figure.
+// The heap is collected when it has grown by this much. src/host/config/memory-budget.ts reckons with this figure.
 setFlagsFromString('--heap-growing-percent=60')
 await import('../src/main.ts')

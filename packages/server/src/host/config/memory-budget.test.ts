@@ -4,7 +4,7 @@ import { cacheLimitsOf, memoryBudgetBytesMin } from './memory-budget.ts'
 const limitsOf = (budgetBytes?: number): number[] => Object.values(cacheLimitsOf(budgetBytes)) as number[]
 
 test('the default budget gives the caches the megabytes that the configuration reference names', () => {
-  expect(limitsOf().map((bytes) => Math.round(bytes / 1e6))).toEqual([57, 33, 13, 7])
+  expect(limitsOf().map((bytes) => Math.round(bytes / 1e6))).toEqual([46, 26, 11, 5])
 })
 
 test('the smallest budget leaves room in every cache, and every cache grows with the budget', () => {

@@ -8,8 +8,8 @@ export const memoryBudgetBytesMin = 250_000_000
 
 /** The program, V8's young generation, LevelDB's buffers and the requests under way. */
 const uncachedBytes = 225_000_000
-/** Garbage grows in proportion to what is alive (bin/cipherlog-node.js), and a cached byte is alive. */
-const residentPerCachedByte = 1.6
+/** Garbage grows by 60 % of what is alive (bin/cipherlog-node.js), and the allocator keeps some of what the caches free. */
+const residentPerCachedByte = 2
 
 export interface CacheLimits {
   readonly layoutBytesMax: number
