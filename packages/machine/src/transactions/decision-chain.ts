@@ -23,11 +23,6 @@ export class DecisionChain {
     this.#last = readStored(state, transactionKeys.decisionChain, storedDecisionChain)
   }
 
-  /** Whether the open batch has a decision. */
-  get isOpen(): boolean {
-    return this.#committed.length + this.#aborted.length > 0
-  }
-
   add(id: Uint8Array, isCommitted: boolean): void {
     if (isCommitted) this.#committed.push(id)
     else this.#aborted.push(id)

@@ -10,7 +10,7 @@ test('while keys are locked, one of the waiting watchers hurries the root log, a
   locks.size = 1
   await twoWatchers()
   await twoWatchers()
-  expect(hurry.mock.calls).toEqual([['watcher'], ['watcher']])
+  expect(hurry.mock.calls).toEqual([[true], [true]])
   expect(wait.mock.calls.map(([ms]) => ms)).toEqual([9000, 9000, 25, 9000, 25, 9000])
 })
 
@@ -23,19 +23,4 @@ test('the other watchers wake when the one that hurries leaves', async () => {
   leaving.abort()
   await new Promise(setImmediate)
   expect(woken).toHaveBeenCalled()
-})
-
-test('a lock that does not end asks for the faster pace only at first, however many reads wait for it', async () => {
-  const [lock, hurry] = [{ digest: Uint8Array.of(1) }, vi.fn()]
-  let now = 0
-  const waits = new LockWaits({
-    ledger: { locks: { of: () => lock }, reads: { locksOn: () => [lock.digest.slice()] } },
-    clock: { now: () => now, monotonic: () => now },
-    leaves: { wait: (ms: number) => Promise.resolve((now += ms)) },
-    stopped: () => false,
-    hurry,
-  } as unknown as LockWaitsOptions)
-  for (let i = 0; i < 2; i++)
-    await expect(waits.forKeys('orders', [Uint8Array.of(2)])).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
-  expect(hurry.mock.calls.flat()).toEqual([...Array(4).fill('decision'), ...Array(396).fill('usual')])
 })
