@@ -11,6 +11,7 @@ import { below, checkValue, nameOf, repeat, valueOf } from '../size/records.ts'
 import { Deployment, loadSoftware, type Software } from '../size/software.ts'
 
 const valueBytes = 256
+const slices = 40
 const stepsPerSecond = 20
 /** One step in so many erases a person, which is every five minutes. */
 const stepsPerErasure = 6000
@@ -38,20 +39,32 @@ async function compareBursts(context: BenchContext, software: readonly Software[
   const gets = Math.ceil(entries / 10)
   const rounds = software.map((): number[][] => [])
   for (let round = 0; round < context.rounds; round++) {
-    const sides = software.map((each, side) => async () => {
-      context.say(`a burst on ${each.name}`)
-      await alone(context, async ({ folder, scope }) => {
-        const deployment = await Deployment.create(each, join(folder, `burst-${round}-${side}`), 1, scope)
-        await deployment.createKv('records')
-        await putRecords(deployment.owner, 0, entries, 512)
-        const reader = await deployment.connect()
-        await repeat(gets, 64, () => getRecord(reader, below(entries)))
-        const pid = deployment.pids[0]!
+    await alone(context, async ({ folder, scope }) => {
+      const deployments: Deployment[] = []
+      for (const [side, each] of software.entries()) {
+        deployments.push(await Deployment.create(each, join(folder, `burst-${round}-${side}`), 1, scope))
+        await deployments[side]!.createKv('records')
+      }
+      // A host's speed drifts by more than two versions differ, so the sides alternate often.
+      const inSlices = async (count: number, work: (side: number, from: number, to: number) => Promise<void>) => {
+        const bound = (slice: number): number => Math.floor((count * slice) / slices)
+        for (let slice = 0; slice < slices; slice++)
+          await inTurns(
+            slice,
+            deployments.map((_, side) => () => work(side, bound(slice), bound(slice + 1))),
+          )
+      }
+      context.say('puts')
+      await inSlices(entries, (side, from, to) => putRecords(deployments[side]!.owner, from, to, 512))
+      context.say('gets')
+      const readers = await Promise.all(deployments.map((each) => each.connect()))
+      await inSlices(gets, (side, from, to) => repeat(to - from, 64, () => getRecord(readers[side]!, below(entries))))
+      for (const [side, { pids }] of deployments.entries()) {
+        const pid = pids[0]!
         const figures = [residentMegabytes(pid), peakMegabytes(pid), anonymousMegabytes(pid), cpuSecondsOf([pid])]
         rounds[side]!.push(await Promise.all(figures))
-      })
+      }
     })
-    await inTurns(round, sides)
   }
   return {
     title: `One node after ${entries.toLocaleString('en-US')} puts of ${valueBytes} bytes and ${gets.toLocaleString('en-US')} uniform gets`,
