@@ -37,8 +37,8 @@ test('while the cache has room, the first read of a leaf caches all its values',
 
 test('values get the room that layouts do not use, and no more', async () => {
   expect(await (await scene(10_000_000, 9_999_000)).costOf(3, 50)).toBe(0)
-  // All values and bundles take 2.4 MB.
-  expect(await (await scene(2_200_000, 2_199_000)).costOf(0, 50)).toBeGreaterThan(0)
+  // The values and bundles alone would fit, but not together with their layouts.
+  expect(await (await scene(2_350_000, 2_349_000)).costOf(0, 50)).toBeGreaterThan(0)
 })
 
 test.each([
