@@ -415,10 +415,10 @@ function nameOf({ policy, signedGenesis }: TrustedTree): string {
 }
 
 function noteIfBehind(store: ReplayStore, trusted: TrustedTree, remarks: Remarks): void {
-  const [known] = store.knownRoots(nameOf(trusted))
-  if (known === undefined || known.size <= trusted.checkpoint.size) return
+  const size = store.sizeOf(nameOf(trusted))
+  if (size <= trusted.checkpoint.size) return
   store.isBehind = true
-  const message = `An earlier audit saw ${known.size} leaves, and this trail has only ${trusted.checkpoint.size}. The store was not used, and stays as it is.`
+  const message = `An earlier audit saw ${size} leaves, and this trail has only ${trusted.checkpoint.size}. The store was not used, and stays as it is.`
   remarks.finding('older than the store', 'checkpoint', message)
 }
 

@@ -1,6 +1,6 @@
 /** The first pass of an audit: reads every file of a trail, and finds changes in single files. */
 import { decode } from '@cipherlog/core'
-import { leafKinds, leafRecord, verdicts, type LeafRecord } from '@cipherlog/format'
+import { leafKinds, leafRecord, verdicts, type LeafRecord, type Seen } from '@cipherlog/format'
 import type { RescuedLog } from '@cipherlog/format/rescue'
 import { tileWidthMax, type TilePath } from '@cipherlog/merkle/verify'
 import type { TrustedTree } from './checkpoints.ts'
@@ -32,6 +32,8 @@ export interface CheckedFiles extends Pick<FilesOptions, 'store' | 'name'> {
   readonly gaps: Gaps
   readonly sound: boolean
   readonly tail: RescuedLog | undefined
+  /** The tree at `tail.cosigned`. */
+  readonly cosigned: Seen | undefined
   readonly quarantines: readonly FoundQuarantine[]
   readonly hasAllBodyPacks: boolean
   /** The namespaces in which bodies are zeros. */
@@ -51,7 +53,6 @@ export async function checkFiles(
   if (reader.isLive) tally.erased.liveOrigins.add(origin)
   reader.onRead = (leaf) => tally.erased.losses.withoutRemains(origin, leaf)
   if (tail !== undefined) {
-    store.forgetAbove(name, tail)
     const message = `The end of this log was signed by operators in a rescue. By their account, replicas had cosigned ${tail.cosigned} leaves, survivors held ${tail.held}, and the rescue added ${tail.end.treeSize - tail.held}.`
     remarks.finding('rescued', 'checkpoint', message)
   }
@@ -61,7 +62,8 @@ export async function checkFiles(
     source: 'The rescue',
     where: 'policy-chain',
   }))
-  const tree = new TreeCheck(reader, size, rootHash, [...trusted.known, ...ofTail, ...store.knownRoots(name)])
+  const known = [...trusted.known, ...ofTail, ...store.expectRoots(name, tail)]
+  const tree = new TreeCheck(reader, size, rootHash, known, tail?.cosigned)
   const quarantines: FoundQuarantine[] = []
   let sound = true
   let hasAllBodyPacks = true
@@ -104,7 +106,8 @@ export async function checkFiles(
   findBeyond(reader, size)
   sound &&= whole && size > 0 && !tree.damaged
   const { gaps, erased } = tally
-  return { store, name, gaps, tail, sound, quarantines, hasAllBodyPacks, zeroedNamespaces: erased.namespaces }
+  const zeroedNamespaces = erased.namespaces
+  return { store, name, gaps, tail, cosigned: tree.wanted, sound, quarantines, hasAllBodyPacks, zeroedNamespaces }
 }
 
 /** The leaf record of a sound leaf; undefined for a batch record. */

@@ -3,7 +3,7 @@
  *
  * It stops at the first leaf that the rules do not allow, because later leaves depend on it.
  */
-import { counted, equalBytes, fromHex, toHex } from '@cipherlog/core'
+import { counted, equalBytes, fromHex } from '@cipherlog/core'
 import type { Ledger, State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrustedTree } from './checkpoints.ts'
@@ -135,7 +135,7 @@ export async function replay(
   if (ledger.trustsVerdicts) return result(false, true)
   // A later audit that continued here would not repeat these remarks.
   if (ledger.quarantinedOnTrust.length + ledger.earlyErasures.length === 0 && ledger.ledger?.openLeaves === 0) {
-    store.end(name, size, toHex(ledger.rootHash!))
+    store.end(name, { treeSize: size, rootHash: ledger.rootHash! }, files.cosigned)
   }
   // The first pass has checked the signed roots of smaller sizes.
   if (size < checkpoint.size) return result(true)

@@ -5,6 +5,7 @@
  * Memory holds one tile of each level, however long the trail is.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
+import type { Seen } from '@cipherlog/format'
 import { CompactRange, tileWidth } from '@cipherlog/merkle/tree'
 import { hashBytes, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { Remarks } from './report.ts'
@@ -43,8 +44,18 @@ export class TreeCheck {
   /** By tile level, from 1. */
   readonly #upper = new Map<number, OpenTile>()
   #damaged = false
+  readonly #wantedSize: number | undefined
+  /** The tree of the wanted size, once the check has passed it. */
+  wanted: Seen | undefined
 
-  constructor(reader: TrailReader, size: number, rootHash: Uint8Array, known: readonly KnownRoot[]) {
+  constructor(
+    reader: TrailReader,
+    size: number,
+    rootHash: Uint8Array,
+    known: readonly KnownRoot[],
+    wantedSize?: number,
+  ) {
+    this.#wantedSize = wantedSize
     this.#reader = reader
     this.#remarks = reader.remarks
     this.#size = size
@@ -155,6 +166,7 @@ export class TreeCheck {
   async #append(hash: Uint8Array): Promise<void> {
     const tree = this.#tree
     if (tree === undefined) return
+    if (tree.size === this.#wantedSize) this.wanted = { treeSize: tree.size, rootHash: tree.root() }
     const full: [number, OpenTile][] = []
     tree.append(hash, (treeLevel, node, nodeHash) => {
       if (treeLevel === 0 || treeLevel % 8 !== 0) return

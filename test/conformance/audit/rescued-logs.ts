@@ -117,8 +117,8 @@ export async function rescue(
   const checkpoint = signedNote(ledger.origin, { treeSize: 2, rootHash: closed.rootHash }, { cosigners: newReplicas })
   const next = trailFiles(await storeTrail([leaf, closed.leaf].map(plainLeaf), [{ checkpoint, size: 2, policyChain }]))
   // The groups of the new generation have no trails here.
-  const audit = (more = {}) =>
-    auditTrail(next, { trustPolicy, verifier, olderGenerations: [root!], groups, allowMissingGroups: true, ...more })
+  const audit = (more = {}, run = auditTrail) =>
+    run(next, { trustPolicy, verifier, olderGenerations: [root!], groups, allowMissingGroups: true, ...more })
   const report = await audit({ acceptedLosses })
   if (change(plan.rescue) === plan.rescue) expect(report.problems).toEqual([])
   const serving = await Promise.all(rebuilt.groups.map(async ({ state }) => (await Ledger.open(state, ledgerOptions))!))

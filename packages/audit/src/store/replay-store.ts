@@ -4,7 +4,8 @@
  * Invariant: a replay continues only if the first pass has found the earlier root in this very trail. The first pass always
  * reads every file, so the leaves that are not replayed again have the bytes that were replayed before.
  */
-import { fromHex } from '@cipherlog/core'
+import { fromHex, toHex } from '@cipherlog/core'
+import type { Seen } from '@cipherlog/format'
 import type { State } from '@cipherlog/machine'
 import type { RescuedLog } from '@cipherlog/format/rescue'
 import { isLostTree } from '@cipherlog/registry'
@@ -19,12 +20,17 @@ export interface LogTables<T = State> {
   readonly wrapDigests: T
 }
 
-/** The end of a complete replay. */
-export interface KeptLog {
+interface KeptTree {
   readonly treeSize: number
   /** In hex. */
   readonly rootHash: string
+}
+
+/** The end of a complete replay. */
+export interface KeptLog extends KeptTree {
   readonly tables: LogTables<number>
+  /** The last tree that replicas had cosigned, if only a rescue has signed the end. */
+  readonly cosigned?: KeptTree | undefined
 }
 
 /** Tables that outlive an audit. The audit changes them, so their owner discards them unless the result is restorable. */
@@ -75,17 +81,26 @@ export class ReplayStore {
     await this.#kept?.tables.settle()
   }
 
-  /** Gives up an earlier replay of leaves that a rescue has lost. */
-  forgetAbove(name: string, tail: RescuedLog): void {
-    const log = this.#kept?.logs.get(name)
-    if (log && isLostTree(tail, { treeSize: log.treeSize, rootHash: fromHex(log.rootHash) })) this.#lost.add(name)
+  /** The number of leaves that an earlier audit has replayed. */
+  sizeOf(name: string): number {
+    return this.#kept?.logs.get(name)?.treeSize ?? 0
   }
 
-  /** The root that the first pass must find in the trail of a log, if that trail is long enough. */
-  knownRoots(name: string): KnownRoot[] {
+  /**
+   * Gives up an earlier replay of leaves that this history does not have by right. Either a rescue has lost them, or a rescue had
+   * signed them, and the restore of an older backup has left that rescue out.
+   * @returns the root that the first pass must find in the trail of the log, if that trail is long enough.
+   */
+  expectRoots(name: string, tail: RescuedLog | undefined): KnownRoot[] {
     const log = this.#kept?.logs.get(name)
-    if (log === undefined || this.#lost.has(name)) return []
-    return [{ size: log.treeSize, rootHash: fromHex(log.rootHash), source: 'An earlier replay', where: 'the store' }]
+    if (log === undefined) return []
+    const isLost = ({ treeSize, rootHash }: KeptTree) => isLostTree(tail, { treeSize, rootHash: fromHex(rootHash) })
+    const isRescueLeftOut = log.cosigned !== undefined && log.treeSize <= (tail?.cosigned ?? Infinity)
+    if (isRescueLeftOut || isLost(log)) this.#lost.add(name)
+    const known = this.#lost.has(name) ? log.cosigned : log
+    if (known === undefined || isLost(known)) return []
+    const { treeSize: size, rootHash } = known
+    return [{ size, rootHash: fromHex(rootHash), source: 'An earlier replay', where: 'the store' }]
   }
 
   /** The earlier replay of a log, unless it went beyond `size`. */
@@ -106,10 +121,15 @@ export class ReplayStore {
     return this.#open(name, { state: tables.create().id, roots: tables.create().id, wrapDigests: tables.create().id })
   }
 
-  /** Records that the tables of a log hold a complete replay up to this batch record. */
-  end(name: string, treeSize: number, rootHash: string): void {
+  /**
+   * Records that the tables of a log hold a complete replay up to this batch record.
+   * @param cosigned - for a log that a rescue has ended, the last tree that replicas had cosigned.
+   */
+  end(name: string, end: Seen, cosigned: Seen | undefined): void {
     const tables = this.#ids.get(name)
-    if (tables !== undefined) this.logs.set(name, { treeSize, rootHash, tables })
+    if (tables === undefined) return
+    const isRescued = cosigned !== undefined && cosigned.treeSize < end.treeSize
+    this.logs.set(name, { ...keptTree(end), tables, cosigned: isRescued ? keptTree(cosigned) : undefined })
   }
 
   #open(name: string, ids: LogTables<number>): LogTables {
@@ -118,3 +138,5 @@ export class ReplayStore {
     return { state: tables.open(ids.state), roots: tables.open(ids.roots), wrapDigests: tables.open(ids.wrapDigests) }
   }
 }
+
+const keptTree = ({ treeSize, rootHash }: Seen): KeptTree => ({ treeSize, rootHash: toHex(rootHash) })

@@ -13,6 +13,7 @@ import { withReplayStore } from '../../../../packages/recovery/src/replay/kept-s
 import { LedgerDriver } from '../../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { keyIn, ledgerWithTenants } from '../../../../packages/machine/src/fixtures/partitions.fixture.ts'
 import { newReplicas, restored } from '../../../../packages/machine/src/fixtures/restored.fixture.ts'
+import { backup, copyOf, rescue, survivor } from '../../../conformance/audit/rescued-logs.ts'
 import { published } from '../../../conformance/audit/rich-trail.ts'
 
 type Files = Map<string, Uint8Array>
@@ -170,6 +171,45 @@ test('a store continues with groups and across a restore', async () => {
     await inMemory(newer, all),
   )
   await withoutMemory.close()
+})
+
+test('a rescue that a later restore leaves out is no fork, but other cosigned leaves still are', async () => {
+  const cluster = await FixtureCluster.build()
+  const trustPolicy = policyOf(cluster.id)
+  const start = async () => {
+    const [driver, alice] = [await LedgerDriver.start(cluster), new Writer(cluster)]
+    const envelope = alice.envelope()
+    await driver.apply(alice.open())
+    await driver.apply(alice.bundle([envelope]))
+    const put = (name: string) => driver.apply(alice.bundle([alice.put(name, envelope.id)]))
+    const write = async (...names: string[]) => {
+      for (const name of names) await put(name).then(() => driver.mark())
+    }
+    return { driver, put, write }
+  }
+  const [own, other] = [await start(), await start()]
+  await own.write('a')
+  await own.put('b')
+  const unfinished = await copyOf(own.driver)
+  const time = own.driver.now
+  own.driver.now += 1000
+  await own.write('c', 'd', 'e')
+  await other.write('z', 'b', 'c', 'd', 'e')
+  const kept = { folder, cluster: cluster.id, warn: (text: string) => void warnings.push(text) }
+  const withStore: typeof auditTrail = (files, all) => withReplayStore(kept, (store) => auditInto(store, files, all))
+
+  const rescues = [
+    await rescue(cluster, [await survivor(unfinished)]),
+    await rescue(cluster, [await backup(own.driver)], time),
+  ]
+  for (const rescued of [...rescues, ...rescues])
+    expect(await rescued.audit({}, withStore)).toMatchObject({ complete: true })
+  expect(await rescues[1]!.audit({}, withStore)).toMatchObject({ complete: true, leavesReplayed: 0 })
+  expect(await audit(await published(other.driver), { trustPolicy })).toMatchObject({
+    problems: [{ code: 'ERR_AUDIT_FORK', where: 'the store' }],
+  })
+  const whole = await published(own.driver)
+  expect(await audit(whole, { trustPolicy })).toEqual({ ...(await inMemory(whole, { trustPolicy })), complete: true })
 })
 
 test('a kept store accepts the zeros of a partition that was erased since, and no others', async () => {
