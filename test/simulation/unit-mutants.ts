@@ -465,7 +465,7 @@ const discardedMutants: readonly UnitMutant[] = [
   ),
   server(
     'snapshot-lacks-an-open-prepare',
-    ['pipeline/erase/edge-as-of', 'open.get(leaf) ?? ', ''],
+    ['pipeline/retention/edge-as-of', 'open.get(leaf) ?? ', ''],
     abortedOnNodes,
     'edge of a snapshot',
   ),

@@ -39,7 +39,7 @@ import { openOlderTrail } from './data/older-trails.ts'
 import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
 import { groupRaftSettings, memberOptions, type MemberSource } from './open-member.ts'
 import type { Disposables } from './disposables.ts'
-import { readIfThere, readMarker, replaceFile } from './data/replace-file.ts'
+import { readIfThere, readMarker, replaceFile } from './replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
 
 /** The files that a replica deletes when it has left its group. The signed head and the trail stay. */

@@ -4,7 +4,7 @@
  */
 import { toHex, type TimedClock } from '@cipherlog/core'
 import type { NodeApi } from '../node-api.ts'
-import { SweepProgress, type StoredSweeps } from './erase/sweep-progress.ts'
+import { SweepProgress, type StoredSweeps } from './retention/sweep-progress.ts'
 import { GroupMember } from './group-member.ts'
 import { endedGroupApi, findSuccessor } from './groups/ended-group.ts'
 import { GroupRouter } from './groups/group-router.ts'

@@ -10,8 +10,8 @@ import { leaderOf, manyLogs, MemoryNode } from '../../../../packages/server/src/
 import { inMemoryMarker } from '../../../../packages/server/src/pipeline/marker.ts'
 import { checkpointIn } from '../../../../packages/server/src/pipeline/publish/notes.ts'
 import { DiskReserve } from '../../../../packages/server/src/pipeline/space/disk-reserve.ts'
-import { RetentionSweeps } from '../../../../packages/server/src/pipeline/erase/retention-sweeps.ts'
-import { SweepProgress, type StoredSweeps } from '../../../../packages/server/src/pipeline/erase/sweep-progress.ts'
+import { RetentionSweeps } from '../../../../packages/server/src/pipeline/retention/retention-sweeps.ts'
+import { SweepProgress, type StoredSweeps } from '../../../../packages/server/src/pipeline/retention/sweep-progress.ts'
 
 useScheduler()
 

@@ -7,9 +7,9 @@ import { poll, until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, expect, test } from 'vitest'
 import { appliedOf, TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs, MemoryNode } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
-import { LogProgress } from '../../../../packages/server/src/pipeline/erase/sweep-progress.ts'
+import { LogProgress } from '../../../../packages/server/src/pipeline/retention/sweep-progress.ts'
 import { DiskReserve } from '../../../../packages/server/src/pipeline/space/disk-reserve.ts'
-import { ValueSweep } from '../../../../packages/server/src/pipeline/erase/value-sweep.ts'
+import { ValueSweep } from '../../../../packages/server/src/pipeline/retention/value-sweep.ts'
 
 useScheduler()
 

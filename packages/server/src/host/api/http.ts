@@ -8,7 +8,7 @@ import { createSecureServer, createServer, type ServerHttp2Session } from 'node:
 import type { Socket } from 'node:net'
 import { Code, ConnectError } from '@connectrpc/connect'
 import type { Address } from '../config/config.ts'
-import { forwardedCallsMax, forwardedMbMax } from '../forwarding/forwarder.ts'
+import { forwardedCallsMax, forwardedMbMax } from './forwarding/forwarder.ts'
 import { readOpenFilesMax } from '../health/host-problems.ts'
 import { endWhenGone, pingIntervalMs } from '../net/keepalive.ts'
 import { listen } from '../net/listen.ts'

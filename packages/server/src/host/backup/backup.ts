@@ -31,7 +31,7 @@ import {
 } from './group-backups.ts'
 import { BackupFolder, backupFiles, EnvelopeFiles, envelopesIn, olderTrailName } from './folder/index.ts'
 import { olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
-import { readIfThere } from '../data/replace-file.ts'
+import { readIfThere } from '../replace-file.ts'
 
 /** The contents of a backup. */
 export interface BackupContents {

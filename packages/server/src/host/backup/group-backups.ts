@@ -23,7 +23,7 @@ import {
 import { groupTrailName, trailsIn } from './folder/layout.ts'
 import { openJoinNotes } from '../data/marker-files.ts'
 import { publishedSizeOf } from '../data/older-trails.ts'
-import { readIfThere } from '../data/replace-file.ts'
+import { readIfThere } from '../replace-file.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Copies the trail up to its checkpoint, without the leaves that were appended later. */

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { NodeConfig } from '../config/config.ts'
-import { readIfThere } from '../data/replace-file.ts'
+import { readIfThere } from '../replace-file.ts'
 
 /** Four times the limit of a ceremony's file, which leaves room for any module. */
 export const namedFileBytesMax = 64 * 1024 * 1024

@@ -12,12 +12,12 @@ import { decodeFileText, nearest, refuseUnknownOptions, tomlProblem, type Option
 import type { Command } from 'commander'
 import { parse, TomlError } from 'smol-toml'
 import { z } from 'zod'
-import { ConfigError } from './config-error.ts'
+import { ConfigError } from '../config-error.ts'
 import { logFileBytesMax } from '../telemetry/log-file.ts'
 import { logLevels, type LoggerOptions } from '../telemetry/logging.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
-export { ConfigError } from './config-error.ts'
+export { ConfigError } from '../config-error.ts'
 import { memoryBudgetBytesDefault, memoryBudgetBytesMin } from './memory-budget.ts'
 import { splitPaths } from './path-list.ts'
 

@@ -5,7 +5,7 @@ import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { CosignerMember, NodeKeys } from '@cipherlog/format'
 import type { NodeConfig } from './config.ts'
 import { cosignerMemberOf } from './keys.ts'
-import { readIfThere } from '../data/replace-file.ts'
+import { readIfThere } from '../replace-file.ts'
 
 /** @throws CipherlogError `ERR_GENESIS_FILE` */
 export async function readGenesis(file: string): Promise<Uint8Array> {

@@ -7,7 +7,7 @@ import { concatBytes } from '@cipherlog/core'
 import { decodeInterimHead, encodeInterimArea, interimHeadFile, type SignedTree } from '@cipherlog/format/signed-head'
 import { createFileDisk, StorageFailedError, type DiskFile } from '@cipherlog/storage'
 import type { InterimHead } from '../../pipeline/interim/interim-signer.ts'
-import { readIfThere, replaceFile } from './replace-file.ts'
+import { readIfThere, replaceFile } from '../replace-file.ts'
 import { unknownHead } from './signed-head.ts'
 
 /** @throws CipherlogError `ERR_SIGNED_HEAD` if the file is damaged: the replica must not sign any more. */

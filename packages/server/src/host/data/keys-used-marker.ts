@@ -11,7 +11,7 @@ import { dirname, join } from 'node:path'
 import { CipherlogError, toHex, utf8 } from '@cipherlog/core'
 import { StorageFailedError } from '@cipherlog/storage'
 import type { NodeConfig } from '../config/config.ts'
-import { replaceFile } from './replace-file.ts'
+import { replaceFile } from '../replace-file.ts'
 
 const content = 'The replica of this id has run. Never start its keys without its data: see "A disk that is lost".\n'
 

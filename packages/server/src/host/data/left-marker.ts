@@ -7,7 +7,7 @@
 import { join } from 'node:path'
 import { utf8 } from '@cipherlog/core'
 import { noLaterOrder } from '../../pipeline/groups/left-log.ts'
-import { readMarker, removeFile, replaceFile } from './replace-file.ts'
+import { readMarker, removeFile, replaceFile } from '../replace-file.ts'
 
 const names = ['left', 'left.copy']
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { silentLogger } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
-import { SweepProgress } from '../../pipeline/erase/sweep-progress.ts'
+import { SweepProgress } from '../../pipeline/retention/sweep-progress.ts'
 import { openSweepMarker } from './marker-files.ts'
 
 test('the progress of retention outlives a restart, and is ignored after any bit has flipped', async () => {

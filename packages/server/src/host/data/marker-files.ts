@@ -22,7 +22,7 @@ import {
   sweepProgressFile,
   type SweepProgress,
 } from '@cipherlog/format/sweep-progress'
-import { readIfThere, replaceFile } from './replace-file.ts'
+import { readIfThere, replaceFile } from '../replace-file.ts'
 import type { Marker } from '../../pipeline/marker.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import { damagedTilesMax } from '../../pipeline/repair/trail-repairs.ts'

@@ -10,7 +10,7 @@ import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
 import type { TrailHolders } from '../../pipeline/repair/trail-holders.ts'
 import { olderTrailName, trailsIn } from '../backup/folder/layout.ts'
-import { readIfThere } from './replace-file.ts'
+import { readIfThere } from '../replace-file.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** The older trails in `directory`, oldest first. */

@@ -12,7 +12,7 @@ import { erasable } from '../../pipeline/erase/erasable-trail.ts'
 import { keyOf, ManyLogs } from '../../pipeline/fixtures/many-logs.fixture.ts'
 import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import { trailBefore } from '../../pipeline/read/trails-before.ts'
-import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
+import { unlessDamaged } from '../../pipeline/trail-leaves.ts'
 import { archivedTrails, TrailArchiver } from './trail-archiver.ts'
 
 const group = new Uint8Array(16).fill(7)

@@ -3,7 +3,7 @@
  * oldest is deleted. A program such as logrotate may move it away instead, and then calls {@link LogFile.reopen}.
  */
 import { closeSync, fstatSync, openSync, realpathSync, renameSync, statSync, writeSync } from 'node:fs'
-import { ConfigError } from '../config/config-error.ts'
+import { ConfigError } from '../config-error.ts'
 
 /** Default size at which a log file is rotated. */
 export const logFileBytesMax = 67_108_864

@@ -5,7 +5,7 @@
  */
 import { bodyVerdicts, isBodyGone, type BodyVerdict } from '@cipherlog/format'
 import { askedBodiesMax, type AskedBody, type PeerHeader } from '@cipherlog/format/peer-frame'
-import { tickOfWaiting, type IsReceiving } from '../repair/waiting-ticks.ts'
+import { tickOfWaiting, type IsReceiving } from '../waiting-ticks.ts'
 import { unavailable } from '../unavailable.ts'
 import { noVerdict, type LogVerdict } from './log-verdicts.ts'
 

@@ -8,7 +8,7 @@ import type { AskedBody } from '@cipherlog/format/peer-frame'
 import { envelopeOperation, eraseOperation, type Ledger } from '@cipherlog/machine'
 import { judgeBody, rangeContains, retentionOf, routingKeyOf, type BodyFacts, type KeyRange } from '@cipherlog/registry'
 import type { AskedBodies, TrailReader } from '@cipherlog/storage'
-import { logTimeAt } from '../read/trail-leaves.ts'
+import { logTimeAt } from '../trail-leaves.ts'
 import type { EndedValue, ValueEnds } from './value-ends.ts'
 
 /** A log whose ledger is on this node. */

@@ -7,7 +7,7 @@ import { leafRecord, verdicts, type CommandHead, type StoredErasure as Position 
 import { isAfter } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
 import { packLeaves } from '../erase/erased-leaves.ts'
-import { logTimeAt, readLeaf } from '../read/trail-leaves.ts'
+import { logTimeAt, readLeaf } from '../trail-leaves.ts'
 import { keyTerm } from '../trail-index/terms.ts'
 import type { TrailIndex } from '../trail-index/trail-index.ts'
 

@@ -11,7 +11,7 @@ import { group0, type GroupEntry } from '@cipherlog/format'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import type { ErasedBodies } from '@cipherlog/storage'
 import type { GroupMember } from '../group-member.ts'
-import { readLeaf, readZeroed } from '../read/trail-leaves.ts'
+import { readLeaf, readZeroed } from '../trail-leaves.ts'
 import { packLeaves } from './erased-leaves.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
 

@@ -3,7 +3,7 @@ import { decode } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
 import { eraseOperation, erasedAtStart, type Ledger } from '@cipherlog/machine'
 import type { ErasedBodies, TrailReader } from '@cipherlog/storage'
-import { readLeaf } from '../read/trail-leaves.ts'
+import { readLeaf } from '../trail-leaves.ts'
 import { envelopeTerm, keyTerm } from '../trail-index/terms.ts'
 import type { TrailSearch } from '../trail-index/trail-search.ts'
 

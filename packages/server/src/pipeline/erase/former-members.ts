@@ -9,7 +9,7 @@ import { toHex } from '@cipherlog/core'
 import type { Problem } from '../../problem.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { EarlierLogsOptions, ErasureFrame } from './earlier-logs.ts'
-import type { SweepProgress } from './sweep-progress.ts'
+import type { SweepProgress } from '../retention/sweep-progress.ts'
 
 /** No trail has this leaf. So a node of any release confirms it only when it has no trail, replica or entry of the log. */
 export const wholeLog = Number.MAX_SAFE_INTEGER

@@ -4,7 +4,7 @@ import { labels } from '@cipherlog/crypto/hash'
 import { erasureStatement, formatVersion, signedErasureStatement, type NodeKeys } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { ErasuresAnswer } from '../../node-api.ts'
-import { signAnswer } from '../read/sign-answer.ts'
+import { signAnswer } from '../sign-answer.ts'
 import type { ErasingProgress } from './eraser.ts'
 
 /** @param by.now - the replica's time, in milliseconds. */

@@ -7,7 +7,7 @@ import { labels } from '@cipherlog/crypto/hash'
 import { answersPerSignatureMax, sharedApplied, signedApplied } from '@cipherlog/format'
 import { smallTree } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { signAnswer } from '../read/sign-answer.ts'
+import { signAnswer } from '../sign-answer.ts'
 
 export class AnswerSigner {
   readonly #answerKey: Uint8Array

@@ -18,7 +18,7 @@ import type { Ledger } from '@cipherlog/machine'
 import { leafHash } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
 import type { ConfirmRequest } from '../../node-api.ts'
-import { signAnswer } from './sign-answer.ts'
+import { signAnswer } from '../sign-answer.ts'
 import type { KeyPosition, ValueReads } from './value-reads.ts'
 
 /** Only this many of the newest leaves are confirmed, so that no anonymous client can make a replica read its whole trail. */

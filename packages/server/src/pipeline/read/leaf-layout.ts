@@ -7,7 +7,7 @@
  */
 import { equalBytes, readU32, writeU32 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import type { TrailLeaf } from './trail-leaves.ts'
+import type { TrailLeaf } from '../trail-leaves.ts'
 
 const [headerBytes, rowBytes] = [8, 40]
 const rowAt = (command: number): number => headerBytes + command * rowBytes

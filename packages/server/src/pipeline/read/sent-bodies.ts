@@ -8,7 +8,7 @@ import { emptyBytes, type CipherlogError, type Semaphore } from '@cipherlog/core
 import { isBodyGone, joinTrailBodies, omittedBy, splitBodies, type CommandBundle } from '@cipherlog/format'
 import { bodiesOfLeaf, zeroedInLeaf, type AskedBodies, type TrailReader } from '@cipherlog/storage'
 import type { NodeJudge } from '../bodies/node-judge.ts'
-import { readFewBodies, unlessDamaged } from './trail-leaves.ts'
+import { readFewBodies, unlessDamaged } from '../trail-leaves.ts'
 
 export interface SentBodies {
   readonly body: Uint8Array

@@ -8,7 +8,7 @@ import type { BodyJudge, TrailStore } from '@cipherlog/storage'
 import type { OlderTrails, OlderTree } from './older-trails.ts'
 import { copiesOf, olderHolders, type TrailHolders } from './trail-holders.ts'
 import { unavailable } from '../unavailable.ts'
-import { readLeaf } from '../read/trail-leaves.ts'
+import { readLeaf } from '../trail-leaves.ts'
 
 /** Ticks until the next attempt, after nobody had the next leaves. The pause doubles while the peers stay the same. */
 const [retryTicksMin, retryTicksMax] = [10, 160]

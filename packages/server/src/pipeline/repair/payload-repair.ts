@@ -9,7 +9,7 @@ import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { repairEntriesMax } from '@cipherlog/format/peer-frame'
 import type { EntryRef } from '@cipherlog/raft'
 import type { Wal } from '@cipherlog/storage'
-import { tickOfWaiting, type IsReceiving } from './waiting-ticks.ts'
+import { tickOfWaiting, type IsReceiving } from '../waiting-ticks.ts'
 
 /** Ticks without an answer after which another peer is asked. */
 const retryTicks = 5

@@ -7,7 +7,7 @@ import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { pieceBytesMax, type PeerHeader } from '@cipherlog/format/peer-frame'
 import { openTilesPath, type TrailRepair, type TrailSource } from '@cipherlog/storage'
 import { isTrailPath } from './trail-path.ts'
-import { tickOfWaiting, type IsReceiving } from './waiting-ticks.ts'
+import { tickOfWaiting, type IsReceiving } from '../waiting-ticks.ts'
 
 /** Ticks without an answer after which a request has failed. */
 const answerTicks = 30

@@ -13,7 +13,7 @@ import { checkpointsProposal } from '@cipherlog/machine'
 import { consistencyProof } from '@cipherlog/merkle/tree'
 import { checkGroupCheckpoint } from '@cipherlog/registry'
 import type { GroupMember } from '../group-member.ts'
-import { proveLeaf } from '../read/trail-leaves.ts'
+import { proveLeaf } from '../trail-leaves.ts'
 import { WrongSignatures } from '../publish/wrong-signatures.ts'
 import { checkpointIn } from '../publish/notes.ts'
 

@@ -5,7 +5,7 @@ import type { NodeKeys, SnapshotPair } from '@cipherlog/format'
 import { baseStatement, baseStatementsMax, type SignedBase } from '@cipherlog/format/base'
 import { encodeBasePairs, type Ledger } from '@cipherlog/machine'
 import type { Marker } from '../marker.ts'
-import { signAnswer } from '../read/sign-answer.ts'
+import { signAnswer } from '../sign-answer.ts'
 
 export interface BaseSignerOptions {
   readonly keys: Pick<NodeKeys, 'peerId' | 'answer'>

@@ -45,7 +45,7 @@ import {
 import type { Problem } from '../../problem.ts'
 import type { TermAndConfiguration } from '../../replicator.ts'
 import type { AppliedState } from '../applied-state.ts'
-import { edgeAsOf, type EdgeTrail } from '../erase/edge-as-of.ts'
+import { edgeAsOf, type EdgeTrail } from '../retention/edge-as-of.ts'
 import { BaseSigner, type BaseSignerOptions } from './base-signer.ts'
 import type { MemberStores } from './installation.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'

@@ -25,7 +25,7 @@ import type { OfferedSnapshot } from '../../replicator.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
 import type { NewSnapshotRequest } from './own-snapshots.ts'
 import type { SnapshotReply, SnapshotRequest } from './snapshot-server.ts'
-import { tickOfWaiting, type IsReceiving } from '../repair/waiting-ticks.ts'
+import { tickOfWaiting, type IsReceiving } from '../waiting-ticks.ts'
 
 /** Ticks after which an unanswered request is made again, to another peer. */
 const retryTicks = 10

@@ -7,7 +7,7 @@ import type { FoundLeaves, LeafSearch } from '@cipherlog/api'
 import type { Semaphore } from '@cipherlog/core'
 import { eraseOperation } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
-import { readLeaf } from '../read/trail-leaves.ts'
+import { readLeaf } from '../trail-leaves.ts'
 import { erasureTerm, namespaceTerm } from './terms.ts'
 import type { TrailIndex } from './trail-index.ts'
 

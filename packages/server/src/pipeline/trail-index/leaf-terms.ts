@@ -9,7 +9,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { leafRecord, type CommandHead } from '@cipherlog/format'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf, packTableBytes, readSlot, type TrailReader } from '@cipherlog/storage'
-import { isBundle, numberOf, readLeaf } from '../read/trail-leaves.ts'
+import { isBundle, numberOf, readLeaf } from '../trail-leaves.ts'
 import { fanOut, leavesAt, type Span } from './span.ts'
 import { termsOf, termsVersion } from './terms.ts'
 

@@ -11,7 +11,7 @@
  */
 import { BoundedCache, readU32, writeU32 } from '@cipherlog/core'
 import type { IndexRecord, IndexRecords } from '@cipherlog/storage'
-import { numberOf } from '../read/trail-leaves.ts'
+import { numberOf } from '../trail-leaves.ts'
 import type { Span } from './span.ts'
 
 const rowBytes = 6

@@ -4,10 +4,10 @@ import { verdicts } from '@cipherlog/format'
 import { transactionMsMax } from '@cipherlog/format/transaction'
 import { until, useScheduler } from '@cipherlog/testkit/scheduled'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { edgeAsOf } from '../erase/edge-as-of.ts'
+import { edgeAsOf } from '../retention/edge-as-of.ts'
 import { appliedOf, idOf } from '../fixtures/cluster.fixture.ts'
 import { ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { readLeaf } from '../read/trail-leaves.ts'
+import { readLeaf } from '../trail-leaves.ts'
 import { AbortedBodies } from './aborted-bodies.ts'
 
 useScheduler()

@@ -11,7 +11,7 @@ import { zeroedInLeaf, type ErasedBodies, type TrailReader } from '@cipherlog/st
 import { transientCodes } from '../erase/earlier-logs.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
 import { checkpointIn } from '../publish/notes.ts'
-import { readLeaf, unlessDamaged } from '../read/trail-leaves.ts'
+import { readLeaf, unlessDamaged } from '../trail-leaves.ts'
 
 /** Each overwrite syncs a pack, so aborts are collected. Each waits a whole round, in which a reader of an older checkpoint can finish. */
 const roundMs = 2000

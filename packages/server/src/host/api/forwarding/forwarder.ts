@@ -10,11 +10,11 @@ import { connect, constants, type ClientHttp2Session, type IncomingHttpHeaders }
 import { replicaHeader } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { isOver, reply, type Request, type Response } from '../api/exchange.ts'
-import { isWatch, refuseWatch } from '../api/watch-refusal.ts'
-import { endWhenGone } from '../net/keepalive.ts'
-import { connectToPeerPort, forwardingProtocol } from '../net/peer-port.ts'
-import type { TransportMember } from '../peers/peers.ts'
+import { isOver, reply, type Request, type Response } from '../exchange.ts'
+import { isWatch, refuseWatch } from '../watch-refusal.ts'
+import { endWhenGone } from '../../net/keepalive.ts'
+import { connectToPeerPort, forwardingProtocol } from '../../net/peer-port.ts'
+import type { TransportMember } from '../../peers/peers.ts'
 
 /** Requests that one node forwards at a time. Each can hold about 128 KiB that the other side has not read. */
 export const forwardedCallsMax = 2048

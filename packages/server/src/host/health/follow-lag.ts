@@ -2,7 +2,7 @@
 import { utf8 } from '@cipherlog/core'
 import type { Registry } from 'prom-client'
 import type { Problem } from '../../problem.ts'
-import { readIfThere, replaceFile } from '../data/replace-file.ts'
+import { readIfThere, replaceFile } from '../replace-file.ts'
 import { scrapedGauge } from '../telemetry/metrics.ts'
 
 const minuteMs = 60_000

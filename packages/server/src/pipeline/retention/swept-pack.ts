@@ -11,7 +11,7 @@ import {
   type ErasedBodies,
   type TrailReader,
 } from '@cipherlog/storage'
-import { isBundle } from '../read/trail-leaves.ts'
+import { isBundle } from '../trail-leaves.ts'
 import { packLeaves } from './sweep-progress.ts'
 
 /** Decoding a larger file without a pause would hold up the node. */

@@ -5,7 +5,7 @@
 import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { RetentionSweep, type RetentionSweepOptions, type SweptLog } from './retention-sweep.ts'
 import { ValueSweep, valueTicks } from './value-sweep.ts'
-import type { ErasableTrail } from './erasable-trail.ts'
+import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
 /** Ticks between two checks for the trails of predecessors. */
 const lookTicks = 100

@@ -7,7 +7,7 @@
 import type { Clock, Logger } from '@cipherlog/core'
 import type { SweepProgress as StoredSweeps, SweptLog, SweptTrail } from '@cipherlog/format/sweep-progress'
 import type { ErasedBodies } from '@cipherlog/storage'
-import type { ErasableTrail } from './erasable-trail.ts'
+import type { ErasableTrail } from '../erase/erasable-trail.ts'
 import type { Marker } from '../marker.ts'
 import { PackRanges } from './pack-ranges.ts'
 

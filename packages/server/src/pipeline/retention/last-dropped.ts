@@ -1,7 +1,7 @@
 /** Finds drops that no progress records: those of releases up to 0.4.0, and those from before the marker was lost. */
 import type { Ledger } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
-import { logTimeAt } from '../read/trail-leaves.ts'
+import { logTimeAt } from '../trail-leaves.ts'
 import { packLeaves } from './sweep-progress.ts'
 import { SweptPack } from './swept-pack.ts'
 

@@ -1,8 +1,8 @@
 /** Serves `CONNECT`, with which a client that pins TLS keys reaches this node through another one, without trusting that one. */
 import { connect } from 'node:net'
 import { pipeline } from 'node:stream'
-import type { Request, Response } from '../api/exchange.ts'
-import type { Address } from '../config/config.ts'
+import type { Request, Response } from '../exchange.ts'
+import type { Address } from '../../config/config.ts'
 
 /**
  * The tunnel always leads to this node's own API, whatever host the request names. It counts as one of its connections.

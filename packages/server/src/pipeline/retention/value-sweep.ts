@@ -18,10 +18,10 @@ import {
   type RetentionSweepOptions,
   type SweptLog,
 } from './retention-sweep.ts'
-import type { ErasableTrail } from './erasable-trail.ts'
+import type { ErasableTrail } from '../erase/erasable-trail.ts'
 import { packLeaves } from './sweep-progress.ts'
 import { groupByLeaf, isClosed, isUnreadable, SweptPack, type BundleLeaf } from './swept-pack.ts'
-import { logTimeAt } from '../read/trail-leaves.ts'
+import { logTimeAt } from '../trail-leaves.ts'
 import { expiryOf } from './overdue-bodies.ts'
 import { RoundTimer } from './round-timer.ts'
 
