@@ -1,4 +1,5 @@
 /** Bytes, ids, deterministic CBOR, errors, and time, randomness and logging as parameters. No I/O. */
+export * from './backoff.ts'
 export * from './batched.ts'
 export * from './bounded-cache.ts'
 export * from './bytes.ts'

@@ -1,5 +1,5 @@
 /** Fetches the files of a trail from a web server. Audits and `audit watch` share it, so that they can read the same servers. */
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, doubledPause } from '@cipherlog/core'
 import { AnswerTooLong, boundedAnswer } from './bounded-answer.ts'
 
 /** The limit for a whole file, from a server that does not support range requests. */
@@ -69,7 +69,7 @@ async function request(
   bytesMaxOf: (status: number) => number,
   { fetch, signal, wait, onSilence }: HttpTrailOptions,
 ): Promise<Fetched> {
-  for (let waitMs = 500; ; waitMs = Math.min(waitMsMax, waitMs * 2)) {
+  for (let waitMs = 500; ; waitMs = doubledPause(waitMs, waitMsMax)) {
     let why: string
     try {
       const response = await fetch(url + path, { headers, signal, credentials: 'omit' })

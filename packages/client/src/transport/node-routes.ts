@@ -4,7 +4,7 @@
  *
  * A route is an address, or `endpoint#peerId`. Replicas are not trusted here: a wrong route only makes a node unavailable.
  */
-import { CipherlogError, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, doubledPause, type TimedClock } from '@cipherlog/core'
 import { withDeadline } from '../model/deadline.ts'
 import { isAddress } from './addresses.ts'
 import type { Connection, ReplicaStatus } from './connection.ts'
@@ -118,7 +118,7 @@ export class NodeRoutes {
     const status = await asking.catch(() => undefined)
     if (status !== undefined && (await this.#decides(endpoint, status))) this.#undecided = undefined
     // Probes cost connections, and they never succeed with nodes of a release that does not forward.
-    else if (status !== undefined && othersOf(status).length > 0) survey.pauseMs = Math.min(2 * pauseMs, returnMs)
+    else if (status !== undefined && othersOf(status).length > 0) survey.pauseMs = doubledPause(pauseMs, returnMs)
     survey.repeatAt = this.#options.clock.monotonic() + pauseMs
   }
 

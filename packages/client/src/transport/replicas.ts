@@ -8,6 +8,7 @@
 import type { Proposal, ProposalAnswer } from '@cipherlog/api'
 import {
   CipherlogError,
+  doubledPause,
   equalBytes,
   errorCode,
   extendingBytesMax,
@@ -660,7 +661,7 @@ export class Replicas {
           this.#preferred = this.#addresses.indexOf(successor)
           throw new CipherlogError('ERR_TIMEOUT', `The replica at ${address} did not answer, and no longer leads.`)
         }
-        cancel = askAfter(Math.min(2 * waitedMs, successorMsMax))
+        cancel = askAfter(doubledPause(waitedMs, successorMsMax))
       }
       let cancel = askAfter(successorMsMin)
       const end = (): void => {
@@ -715,7 +716,7 @@ export class Replicas {
     if (typeof asked === 'number') return Math.min(asked, backoffMsMax)
     // The first round over all replicas is fast, because often only one of them is down.
     const round = Math.floor(attempt / this.#addresses.length)
-    const most = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(round, 10))
+    const most = doubledPause(backoffMsMin, backoffMsMax, round)
     return most / 2 + (most / 2) * (this.#options.random.bytes(1)[0]! / 255)
   }
 

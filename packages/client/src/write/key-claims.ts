@@ -7,7 +7,17 @@
  *
  * Invariant: a turn is claimed only after all earlier turns were closed without a write.
  */
-import { CipherlogError, concatBytes, decode, emptyBytes, encode, equalBytes, readU32, sleep } from '@cipherlog/core'
+import {
+  CipherlogError,
+  concatBytes,
+  decode,
+  doubledPause,
+  emptyBytes,
+  encode,
+  equalBytes,
+  readU32,
+  sleep,
+} from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
@@ -60,7 +70,7 @@ export async function claimIfNeeded(
     await contexts.beforeSending(deadline, () => view.refresh())
   } else {
     // Two writers could otherwise close each other's turns forever.
-    const pauseMs = Math.min(pauseMsFirst * 2 ** (unclaimed - 1), pauseMsMax)
+    const pauseMs = doubledPause(pauseMsFirst, pauseMsMax, unclaimed - 1)
     await sleep(clock, (readU32(random.bytes(4), 0) / 2 ** 32) * pauseMs)
     from++
   }

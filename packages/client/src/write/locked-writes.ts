@@ -4,7 +4,7 @@
  *
  * Invariant: a later write of the same key does not overtake it. Writes of other keys do.
  */
-import { toHex, type Random } from '@cipherlog/core'
+import { doubledPause, toHex, type Random } from '@cipherlog/core'
 import type { Command } from './seal-bundle.ts'
 
 /** A group takes no new checks of a key for a second after a write has met one, so the write must return sooner. */
@@ -12,7 +12,7 @@ const pauseMsMax = 500
 
 /** A random pause that grows with the attempts, so that callers who have met each other part. */
 export function conflictPauseMs(attempts: number, random: Random): number {
-  return Math.ceil((Math.min(pauseMsMax, 2 * 2 ** attempts) * (1 + random.bytes(1)[0]!)) / 256)
+  return Math.ceil((doubledPause(2, pauseMsMax, attempts) * (1 + random.bytes(1)[0]!)) / 256)
 }
 
 /**

@@ -2,6 +2,7 @@
 import {
   CipherlogError,
   decode,
+  doubledPause,
   InvariantViolation,
   limitClock,
   Line,
@@ -74,7 +75,7 @@ export class Nodes {
       .catch((error: Error) => this.#warn(`No further node can be reached: ${error.message}`))
       .finally(() => {
         this.#connectAt = performance.now() + this.#pauseMs
-        if (this.#open.size > 0) this.#pauseMs = Math.min(reconnectMs.max, 2 * this.#pauseMs)
+        if (this.#open.size > 0) this.#pauseMs = doubledPause(this.#pauseMs, reconnectMs.max)
         this.#connecting = undefined
       })
   }

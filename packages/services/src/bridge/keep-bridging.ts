@@ -1,7 +1,7 @@
 /** Starts a bridge again, with a new connection to the broker, after every failure that may pass. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { exitCodeOf, exitCodes } from '@cipherlog/common/exit-codes'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, doubledPause, errorCode } from '@cipherlog/core'
 import { connectionOptions, withBroker, type Broker } from './nats.ts'
 
 /** The pause after a failure, or after another bridge was faster. It grows while no message passes, because an attempt can cost a write. */
@@ -44,7 +44,7 @@ export async function keepBridging(
       if (!(error instanceof CipherlogError) || !(hasLostRace || (isDown && !once))) throw error
       progress.retrying(error.code, hasLostRace ? 'Another bridge has moved the offset.' : error.message)
       const isStuck = hasConnected && !hasLostRace && progress.count === before
-      pauseMs = Math.min(pauseMsMax, Math.max(pauseMsMin, isStuck ? 2 * pauseMs : 0))
+      pauseMs = Math.max(pauseMsMin, isStuck ? doubledPause(pauseMs, pauseMsMax) : 0)
     }
     // An abort ends the pause, and then the loop.
     await sleep(pauseMs, undefined, { signal }).catch(() => undefined)

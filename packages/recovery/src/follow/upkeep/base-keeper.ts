@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { replayLogs, signersOfBase } from '@cipherlog/audit/rescue'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
-import { decode, errorCode } from '@cipherlog/core'
+import { decode, doubledPause, errorCode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { withScratchTables } from '@cipherlog/storage'
 import { basesIn, isIntact, otherStateWarning, writeBase, type BaseFile } from '../../backup/bases/base-files.ts'
@@ -97,7 +97,7 @@ export class BaseKeeper {
     const { at = -Infinity, pauseMs = waitMs } = this.#requests.get(origin) ?? {}
     if (performance.now() < at + pauseMs) return true
     if (!(await statements.requestUnlessConfirmed(members, size))) return false
-    this.#requests.set(origin, { at: performance.now(), pauseMs: Math.min(dayMs, 2 * pauseMs) })
+    this.#requests.set(origin, { at: performance.now(), pauseMs: doubledPause(pauseMs, dayMs) })
     return true
   }
 

@@ -3,6 +3,7 @@
  *
  * Invariant: a leaf stays listed in the index until the log explains each of its missing bodies, or the folder has them again.
  */
+import { doubledPause } from '@cipherlog/core'
 import { costOfCut, isBodyGone, lostBodyRemedy } from '@cipherlog/format'
 import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { acceptedByQuorum } from '../../backup/losses/accepted-losses.ts'
@@ -101,7 +102,7 @@ export class MissingBodies {
       for (const each of leaves) {
         each.lost = await this.#judge(view, each, true)
         each.judgeAt = start + pauseMs.min
-        each.searchAt = start + Math.min(pauseMs.max, pauseMs.min * 2 ** each.searches++)
+        each.searchAt = start + doubledPause(pauseMs.min, pauseMs.max, each.searches++)
       }
       if (leaves.every(({ lost }) => lost.length === 0))
         warn(`The backup lacked values in ${log.folder}/${bodyPath(tile)}, which was repaired from the nodes.`)

@@ -6,7 +6,7 @@
  * with a hello of the same cluster.
  */
 import { connect, type TLSSocket } from 'node:tls'
-import { CipherlogError, equalBytes, slowestBytesPerMs, toHex, type Logger } from '@cipherlog/core'
+import { CipherlogError, doubledPause, equalBytes, slowestBytesPerMs, toHex, type Logger } from '@cipherlog/core'
 import {
   encodePeerFrameHead,
   PeerFrameReader,
@@ -311,7 +311,7 @@ export class PeerLink {
     if (!this.#closed) {
       // A random delay between half and all of the back-off, so that peers that lost their connections together do not
       // dial together.
-      const backOffMs = Math.min(timing.redialMsMax, timing.redialMsMin * 2 ** Math.min(this.#failures, 16))
+      const backOffMs = doubledPause(timing.redialMsMin, timing.redialMsMax, this.#failures)
       this.#failures++
       this.#timer = setTimeout(() => this.#dial(), backOffMs * (0.5 + Math.random() / 2))
       const text = problem?.message ?? 'The peer closed the connection.'

@@ -8,7 +8,7 @@
  * - A note is published only with the lines of as many witnesses as the settings demand, all verified.
  * - A checkpoint from another replica counts only if this replica has its tree.
  */
-import { CipherlogError, errorCode, equalBytes, type Logger, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, doubledPause, equalBytes, errorCode, type Logger, type TimedClock } from '@cipherlog/core'
 import type { CosignerSet } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
@@ -193,7 +193,7 @@ export class WitnessClient {
       await this.#put(() => this.#noteOf(round))
     } catch (error) {
       if (!this.#isTransient(error)) return
-      contact.retryAt = clock.monotonic() + Math.min(pauseMsMax, pauseMsMin * 2 ** contact.failures++)
+      contact.retryAt = clock.monotonic() + doubledPause(pauseMsMin, pauseMsMax, contact.failures++)
       logger.debug({ err: error, witness: name }, 'an outside witness does not sign')
       // A connection can break, and a new leader may have published less than the one before.
       if (contact.failures >= failuresMax) contact.problem = error

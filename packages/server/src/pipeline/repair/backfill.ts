@@ -2,7 +2,7 @@
  * Fetches missing parts of trails: the gap before the snapshot that the current trail began with, and the trails of generations
  * before a restore. Files on this disk are tried first, so it also works without a peer.
  */
-import { errorCode, type CipherlogError, type Logger } from '@cipherlog/core'
+import { doubledPause, errorCode, type CipherlogError, type Logger } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { BodyJudge, TrailStore } from '@cipherlog/storage'
 import type { OlderTrails, OlderTree } from './older-trails.ts'
@@ -170,7 +170,7 @@ export class Backfill {
         }
         this.#beyond = isLacking ? { end: this.#beyond?.end ?? trail.trailFrom, isPaused: false } : undefined
         if (count === 2) logger.warn({ err: error }, 'the next leaves of the trail cannot be fetched yet')
-        this.#pause = Math.min(retryTicksMax, retryTicksMin * 2 ** (count - 1))
+        this.#pause = doubledPause(retryTicksMin, retryTicksMax, count - 1)
       },
     )
   }

@@ -2,7 +2,7 @@
  * Reads a trail back from the nodes that need it, before this node deletes its own. They may call their copies whole only because
  * their scrubbers have not reached the damage yet.
  */
-import { errorCode, type Clock, type Logger } from '@cipherlog/core'
+import { doubledPause, errorCode, type Clock, type Logger } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailStore } from '@cipherlog/storage'
 import { copiesOf, type TrailHolders } from './trail-holders.ts'
@@ -59,7 +59,7 @@ export class CopyCheck {
     } catch (error) {
       if (errorCode(error) === 'ERR_STORAGE_CLOSED') return
       if (errorCode(error) !== 'ERR_TRAIL_BACKFILL' && errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
-      progress.dueAt = clock.monotonic() + Math.min(retryMsMax, retryMsMin * 2 ** progress.failures)
+      progress.dueAt = clock.monotonic() + doubledPause(retryMsMin, retryMsMax, progress.failures)
       if (progress.failures++ === 1)
         logger.warn({ err: error }, 'a trail stays here until the nodes that need it have repaired theirs')
     }

@@ -2,7 +2,7 @@
  * Judges the tiles that have a mark, and once all tiles of a trail that an earlier release or a restore has written. Replacements
  * wait for this, so it does not keep to the scrubber's rate, but works half of the time.
  */
-import { errorCode, type Clock } from '@cipherlog/core'
+import { doubledPause, errorCode, type Clock } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailStore } from '@cipherlog/storage'
 import type { LocalTrail, TrailRepairs } from './trail-repairs.ts'
@@ -87,7 +87,7 @@ export class TrailChecker {
     } catch (error) {
       // The archive is down, the disk is full, or the trail was closed for a snapshot.
       if (errorCode(error) !== 'ERR_UNAVAILABLE' && errorCode(error) !== 'ERR_STORAGE_CLOSED') throw error
-      round.blockedUntil = clock.monotonic() + (round.pauseMs = Math.min(retryMsMax, 2 * round.pauseMs))
+      round.blockedUntil = clock.monotonic() + (round.pauseMs = doubledPause(round.pauseMs, retryMsMax))
     }
   }
 
@@ -128,7 +128,7 @@ export class TrailChecker {
     else if (round.retryAt === undefined) {
       round.retryAt =
         clock.monotonic() + Math.max(round.pauseMs, Math.min(10 * retryMsMax, pausePerWork * round.workMs))
-      round.pauseMs = Math.min(retryMsMax, 2 * round.pauseMs)
+      round.pauseMs = doubledPause(round.pauseMs, retryMsMax)
       round.workMs = 0
     }
     return undefined

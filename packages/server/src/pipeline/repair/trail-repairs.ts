@@ -2,7 +2,7 @@
  * Repairs the tiles of a node's trails in which a read or the scrubber has met damage, one at a time. A tile for which nobody has
  * an intact copy is tried again for as long as it is damaged.
  */
-import { errorCode, type Clock, type Logger } from '@cipherlog/core'
+import { doubledPause, errorCode, type Clock, type Logger } from '@cipherlog/core'
 import { bodyPath } from '@cipherlog/merkle/verify'
 import type { BodyJudge, NoteCheck, TrailCopies, TrailStore } from '@cipherlog/storage'
 
@@ -157,7 +157,7 @@ export class TrailRepairs {
       onRepaired(known.files.size, known.wasOpen, known)
     } catch (error) {
       const code = errorCode(error)
-      const backoffMs = Math.min(retryMsMax, retryMsMin * 2 ** known.failures)
+      const backoffMs = doubledPause(retryMsMin, retryMsMax, known.failures)
       known.dueAt = clock.monotonic() + Math.max(backoffMs, pausePerWork * (clock.monotonic() - start))
       if (this.#stopped || code === 'ERR_STORAGE_CLOSED') return
       if (code !== 'ERR_TRAIL_BACKFILL' && code !== 'ERR_UNAVAILABLE') return onFatal(error)

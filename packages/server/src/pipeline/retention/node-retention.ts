@@ -2,7 +2,7 @@
  * Retention in all logs of a node (docs/reference/retention.md). It runs their sweeps, gives a quiet log the entry that its sweeps
  * wait for, and removes the copies of dropped bodies from snapshots and from the write-ahead log.
  */
-import { errorCode, type Clock } from '@cipherlog/core'
+import { doubledPause, errorCode, type Clock } from '@cipherlog/core'
 import { agreedNow } from '../cluster-time.ts'
 import type { GroupMember } from '../group-member.ts'
 import { logTimeAt } from '../trail-leaves.ts'
@@ -117,7 +117,7 @@ export class NodeRetention {
       if (!isTransient && !this.#stopped) this.#options.onFatal(error)
       return false
     })
-    attempts.waitTicks = Math.min(waitTicksMax, Math.max(waitTicksMin, isDone ? 0 : 2 * attempts.waitTicks))
+    attempts.waitTicks = Math.max(waitTicksMin, isDone ? 0 : doubledPause(attempts.waitTicks, waitTicksMax))
     attempts.nextTick = this.#ticks + attempts.waitTicks
   }
 

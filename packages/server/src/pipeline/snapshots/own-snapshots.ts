@@ -10,6 +10,7 @@ import {
   Batched,
   batchesOf,
   concatenated,
+  doubledPause,
   encode,
   errorCode,
   release,
@@ -172,7 +173,7 @@ export class OwnSnapshots {
       onError: (error) => {
         if (this.#stopped) return
         if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
-        const waitMs = Math.min(postponedMsMax, 2 * (this.#failed?.waitMs ?? requestMs / 2))
+        const waitMs = doubledPause(this.#failed?.waitMs ?? requestMs / 2, postponedMsMax)
         this.#failed = { until: options.clock.monotonic() + waitMs, waitMs }
       },
     })
@@ -412,7 +413,7 @@ export class OwnSnapshots {
   async #postpone(index: number): Promise<void> {
     const { reserve, clock, logger } = this.#options
     const { freeBytes } = reserve
-    const waitMs = Math.min(postponedMsMax, Math.max(postponedMsMin, 2 * (this.#postponed?.waitMs ?? 0)))
+    const waitMs = Math.max(postponedMsMin, doubledPause(this.#postponed?.waitMs ?? 0, postponedMsMax))
     this.#postponed = { until: clock.monotonic() + waitMs, waitMs, freeBytes }
     logger.warn({ index, freeBytes }, 'a snapshot does not fit on the disk and is postponed: free up space')
     if (!this.#stopped) await this.#prune(1)
