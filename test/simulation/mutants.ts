@@ -324,7 +324,7 @@ const coreMutants: readonly Mutant[] = [
     source: 'Raft §3.3; the quorum tests of every implementation',
     patches: [
       {
-        file: 'packages/raft/src/quorum.ts',
+        file: 'packages/core/src/majority.ts',
         find: 'return Math.floor(count / 2) + 1',
         replace: 'return Math.ceil(count / 2)',
       },

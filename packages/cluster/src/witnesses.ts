@@ -5,7 +5,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readText, readTrustPolicy, replaceContent, unlessMissing } from '@cipherlog/common/files'
-import { CipherlogError, decodeAsciiFile } from '@cipherlog/core'
+import { CipherlogError, decodeAsciiFile, majorityOf } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse, stringify } from 'smol-toml'
 import { parsePolicyLines } from './policy-lines.ts'
@@ -42,8 +42,6 @@ export function parseWitnesses(text: string, file: string): WitnessSettings {
   }
   return { witnesses_required: group?.required ?? majorityOf(list.length), witnesses: list }
 }
-
-const majorityOf = (count: number): number => Math.floor(count / 2) + 1
 
 /** The lines to add to the `node.toml` of a node on another host. */
 export function linesForHosts({ witnesses, witnesses_required: required }: WitnessSettings): string {

@@ -6,7 +6,7 @@
  * replica's broken clock, even the leader's, cannot move it further than the allowed error from a correct clock. Until
  * a quorum has answered, after an election or after sleep, time advances only as far as the host knows from other clocks.
  */
-import { majority } from './quorum.ts'
+import { majorityOf } from '@cipherlog/core'
 import type { PeerId } from './membership.ts'
 
 /** The middle of `values`, the lower of two: `values` is not empty. */
@@ -57,7 +57,7 @@ export class PeerClocks {
     }
     // Samples from before a sleep may count as recent, because a host ticks a sleeping group rarely.
     const earliest = Math.max(own.lastStamp, Math.min(own.clockMs, own.agreedMs ?? 0))
-    if (clocks.length < majority(voters.length)) return earliest
+    if (clocks.length < majorityOf(voters.length)) return earliest
     const median = lowerMedian(clocks)
     const clamped = Math.min(Math.max(own.clockMs, median - maxErrorMs), median + maxErrorMs)
     return Math.max(earliest, clamped)

@@ -1,5 +1,6 @@
+import { majorityOf } from '@cipherlog/core'
 import { describe, expect, it } from 'vitest'
-import { committedIndex, isQuorum, majority, voteResult } from './quorum.ts'
+import { committedIndex, isQuorum, voteResult } from './quorum.ts'
 
 /** Every way to give each of `count` voters one of `values`. */
 function assignments<T>(count: number, values: readonly T[]): T[][] {
@@ -10,9 +11,9 @@ function assignments<T>(count: number, values: readonly T[]): T[][] {
 const sizes = [1, 2, 3, 4, 5]
 
 /** Naive check: any two sets of that size meet, and with one voter fewer some do not. */
-it.each(sizes)('majority(%i) is the smallest size at which any two sets overlap', (count) => {
-  expect(2 * majority(count)).toBeGreaterThan(count)
-  expect(2 * (majority(count) - 1)).toBeLessThanOrEqual(count)
+it.each(sizes)('majorityOf(%i) is the smallest size at which any two sets overlap', (count) => {
+  expect(2 * majorityOf(count)).toBeGreaterThan(count)
+  expect(2 * (majorityOf(count) - 1)).toBeLessThanOrEqual(count)
 })
 
 describe.each(sizes)('of %i voters', (count) => {

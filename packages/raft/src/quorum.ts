@@ -2,20 +2,16 @@
  * Majorities as pure functions (Raft §3.3, §3.6.2), and their joint form (Raft §4.3): a joint decision needs a majority
  * of the incoming voters *and* one of the outgoing voters. quorum.test.ts compares them with naive versions.
  */
+import { majorityOf } from '@cipherlog/core'
 import type { ConfState, PeerId } from './membership.ts'
 
 export type VoteResult = 'won' | 'lost' | 'pending'
-
-/** The smallest size at which any two sets of `count` members share a member. */
-export function majority(count: number): number {
-  return Math.floor(count / 2) + 1
-}
 
 /** Whether `holds` is true for a majority of `voters`. */
 export function isQuorum<T>(voters: readonly T[], holds: (voter: T) => boolean): boolean {
   let count = 0
   for (const voter of voters) if (holds(voter)) count++
-  return count >= majority(voters.length)
+  return count >= majorityOf(voters.length)
 }
 
 /** The highest index that a majority of `voters` has reached. There must be at least one voter. */
@@ -23,7 +19,7 @@ export function committedIndex<T>(voters: readonly T[], matchOf: (voter: T) => n
   const matches = new Float64Array(voters.length)
   for (let at = 0; at < matches.length; at++) matches[at] = matchOf(voters[at]!)
   matches.sort()
-  return matches[voters.length - majority(voters.length)]!
+  return matches[voters.length - majorityOf(voters.length)]!
 }
 
 /** The vote is won or lost once the missing votes cannot change it. */

@@ -211,7 +211,6 @@ export {
 export {
   batchLeavesMax,
   cosignerMemberOf,
-  majorityOf,
   transitionCosignersMax,
   type CosignerSetEntry,
 } from './model/cosigner-sets.ts'

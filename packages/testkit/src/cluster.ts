@@ -8,18 +8,19 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pollUntil, refuseUnknownOptions, systemClock, systemRandom, toHex, type OptionsOf } from '@cipherlog/core'
+import {
+  majorityOf,
+  pollUntil,
+  refuseUnknownOptions,
+  systemClock,
+  systemRandom,
+  toHex,
+  type OptionsOf,
+} from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { group0, modes, type Circuit, type Limits, type TrustPolicy } from '@cipherlog/format'
 import { limits as limitsCodec } from '@cipherlog/format/genesis'
-import {
-  defaultLimits,
-  majorityOf,
-  rulesVersionMax,
-  signGenesis,
-  clusterOf,
-  type OperatorSigner,
-} from '@cipherlog/registry'
+import { defaultLimits, rulesVersionMax, signGenesis, clusterOf, type OperatorSigner } from '@cipherlog/registry'
 import {
   cosignerMemberOf,
   createLogger,

@@ -3,7 +3,7 @@
  *
  * Answer keys stay on their replicas. Each proves possession for exactly this genesis, here or on another machine.
  */
-import { refuseUnknownOptions, systemClock, type Clock, type OptionsOf } from '@cipherlog/core'
+import { majorityOf, refuseUnknownOptions, systemClock, type Clock, type OptionsOf } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import {
   formatVersion,
@@ -21,7 +21,6 @@ import {
   assembleGenesis,
   clusterOf,
   defaultLimits,
-  majorityOf,
   openGenesis,
   possessionOf,
   partitionErasuresSince,

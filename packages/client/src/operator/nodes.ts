@@ -1,7 +1,7 @@
 /** The nodes of a cluster: the cosigner set of the root log, further nodes for groups, their zones and their retirement. */
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, majorityOf, toHex } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
-import { majorityOf, type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { EventSender } from './event-sender.ts'
 import type { AppliedEvent, Operator } from './operator.ts'

@@ -11,7 +11,7 @@
  * Invariant: `unused` means that none of these bytes was applied or ever will be.
  */
 import type { Proposal } from '@cipherlog/api'
-import { CipherlogError, decode, encode, equalBytes, NotLeaderError, sleep } from '@cipherlog/core'
+import { CipherlogError, decode, encode, equalBytes, majorityOf, NotLeaderError, sleep } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -124,7 +124,7 @@ async function resolveInSuccessor(
     // No replica may be able to name a successor, or the successor may not answer yet.
     const successor = await view.logs.successorOf(view).catch(noResult)
     if (successor !== undefined) {
-      const claimsNeeded = Math.floor(successor.view.signers.members.length / 2) + 1
+      const claimsNeeded = majorityOf(successor.view.signers.members.length)
       const rules = { claimsNeeded, maybeOld: refusal.maybeAppended }
       const { resolved } = await askAll(question, successor.replicas.addresses, rules, { ...successor, clock })
       if (resolved !== undefined) return resolved

@@ -17,6 +17,7 @@ import {
   equalBytes,
   errorCode,
   fromHex,
+  majorityOf,
   pollUntil,
   readU32,
   sleep,
@@ -24,7 +25,7 @@ import {
   toHex,
 } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
-import { majorityOf, type NodeEntry } from '@cipherlog/registry'
+import type { NodeEntry } from '@cipherlog/registry'
 import type { NodeAddress } from '../node-files.ts'
 import type { ClusterAdmin, ClusterStatus } from './admin.ts'
 import { ensureSnapshot } from './restored-log.ts'

@@ -1,7 +1,7 @@
 /** Asks the directory and every node which groups they have, and says what each group lacks. */
 import { buffer, json } from 'node:stream/consumers'
 import type { Cipherlog } from '@cipherlog/client'
-import { errorCode, fromHex, toHex } from '@cipherlog/core'
+import { errorCode, fromHex, majorityOf, toHex } from '@cipherlog/core'
 import { nodeNamed } from '@cipherlog/registry'
 import { z } from 'zod'
 import type { ClusterAdmin } from './admin.ts'
@@ -81,7 +81,8 @@ export async function heldAt(admin: ClusterAdmin, address: string): Promise<Held
 
 export const answers = ({ nodes }: Survey, peerId: string): boolean => nodes.get(peerId)?.held !== undefined
 
-export const isMajority = (some: readonly unknown[], all: readonly unknown[]): boolean => 2 * some.length > all.length
+export const isMajority = (some: readonly unknown[], all: readonly unknown[]): boolean =>
+  some.length >= majorityOf(all.length)
 
 /** Says what a member that answers still lacks of a group; undefined if it lacks nothing. */
 export function lackOf({ nodes }: Survey, group: string, peerId: string): string | undefined {

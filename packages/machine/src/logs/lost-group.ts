@@ -2,7 +2,7 @@
  * The key event `restoreGroup` replaces a group that has permanently lost its majority. Operators must sign it, because
  * everything that the group wrote after the restored point is lost.
  */
-import { decode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
+import { decode, equalBytes, majorityOf, RefusedError, toHex } from '@cipherlog/core'
 import {
   successorStart,
   type CosignerMember,
@@ -12,7 +12,7 @@ import {
   type ListedErasures,
   type SuccessorStart,
 } from '@cipherlog/format'
-import { decodeKeyEvent, majorityOf, nodeNamed, originOfGroup, type Registry } from '@cipherlog/registry'
+import { decodeKeyEvent, nodeNamed, originOfGroup, type Registry } from '@cipherlog/registry'
 import type { Directory } from './directory.ts'
 import type { Successor } from './log-role.ts'
 

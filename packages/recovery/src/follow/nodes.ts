@@ -6,6 +6,7 @@ import {
   InvariantViolation,
   limitClock,
   Line,
+  majorityOf,
   plainBytes,
   systemClock,
   toHex,
@@ -90,7 +91,7 @@ export class Nodes {
         this.#waitedFor.add(node)
         const heads = await this.#headsOf(node).finally(() => this.#waitedFor.delete(node))
         if (heads !== undefined) claims.push({ ...heads, node })
-        if (claims.length > this.#open.size / 2) majority.resolve()
+        if (claims.length >= majorityOf(this.#open.size)) majority.resolve()
       })
     let timer: NodeJS.Timeout | undefined
     const waited = new Promise((resolve) => (timer = setTimeout(resolve, slowMs)))

@@ -9,18 +9,11 @@ import { basename, join } from 'node:path'
 import { erasuresInList, type Erasure } from '@cipherlog/audit/rescue'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { readBytes, readText, unlessMissing } from '@cipherlog/common/files'
-import { decode, errorCode, plainBytes } from '@cipherlog/core'
+import { decode, errorCode, majorityOf, plainBytes } from '@cipherlog/core'
 import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
-import {
-  clusterOfSigned,
-  majorityOf,
-  openPolicyChain,
-  originOfGroup,
-  policyChainBytesMax,
-  Registry,
-} from '@cipherlog/registry'
+import { clusterOfSigned, openPolicyChain, originOfGroup, policyChainBytesMax, Registry } from '@cipherlog/registry'
 import { trailsIn } from '@cipherlog/server/backup-folder'
 import {
   copyFolderWithHoles,

@@ -15,10 +15,10 @@ import { isOnDemand } from '@cipherlog/cluster/local/on-demand'
 import { giveModules, writeFiles } from '@cipherlog/cluster/named-files'
 import { apiUrl, peersAddress, writeEndpoints, writeHostFolder, writeNodeFiles } from '@cipherlog/cluster/node-files'
 import { renameDurably, unlessMissing } from '@cipherlog/common/files'
-import { toHex } from '@cipherlog/core'
+import { majorityOf, toHex } from '@cipherlog/core'
 import { roles, type NodeKeys } from '@cipherlog/format'
 import { Ledger, takeRootRegistry, type State, type StateMachine } from '@cipherlog/machine'
-import { buildGroupStart, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
+import { buildGroupStart, possessionOf, signGroupStart } from '@cipherlog/registry'
 import {
   cosignerMemberOf,
   freePorts,

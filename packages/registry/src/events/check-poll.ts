@@ -4,7 +4,7 @@
  * Invariant: a keyset of trustees has one version, no reader, and serves nothing but polls. Everything else would need the
  * whole secret.
  */
-import { BoundedCache, concatBytes, DecodeError, equalBytes, toHex } from '@cipherlog/core'
+import { BoundedCache, concatBytes, DecodeError, equalBytes, majorityOf, toHex } from '@cipherlog/core'
 import {
   checkElgamalPublicKey,
   sumOfPoints,
@@ -36,7 +36,7 @@ export function dealerStatement(
  */
 export function problemOfThreshold(threshold: number, trustees: number): string | undefined {
   if (trustees < 2 || trustees > trusteesMax) return `A key has 2 to ${trusteesMax} trustees, not ${trustees}.`
-  const least = Math.floor(trustees / 2) + 1
+  const least = majorityOf(trustees)
   if (Number.isInteger(threshold) && threshold >= least && threshold <= trustees) return undefined
   return `The threshold must be more than half of the ${trustees} trustees; choose it from ${least} to ${trustees}.`
 }

@@ -4,7 +4,7 @@
  * A set governs every size above the leaf of its event. The first batch record after that leaf makes the transition
  * size, which the old and the new set must sign. No size in between is ever signed.
  */
-import { toHex } from '@cipherlog/core'
+import { majorityOf, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { CosignerMember, CosignerSet, NodeKeys } from '@cipherlog/format'
 import type { TransitionEnd } from '@cipherlog/format/policy-chain'
@@ -45,11 +45,6 @@ export function cosignerMemberOf(keys: Omit<NodeKeys, 'version'>): CosignerMembe
     cosignerKey: publicKeyOf(keys.cosigner),
     answerKey: publicKeyOf(keys.answer),
   }
-}
-
-/** More than half of `n`. */
-export function majorityOf(n: number): number {
-  return Math.floor(n / 2) + 1
 }
 
 /** A sentence that says why a set is not valid by itself. Its keys are checked by {@link file://./key-uses.ts}. */

@@ -1,5 +1,5 @@
 /** Orders of the root log to groups, and their effects. The root log and the group compute the same results. */
-import { compareBytes, decode, encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
+import { compareBytes, decode, encode, equalBytes, majorityOf, RefusedError, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
   cosignerMember,
@@ -18,7 +18,6 @@ import {
 } from '@cipherlog/format'
 import { emptyRoot, leafHash, verifyConsistency, verifyInclusion } from '@cipherlog/merkle/verify'
 import { zonesOf } from '../events/check-groups.ts'
-import { majorityOf } from '../model/cosigner-sets.ts'
 import { successorId, verifyGroupCheckpoint } from './group-directory.ts'
 import type { Registry } from '../registry.ts'
 

@@ -6,14 +6,13 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Proposal, ProposalAnswer } from '@cipherlog/api'
-import { errorCode, silentLogger, systemRandom, toHex, type Logger } from '@cipherlog/core'
+import { errorCode, majorityOf, silentLogger, systemRandom, toHex, type Logger } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { entryKinds, modes, roles, type Genesis, type KeyOperation, type NodeKeys } from '@cipherlog/format'
 import {
   buildKeyEvent,
   clusterOf,
   defaultLimits,
-  majorityOf,
   positionAfter,
   possessionOf,
   signGenesis,

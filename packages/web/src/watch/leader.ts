@@ -1,5 +1,6 @@
 /** Derives the leader and the progress of a log from the claims of its nodes. No single node can decide the result. */
 import type { StatusResponse } from '@cipherlog/api'
+import { majorityOf } from '@cipherlog/core'
 
 /** The claim of one node. */
 export type Said = Pick<StatusResponse, 'term' | 'leaderId'>
@@ -11,7 +12,7 @@ export type Said = Pick<StatusResponse, 'term' | 'leaderId'>
  */
 export function leadersOf(said: readonly Said[]): string[] {
   const terms = said.map(({ term }) => term)
-  const newest = reachedBy(Math.floor(terms.length / 2) + 1, terms)
+  const newest = reachedBy(majorityOf(terms.length), terms)
   const counts = new Map<string, number>()
   for (const { term, leaderId } of said) {
     if (term >= newest && leaderId !== '') counts.set(leaderId, (counts.get(leaderId) ?? 0) + 1)

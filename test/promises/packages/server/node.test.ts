@@ -2,20 +2,12 @@ import { mkdir, mkdtemp, readdir, rename, rm, writeFile } from 'node:fs/promises
 import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { errorCode, InvariantViolation, silentLogger, systemRandom, toHex } from '@cipherlog/core'
+import { errorCode, InvariantViolation, majorityOf, silentLogger, systemRandom, toHex } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { entryKinds, group0, modes, roles, type Genesis, type NodeKeys } from '@cipherlog/format'
 import { origin, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import type { Proposal } from '@cipherlog/machine'
-import {
-  buildKeyEvent,
-  clusterOf,
-  defaultLimits,
-  majorityOf,
-  possessionOf,
-  signGenesis,
-  signKeyEvent,
-} from '@cipherlog/registry'
+import { buildKeyEvent, clusterOf, defaultLimits, possessionOf, signGenesis, signKeyEvent } from '@cipherlog/registry'
 import { openDataDirectory } from '@cipherlog/storage'
 import { eventually, until } from '@cipherlog/testkit/eventually'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'

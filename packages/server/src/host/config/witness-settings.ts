@@ -1,7 +1,6 @@
 /** Settings of a node for outside witnesses: which ones it asks, and how many of them must sign a checkpoint. */
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, majorityOf } from '@cipherlog/core'
 import { cosignatureKeyType, parseVkey } from '@cipherlog/merkle/verify'
-import { majorityOf } from '@cipherlog/registry'
 import { z } from 'zod'
 import type { NodeConfig } from './config.ts'
 import type { WitnessSettings } from '../../pipeline/publish/witness-client.ts'

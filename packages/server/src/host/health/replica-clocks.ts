@@ -3,7 +3,7 @@
  * own. A replica with a wrong clock therefore does not count for the quorum of a checkpoint, although it votes and
  * replicates. This module finds it.
  */
-import { formatDuration, formatOffset, judgeClocks, middleOf } from '@cipherlog/core'
+import { formatDuration, formatOffset, judgeClocks, majorityOf, middleOf } from '@cipherlog/core'
 import { Gauge } from 'prom-client'
 import { ClockQuestions, type ClockHeader, type ClockQuestionsOptions } from '../../pipeline/clock-questions.ts'
 import { otherMembers } from '../../pipeline/membership/members.ts'
@@ -94,7 +94,7 @@ export class ReplicaClocks {
     const { selfId, configuration, time } = this.#options
     const { voters } = configuration()
     const known = voters.filter((peerId) => peerId === selfId || time.offsetMs(peerId) !== undefined)
-    if (known.length * 2 <= voters.length || time.isKnown()) return []
+    if (known.length < majorityOf(voters.length) || time.isKnown()) return []
     const says = 'a clock was set forward and does not count yet, so this replica refuses commands'
     const action = 'wait five minutes, restart the node whose clock was set, or start the replicas that are down'
     return [{ code: 'clocks-differ', severity: 'critical', subject: `replica ${selfId}`, says, action }]
@@ -110,7 +110,7 @@ export class ReplicaClocks {
     return [voters, votersOutgoing].some((group) => {
       const answering = group.filter((peerId) => peerId === selfId || connected(peerId))
       const agreeing = answering.filter((peerId) => Math.abs(this.#options.time.offsetMs(peerId) ?? 0) <= refusedMs)
-      return answering.length * 2 > group.length && agreeing.length * 2 <= group.length
+      return answering.length >= majorityOf(group.length) && agreeing.length < majorityOf(group.length)
     })
   }
 

@@ -1,15 +1,7 @@
-import { errorCode, silentLogger, systemRandom, toHex } from '@cipherlog/core'
+import { errorCode, majorityOf, silentLogger, systemRandom, toHex } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { modes, roles, type NodeKeys } from '@cipherlog/format'
-import {
-  buildKeyEvent,
-  defaultLimits,
-  majorityOf,
-  possessionOf,
-  Registry,
-  signGenesis,
-  signKeyEvent,
-} from '@cipherlog/registry'
+import { buildKeyEvent, defaultLimits, possessionOf, Registry, signGenesis, signKeyEvent } from '@cipherlog/registry'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { Introductions } from './introductions.ts'
 import { cosignerMemberOf, generateNodeKeys } from '../config/keys.ts'

@@ -1,5 +1,5 @@
 /** Connects the judge of a node to the logs that inherit each trail: to their ledgers here, and to their members elsewhere. */
-import { equalBytes, toHex, type Clock } from '@cipherlog/core'
+import { equalBytes, majorityOf, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
 import type { KeyRange } from '@cipherlog/registry'
 import type { TrailStore } from '@cipherlog/storage'
@@ -90,7 +90,7 @@ export class TrailSuccessors {
     const { ledger, replicator } = this.#options.running()[0]!
     if (ledger.range !== undefined) {
       const members = replicator.status().configuration.voters
-      return [{ group: group0, range: ledger.range, members, quorum: Math.floor(members.length / 2) + 1 }]
+      return [{ group: group0, range: ledger.range, members, quorum: majorityOf(members.length) }]
     }
     const inherits = this.#inheritors(generation)
     return this.#options

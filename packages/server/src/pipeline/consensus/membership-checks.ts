@@ -6,7 +6,7 @@
  *
  * The checks use the leader's knowledge at this moment. They guard against mistakes, not against later faults.
  */
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, majorityOf } from '@cipherlog/core'
 import { cosignersMax, learnersMax } from '@cipherlog/format'
 import type { Configuration, MembershipChange } from '../../replicator.ts'
 
@@ -68,7 +68,7 @@ export function checkMembershipChange(view: MembershipView, change: MembershipCh
   if (next.learners.size > learnersMax) throw invalid(`leaves ${next.learners.size} learners, more than ${learnersMax}`)
 
   const aliveAmong = (peers: Iterable<string>): string[] => [...peers].filter((peer) => replica(peer).alive)
-  const majority = Math.floor(next.voters.size / 2) + 1
+  const majority = majorityOf(next.voters.size)
   const alive = aliveAmong(next.voters)
   if (alive.length < majority) {
     throw new CipherlogError(

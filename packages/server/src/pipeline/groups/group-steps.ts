@@ -5,7 +5,7 @@
  * Invariant: a node never begins a group that it has left. It could do so from an old log, and two groups would serve
  * one range (docs/reference/protocol.md "Moving a group").
  */
-import { decode, equalBytes, toHex } from '@cipherlog/core'
+import { decode, equalBytes, majorityOf, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry } from '@cipherlog/format'
 import type { Ledger, Successor } from '@cipherlog/machine'
 
@@ -129,7 +129,7 @@ export function isExchanged(view: Pick<NodeView, 'entries' | 'selfId'>, group: U
  */
 export function electsWithout({ members, successors }: GroupEntry, reports: number): boolean {
   // A group ends only outside a joint configuration, and its members may have left it since.
-  return successors !== undefined || 2 * reports > members.members.length
+  return successors !== undefined || reports >= majorityOf(members.members.length)
 }
 
 const takesPart = (view: Pick<NodeView, 'selfId'>, entry: GroupEntry): boolean =>

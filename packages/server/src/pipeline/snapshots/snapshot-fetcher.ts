@@ -17,7 +17,7 @@
  * Invariant: a snapshot that is passed to `check` has a digest that a majority of the other voters named, or all that
  * answered.
  */
-import { DecodeError, equalBytes, errorCode, toHex, VerificationError, type Logger } from '@cipherlog/core'
+import { DecodeError, equalBytes, errorCode, majorityOf, toHex, VerificationError, type Logger } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeSnapshotManifest, snapshotChunkLength } from '@cipherlog/format'
 import { filledBytes, type SnapshotDownload, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
@@ -244,7 +244,8 @@ export class SnapshotFetcher {
         const answer = fetch.answers.get(peer)
         return answer !== undefined && equalBytes(answer, digest)
       }
-      if (!this.#electorates(fetch).every((voters) => voters.filter(named).length > voters.length / 2)) continue
+      if (!this.#electorates(fetch).every((voters) => voters.filter(named).length >= majorityOf(voters.length)))
+        continue
       fetch.chosen = digest
       if (!equalBytes(digest, fetch.offer.digest)) {
         this.#options.logger.warn(
@@ -285,7 +286,7 @@ export class SnapshotFetcher {
     if (!listed.includes(this.#options.selfId)) return false
     return this.#electorates(fetch).every((voters) => {
       const remaining = listed.filter((peer) => peer === fetch.from || voters.includes(peer))
-      return remaining.filter((peer) => fetch.answers.has(peer)).length > remaining.length / 2
+      return remaining.filter((peer) => fetch.answers.has(peer)).length >= majorityOf(remaining.length)
     })
   }
 

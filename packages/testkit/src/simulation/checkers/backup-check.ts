@@ -3,11 +3,11 @@
  * generation must begin with it, and the cause of everything in it must be in it too.
  */
 import { rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
-import { decode, encode, fromHex, invariant, toHex, utf8ToString } from '@cipherlog/core'
+import { decode, encode, fromHex, invariant, majorityOf, toHex, utf8ToString } from '@cipherlog/core'
 import { group0, policyChain, roles, type GroupStart } from '@cipherlog/format'
 import { groupsAtBackupPoint, Ledger, storedEnvelopes, takeRootRegistry } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
+import { buildGroupStart, cosignerMemberOf, possessionOf, signGroupStart } from '@cipherlog/registry'
 import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
 import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts'
 import { diskOf, filesOf } from './disk-copies.ts'
