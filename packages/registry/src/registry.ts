@@ -14,6 +14,7 @@ import {
   group0,
   keyEvent as keyEventCodec,
   policyChain as policyChainCodec,
+  readPolicies,
   roles,
   signedKeyEvent,
   type Circuit,
@@ -392,6 +393,16 @@ export class Registry {
     return grantsInIndexed(indexes, namespace, operation)
       .map((each) => findGrant(entry.grants, indexes.namespace, each, logTime))
       .find((grant) => grant !== undefined)
+  }
+
+  /**
+   * Whether the namespace is public, or the client has a grant to read it at `time`.
+   * @param client - undefined for an anonymous reader.
+   * @internal
+   */
+  mayRead(client: Uint8Array | undefined, namespace: string, time: number): boolean {
+    if (this.namespace(namespace)?.readPolicy === readPolicies.public) return true
+    return client !== undefined && this.grantFor(client, namespace, 'read', time) !== undefined
   }
 
   /** Undefined if no schema has declared anything of the namespace. */

@@ -24,13 +24,6 @@ interface Knowledge {
 
 const ofConnections = new WeakMap<object, Knowledge>()
 
-/** Whether the registry that the client knows lets it read a namespace at this time. */
-export function mayRead({ view, self }: Omit<Asker, 'clock'>, namespace: string, time: number): boolean {
-  const { registry } = view.current
-  if (registry.namespace(namespace)?.readPolicy === readPolicies.public) return true
-  return self !== undefined && registry.grantFor(self, namespace, 'read', time) !== undefined
-}
-
 /** @param logTime - that of the body's command. */
 export async function isWithheldAsGone(asker: Asker, namespace: string, logTime: number): Promise<boolean> {
   const { view, self, clock } = asker
@@ -39,7 +32,7 @@ export async function isWithheldAsGone(asker: Asker, namespace: string, logTime:
   const root = view.logs.root.view
   const known = ofConnections.get(root) ?? { refreshed: undefined, everLacked: new Set() }
   ofConnections.set(root, known)
-  const hasGrant = () => mayRead({ view: root, self }, namespace, Math.max(clock.now(), root.logTime ?? 0))
+  const hasGrant = () => root.current.registry.mayRead(self, namespace, Math.max(clock.now(), root.logTime ?? 0))
   const [at, { refreshed }] = [clock.monotonic(), known]
   const isOld = refreshed === undefined || at > refreshed.at + grantsMsMax || logTime > refreshed.logTime
   if (!hasGrant()) known.everLacked.add(namespace)

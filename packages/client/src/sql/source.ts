@@ -1,6 +1,6 @@
 /** The namespaces of a view, and what the registry says about them. */
 import { PolicyError, toHex } from '@cipherlog/core'
-import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
+import type { NamespaceDefinition } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { decodeKeyEvent, erasureEndsBatchSince } from '@cipherlog/registry'
 import { findNamespace } from '../verify/namespaces.ts'
@@ -67,15 +67,6 @@ export function layoutsOf(source: Source): TableLayout[] {
   }))
 }
 
-export function mayRead(
-  { context: { self } }: { readonly context: Pick<LogContext, 'self'> },
-  { registry, batchRecord }: ProvenView,
-  namespace: string,
-): boolean {
-  if (registry.namespace(namespace)!.readPolicy === readPolicies.public) return true
-  return self !== undefined && registry.grantFor(self, namespace, 'read', batchRecord.logTime) !== undefined
-}
-
 export function notGranted(namespace: string): PolicyError {
   const message = `No grant allows this client to read ${namespace}; ask an operator for one.`
   return new PolicyError('ERR_POLICY_READ', message, { details: { namespace, reason: 'grant' } })
@@ -84,7 +75,7 @@ export function notGranted(namespace: string): PolicyError {
 /** Everything that changes the rows without a command in their namespaces. When it changes, the view loads again. */
 export function basisOf(source: Source): string {
   const { view, reader, self } = source.context
-  const { registry, policy } = view.current
+  const { registry, policy, batchRecord } = view.current
   return JSON.stringify({
     layoutVersion,
     cluster: toHex(registry.cluster),
@@ -103,7 +94,7 @@ export function basisOf(source: Source): string {
     namespaces: definitionsOf(source).map(({ name, machine, keyset, ordered, retention }) => ({
       name,
       columns: source.columns.get(name),
-      mayRead: mayRead(source, view.current, name),
+      mayRead: registry.mayRead(self, name, batchRecord.logTime),
       nameKey: machine === 'kv' && ordered !== true ? reader.names.versionsOf(name).current : undefined,
       keepMs: machine === 'log' ? retention?.keepMs : undefined,
       destroyedKeys: [...registry.keyset(keyset)!.versions.values()].filter(({ end }) => end === keyEnds.destroyed)

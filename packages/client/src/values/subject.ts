@@ -6,13 +6,7 @@
  * Servers see which writes share a subject, but not the subject itself.
  */
 import { encode, equalBytes, errorCode, fromHex, PolicyError, toHex } from '@cipherlog/core'
-import {
-  commandArguments,
-  commandsPerBundleMax,
-  readPolicies,
-  suites,
-  type NamespaceDefinition,
-} from '@cipherlog/format'
+import { commandArguments, commandsPerBundleMax, suites, type NamespaceDefinition } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { Names, NameScope } from '../keys/names.ts'
@@ -170,8 +164,7 @@ export async function ifReadable<T>(
   read: () => Promise<T>,
 ): Promise<T | undefined> {
   const mayRead = ({ registry, batchRecord }: ProvenView): boolean =>
-    registry.namespace(scope.namespace)?.readPolicy === readPolicies.public ||
-    registry.grantFor(writer.client, scope.namespace, 'read', batchRecord.logTime) !== undefined
+    registry.mayRead(writer.client, scope.namespace, batchRecord.logTime)
   if (!mayRead(writer.view.current)) return undefined
   try {
     return await writer.contexts.beforeSending(deadline, read)

@@ -5,14 +5,13 @@
  */
 import { CipherlogError, encode, invariant, PolicyError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { readPolicies, splitSentBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
+import { splitSentBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
 import { disclosure as disclosureCodec, keyChangesMax, type ClientKeyProof } from '@cipherlog/format/disclosure'
 import { hasRule, notApplied, routingKeyOf } from '@cipherlog/registry'
 import { proveKeyOfBundle } from '@cipherlog/registry/client-key-proof'
 import type { Reader } from '../read/reader.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { disclosableOperation, notDisclosable, verifyDisclosure } from '../verify/disclosure/verify-disclosure.ts'
-import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { locate } from '../verify/positions.ts'
 import { commandAt, type CommandWithReceipt } from '../verify/receipt.ts'
@@ -91,18 +90,12 @@ async function whyWithheld(
   position: string,
   { namespace }: CommandHead,
 ): Promise<CipherlogError> {
-  if (await mayRead(view, self, namespace)) {
+  const { registry, batchRecord } = await view.refresh()
+  const now = Math.max(batchRecord.logTime, view.logs.root.replicas.clock.now())
+  if (registry.mayRead(self, namespace, now)) {
     const message = `The content at ${position} was erased, or is past the retention of ${namespace}, so it cannot be disclosed. A receipt still proves the command.`
     return new CipherlogError('ERR_ERASED', message, { details: { position } })
   }
   const message = `Only a client with a grant for the operation read in ${namespace} can disclose ${position}; ask an operator.`
   return new PolicyError('ERR_POLICY_READ', message, { details: { reason: self === undefined ? 'unsigned' : 'grant' } })
-}
-
-/** Whether the newest registry lets a client read a namespace. @param self - undefined for an anonymous client. */
-export async function mayRead(view: LogView, self: Uint8Array | undefined, namespace: string): Promise<boolean> {
-  const { registry, batchRecord } = await view.refresh()
-  const now = Math.max(batchRecord.logTime, view.logs.root.replicas.clock.now())
-  const isPublic = registry.namespace(namespace)?.readPolicy === readPolicies.public
-  return isPublic || (self !== undefined && registry.grantFor(self, namespace, 'read', now) !== undefined)
 }

@@ -2,7 +2,7 @@
 import { opensNewValues } from '@cipherlog/app/plan/needs'
 import type { Cipherlog } from '@cipherlog/client'
 import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
-import { canBeTable, mayRead } from '@cipherlog/client/sql/source'
+import { canBeTable } from '@cipherlog/client/sql/source'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Context } from '../../session/context.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
@@ -17,7 +17,7 @@ export function findTables(context: Context): Promise<string[]> {
     const tables: string[] = []
     for (const { name, machine } of proven.registry.namespaces().filter((each) => canBeTable(proven, each))) {
       const leaveOut = (why: string) => context.output.warn(`${name} is left out, because ${why}.`)
-      const mayFetch = mayRead({ context: { self: log.identity?.client } }, proven, name)
+      const mayFetch = proven.registry.mayRead(log.identity?.client, name, proven.batchRecord.logTime)
       if (!mayFetch || !(await opensNewValues(log, name))) leaveOut('you cannot read it')
       else if (name.startsWith('sqlite_')) leaveOut('SQLite reserves its name')
       else if (machine === 'kv' && (await holdsFiles(log, name)))

@@ -27,7 +27,7 @@ import { positionsOf } from '../cursor.ts'
 import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
-import { grantsMsMax, mayRead } from '../../read/withheld-bodies.ts'
+import { grantsMsMax } from '../../read/withheld-bodies.ts'
 import { lost } from './accepted-losses.ts'
 import { listedLeaves } from './listed-leaves.ts'
 import { kindOf, provenLeaves } from './proven-leaves.ts'
@@ -116,7 +116,7 @@ export class GoneBodies {
   }
 
   #mayRead({ namespace }: CommandHead): boolean {
-    return mayRead(this.#whole, namespace, this.#now)
+    return this.#whole.view.current.registry.mayRead(this.#whole.self, namespace, this.#now)
   }
 
   async #isExplained(claim: Claim, signal: AbortSignal): Promise<boolean> {

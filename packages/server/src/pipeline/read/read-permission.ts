@@ -28,9 +28,6 @@ export interface Asker {
 
 const anonymous: Asker = { client: undefined }
 
-/** Operation that a grant names. */
-const operation = 'read'
-
 export interface ReadPermissionOptions {
   readonly ledger: Pick<Ledger, 'registry' | 'logTime' | 'reads'>
   readonly clock: Pick<Clock, 'now'>
@@ -117,11 +114,9 @@ export class ReadPermission {
   mayRead({ client }: Asker, namespace: string): boolean {
     const { ledger, clock } = this.#options
     const { registry, logTime } = ledger
-    const definition = registry.namespace(namespace)
-    if (definition === undefined || definition.readPolicy === readPolicies.public) return true
-    if (client === undefined) return false
+    if (registry.namespace(namespace) === undefined) return true
     // The log's time does not advance while nobody writes.
-    return registry.grantFor(client, namespace, operation, Math.max(logTime, clusterNow(clock))) !== undefined
+    return registry.mayRead(client, namespace, Math.max(logTime, clusterNow(clock)))
   }
 
   allIsPublic(): boolean {
