@@ -229,6 +229,7 @@ const simulated = [
 /** The real clock, the real network, and the one wait for the real event loop. */
 const real = [
   'core/src/environment.ts',
+  'core/src/node/lock.ts',
   'client/src/node/',
   'storage/src/archive/s3/',
   'testkit/src/simulation/world/scheduler.ts',
@@ -328,7 +329,7 @@ const rules: Readonly<Record<string, Rule>> = {
     // These files have entries of their own, which count as modules of Node.
     if (source.path.startsWith('packages/core/src/node/')) return []
     return importsOf(source)
-      .filter(({ from }) => /^node:|(?:core|node)\/(?:processes|rename)/.test(from))
+      .filter(({ from }) => /^node:|(?:core|node)\/(?:files|lock|processes|rename)/.test(from))
       .map(({ from, line }) => ({ at: `${source.path}:${line}`, says: `${from} has no place in pure code` }))
   },
 

@@ -20,8 +20,8 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 
 export const clusterFiles = {
   profile: 'cipherlog.toml',

@@ -4,8 +4,9 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readText, readTrustPolicy, replaceContent, unlessMissing } from '@cipherlog/common/files'
+import { readText, readTrustPolicy, replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, decodeAsciiFile, majorityOf } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { parse, stringify } from 'smol-toml'
 import { parsePolicyLines } from './policy-lines.ts'

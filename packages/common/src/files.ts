@@ -1,10 +1,10 @@
 /** Reads and writes files that the user names. Errors contain the path. */
-import { fsync, type ReadStream } from 'node:fs'
+import type { ReadStream } from 'node:fs'
 import { access, constants, lstat, mkdir, mkdtemp, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
-import { promisify } from 'node:util'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
-import { followLinks, rename } from '@cipherlog/core/rename'
+import { followLinks, replaceFile, syncDirectory } from '@cipherlog/core/files'
+import { rename } from '@cipherlog/core/rename'
 import type { TrustPolicy } from '@cipherlog/format'
 
 /** @throws CipherlogError `ERR_FILE`, also if it has more than `bytesMax` bytes */
@@ -78,7 +78,6 @@ export async function writeNew(path: string, content: Uint8Array | string, mode 
  * @throws CipherlogError `ERR_FILE`
  */
 export async function replaceContent(path: string, content: Uint8Array | string, mode = 0o666): Promise<void> {
-  const { replaceFile } = await import('@cipherlog/client/cluster-folder')
   try {
     await replaceFile(path, typeof content === 'string' ? utf8(content) : content, undefined, mode)
   } catch (cause) {
@@ -108,21 +107,6 @@ export async function moveIntoPlace(draft: string, folder: string): Promise<void
 export async function renameDurably(from: string, to: string): Promise<void> {
   await rename(from, to)
   for (const folder of new Set([dirname(to), dirname(from)])) await syncDirectory(folder)
-}
-
-/** The result of an operation on a file or folder; undefined if there is no such file. Other errors are thrown. */
-export async function unlessMissing<T>(operation: Promise<T>): Promise<T | undefined> {
-  try {
-    return await operation
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
-}
-
-/** Unlike `existsSync`, this throws if the answer cannot be determined. */
-export async function exists(path: string): Promise<boolean> {
-  return (await unlessMissing(stat(path))) !== undefined
 }
 
 /** @throws CipherlogError `ERR_FILE` if there is something at `path`, even a link to a missing file, or if that cannot be determined */
@@ -197,16 +181,4 @@ export async function createFolder(path: string, mode?: number): Promise<void> {
   const first = await mkdir(resolve(path), { recursive: true, mode })
   if (first === undefined) return
   for (let each = resolve(path); each.length >= first.length; each = dirname(each)) await syncDirectory(dirname(each))
-}
-
-/** Makes a new or renamed file survive a power cut. Windows cannot sync a folder. */
-export async function syncDirectory(directory: string): Promise<void> {
-  if (process.platform === 'win32') return
-  const handle = await open(directory, 'r')
-  try {
-    // Under Yarn's Plug'n'Play, a file handle cannot sync itself.
-    await promisify(fsync)(handle.fd)
-  } finally {
-    await handle.close()
-  }
 }

@@ -1,7 +1,7 @@
 /** Keeps folders with secrets out of git. They are often made inside an application's repository. */
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from './files.ts'
+import { unlessMissing } from '@cipherlog/core/files'
 
 /** Files that mark a folder as one that a command has made. */
 const secretFiles = ['me.keyring', 'node.keys', 'witness.key']

@@ -5,7 +5,6 @@
  * An omitted generation always means 0, never the current one. A saved short position therefore names the same command after a
  * restore, and the SDK can still report that the restore removed it.
  */
-import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { splitOrigin } from '@cipherlog/format'
 import { UsageError } from './exit-codes.ts'
@@ -27,7 +26,12 @@ export function shortPosition(positions: string): string {
 /** For options that take a position or a time. A bare number is neither, because it could be a year. */
 export const isPosition = (text: string): boolean => /#|^\d+\.\d+(?:,|$)/.test(text)
 
-type Cluster = Pick<Cipherlog, 'origin' | 'view'>
+/** The parts of a connection that name its logs. */
+interface Cluster {
+  readonly origin: string
+  readonly view: { readonly logs: { readonly areMany: boolean; renew(): Promise<Directory> } }
+}
+type Directory = { readonly entries: readonly { readonly group: Uint8Array }[] }
 
 /**
  * Expands the short positions in a position or cursor. Other text is left for the SDK to check.

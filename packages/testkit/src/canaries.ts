@@ -4,6 +4,7 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { unlessMissing } from '@cipherlog/core/files'
 import { blockBytes, isZero } from '@cipherlog/storage'
 import { ClassicLevel } from 'classic-level'
 
@@ -100,7 +101,8 @@ export async function searchFolders(
     for (const entry of await readdir(folder, { recursive: true, withFileTypes: true })) {
       if (!entry.isFile()) continue
       const path = join(entry.parentPath, entry.name)
-      const content = await readIfThere(path)
+      // A process may have removed the file since it was listed.
+      const content = await unlessMissing(readFile(path))
       if (content === undefined) continue
       files++
       bytes += content.length
@@ -108,16 +110,6 @@ export async function searchFolders(
     }
   }
   return { sightings, files, bytes }
-}
-
-/** Undefined for a file that a process removed since it was listed. */
-async function readIfThere(path: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(path)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
 }
 
 /** Searches a stopped node's database record by record, because its files may hold records compressed or split. */

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers'
 import type { Cipherlog } from '@cipherlog/client'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { expect } from 'vitest'
-import { unlessMissing } from '../../../packages/common/src/files.ts'
+import { unlessMissing } from '../../../packages/core/src/node/files.ts'
 
 export const namespaces = ['activity', 'consents', 'attachments']
 const partitions = ['leaver', 'stayer'] as const

@@ -5,8 +5,8 @@
 import { copyFile, mkdir, readdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openFileTrail } from '@cipherlog/storage'
 

@@ -6,7 +6,8 @@ import { createHash } from 'node:crypto'
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { replaceContent, unlessMissing } from '@cipherlog/common/files'
+import { replaceContent } from '@cipherlog/common/files'
+import { unlessMissing } from '@cipherlog/core/files'
 import { z } from 'zod'
 
 const schema = z.strictObject({

@@ -4,8 +4,9 @@
  */
 import { join } from 'node:path'
 import type { CommandOutcomeUnknownError } from '@cipherlog/client'
-import { exists, writeNew } from '@cipherlog/common/files'
+import { writeNew } from '@cipherlog/common/files'
 import { ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { exists } from '@cipherlog/core/files'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Context } from './context.ts'
 

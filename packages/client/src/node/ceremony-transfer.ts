@@ -8,7 +8,7 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
-import { replaceFile } from './file-memory.ts'
+import { replaceFile } from '@cipherlog/core/files'
 import { Http2Session } from './http2-session.ts'
 
 /** The largest file of a ceremony. */

@@ -20,7 +20,6 @@ import { readProfile, tlsOf, type Profile } from './profile.ts'
 
 export { chooseCluster } from './choose-cluster.ts'
 export { clusterAt } from './cluster-at.ts'
-export { replaceFile } from './file-memory.ts'
 export { generatedPassphraseCost, generatedPassphraseFile, generatedPassphraseOf } from './generated-passphrase.ts'
 export { decodeSecretText, openWithSecretText, passphraseIn } from './passphrase.ts'
 

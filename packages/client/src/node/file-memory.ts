@@ -2,12 +2,10 @@
  * Stores a client's trusted state in a file, and the positions of a large state in a second one. Each is replaced
  * atomically, so after a crash it is either the old or the new one. Node only.
  */
-import { fsync } from 'node:fs'
-import { open, readFile, rm } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { promisify } from 'node:util'
-import { array, bytes, decode, encode, Semaphore, systemRandom, text, toHex, tuple } from '@cipherlog/core'
-import { followLinks, rename } from '@cipherlog/core/rename'
+import { array, bytes, decode, encode, Semaphore, text, toHex, tuple } from '@cipherlog/core'
+import { followLinks, replaceFile, unlessMissing } from '@cipherlog/core/files'
 import { group0 } from '@cipherlog/format'
 import { positionsSuffix, trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 
@@ -68,45 +66,6 @@ function originToForget(oldestFirst: readonly string[]): string {
 }
 
 async function readContents(path: string): Promise<Map<string, Uint8Array>> {
-  let file: Uint8Array
-  try {
-    file = new Uint8Array(await readFile(path))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new Map()
-    throw error
-  }
-  return new Map(decode(memoryFile, file, originsMax * trustedStateBytesMax))
-}
-
-/**
- * Writes a temporary file, syncs it, renames it, and syncs the folder. A symbolic link stays, and its target is replaced.
- * @param named - the temporary file; by default a random name. A process id would not do: threads share it, and so may containers.
- *   The target of a link always gets a random name beside it, because it may be on another disk and have other writers.
- */
-export async function replaceFile(given: string, content: Uint8Array, named?: string, mode = 0o600): Promise<void> {
-  const path = await followLinks(given)
-  const temporary = (path === given ? named : undefined) ?? `${path}.${toHex(systemRandom.bytes(8))}.new`
-  const file = await open(temporary, 'w', mode)
-  try {
-    try {
-      await file.writeFile(content)
-      // Under Yarn's Plug'n'Play, a file handle cannot sync itself.
-      await promisify(fsync)(file.fd)
-    } finally {
-      await file.close()
-    }
-    await rename(temporary, path)
-  } catch (error) {
-    await rm(temporary, { force: true })
-    // The error of a full disk does not name the file.
-    throw Object.assign(error as NodeJS.ErrnoException, { path: temporary })
-  }
-  // Windows refuses to sync a folder (EPERM).
-  if (process.platform === 'win32') return
-  const folder = await open(dirname(path), 'r')
-  try {
-    await promisify(fsync)(folder.fd)
-  } finally {
-    await folder.close()
-  }
+  const file = await unlessMissing(readFile(path))
+  return new Map(file && decode(memoryFile, new Uint8Array(file), originsMax * trustedStateBytesMax))
 }

@@ -11,11 +11,10 @@ import {
   type OptionsOf,
   type Random,
 } from '@cipherlog/core'
-import { followLinks } from '@cipherlog/core/rename'
+import { exists, followLinks, replaceFile } from '@cipherlog/core/files'
 import { passphraseCostDefault, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
-import { replaceFile } from './file-memory.ts'
 import { generatedPassphraseFiles } from './generated-passphrase.ts'
 import { withLock } from './lock.ts'
 import { openWithSecretText } from './passphrase.ts'
@@ -50,14 +49,8 @@ export async function createKeyringFile(
   options: KeyringFileOptions & { readonly label?: string },
 ): Promise<Keyring> {
   refuseUnknownOptions('createKeyringFile', options, { ...fileOptions, label: true })
-  const exists = await stat(path).then(
-    () => true,
-    (error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return false
-      throw error
-    },
-  )
-  if (exists) throw new CipherlogError('ERR_KEYRING_FILE', `${path} exists; open it, or choose another path.`)
+  if (await exists(path))
+    throw new CipherlogError('ERR_KEYRING_FILE', `${path} exists; open it, or choose another path.`)
   const token = await tokenOf(options)
   const { save, readChanged: load, lock } = new KeyringFile(path, options, token)
   requireText(options.passphrase)

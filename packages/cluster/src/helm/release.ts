@@ -1,8 +1,8 @@
 /** A release of the Helm chart (deploy/helm/cipherlog), and the names that the chart gives to its parts. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError, decodeFileText } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { z } from 'zod'
 import { clusterFiles } from '../layout.ts'
 

@@ -1,7 +1,7 @@
 /** Finds the folders that commands have set aside in a cluster directory. No node runs in them, so no erasure reaches them. */
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '@cipherlog/common/files'
+import { unlessMissing } from '@cipherlog/core/files'
 import { listNodes } from '../layout.ts'
 
 /** The folders that restores, `cluster remove` and `cluster replace` have left, in this order. */

@@ -7,8 +7,9 @@
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { decodeSecret } from '@cipherlog/client/client-secret'
 import type { Operator, ReplaceClientOptions, ReplacedClient } from '@cipherlog/client/operator'
-import { exists, readBytes, replaceContent, requireWritable, textOf } from '@cipherlog/common/files'
+import { readBytes, replaceContent, requireWritable, textOf } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
+import { exists } from '@cipherlog/core/files'
 import type { ClientEntry } from '@cipherlog/registry'
 import { ClientKeyrings, labelsIn } from '../client-keyrings.ts'
 

@@ -2,7 +2,7 @@
  * Reads a backup beside the command that writes it. A follower moves all files after a restore, and after a split it overwrites
  * bodies for erasures in logs that the reader does not know. `--keep` removes the backup altogether.
  */
-import { unlessMissing } from '@cipherlog/common/files'
+import { unlessMissing } from '@cipherlog/core/files'
 import { asidesIn, rootTrailName } from '@cipherlog/server/backup-folder'
 import { backupAt, readableManifest } from './kept-backups.ts'
 

@@ -17,9 +17,9 @@ import {
   type FoundFile,
   type FileSource,
 } from '@cipherlog/cluster/named-files'
-import { unlessMissing } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, equalBytes, errorCode, fromHex } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import type { StateMachine } from '@cipherlog/machine'
 import { checkEventSignatures, decodeKeyEvent, openGenesis, type OperatorSet } from '@cipherlog/registry'
 import { loadMachine, type Backup } from '@cipherlog/server'

@@ -1,9 +1,9 @@
 /** Checks that a new backup extends the previous one, which it will replace sooner or later. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, toHex } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { splitOrigin } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { tilePath, tileWidthMax } from '@cipherlog/merkle/verify'

@@ -6,8 +6,9 @@
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { filesBelow, syncDirectory, unlessMissing } from '@cipherlog/common/files'
+import { filesBelow } from '@cipherlog/common/files'
 import { CipherlogError, decode, equalBytes, toBase64, toHex } from '@cipherlog/core'
+import { syncDirectory, unlessMissing } from '@cipherlog/core/files'
 import { policyChain } from '@cipherlog/format'
 import {
   asideName,

@@ -1,8 +1,8 @@
 /** The files in `envelopes/` of a followed folder. Each tile has its own, so the wraps of a leaf can be removed without a search. */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { syncDirectory, unlessMissing } from '@cipherlog/common/files'
 import { decode, encode, plainBytes, toHex } from '@cipherlog/core'
+import { syncDirectory, unlessMissing } from '@cipherlog/core/files'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, type BackedUpEnvelope } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { BackupFolder, backupFiles, envelopesIn, followedEnvelopesName } from '@cipherlog/server/backup-folder'

@@ -10,8 +10,9 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Profile } from '@cipherlog/client/profile'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { replaceContent, unlessMissing } from '@cipherlog/common/files'
+import { replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, readU32, systemClock, systemRandom, type Clock, type Random } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 
 /** `backup test` uses as many numbers again. Beyond those, the numbers of the orders of groups would not be safe integers. */
 export const generationMax = 2 ** 20 - 1

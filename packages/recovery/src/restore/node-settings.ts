@@ -8,9 +8,9 @@ import { cp, mkdir, readdir, readFile, realpath } from 'node:fs/promises'
 import { dirname, isAbsolute, join, resolve, sep } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { formerArchiveWarning } from '@cipherlog/cluster/members/former-archives'
-import { unlessMissing } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
 import { decodeFileText } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { parse, type TomlTable } from 'smol-toml'
 
 interface OldNode {

@@ -1,9 +1,9 @@
 /** Fills the gaps of a restore from the older backups of its series. */
 import { realpath } from 'node:fs/promises'
-import { unlessMissing } from '@cipherlog/common/files'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { rootTrailName } from '@cipherlog/server/backup-folder'
 import { olderThan, readableManifest } from '../backup/kept-backups.ts'
 import { canBeSearched, mayHoldAny, type ListedBackup } from '../backup/losses/older-bodies.ts'

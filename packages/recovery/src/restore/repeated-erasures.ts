@@ -5,7 +5,8 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Erasure } from '@cipherlog/audit/rescue'
-import { readText, replaceContent, unlessMissing } from '@cipherlog/common/files'
+import { readText, replaceContent } from '@cipherlog/common/files'
+import { unlessMissing } from '@cipherlog/core/files'
 import { formatChanges, parseChanges } from './erasure-list.ts'
 
 /** @param generation - the generation that the restore has begun. */

@@ -5,8 +5,9 @@
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { RescuePlan } from '@cipherlog/audit/rescue'
-import { replaceContent, unlessMissing } from '@cipherlog/common/files'
+import { replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, decode, fromBase64 } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { baseStatement, type BaseStatement } from '@cipherlog/format/base'
 import { unlessRejected } from '../follow/nodes.ts'
 

@@ -6,8 +6,9 @@
  */
 import { knownFrom, pairBundles, type Known } from '@cipherlog/client/verify/evidence'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { exists, readTrustPolicy } from '@cipherlog/common/files'
+import { readTrustPolicy } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes, PolicyError, toHex } from '@cipherlog/core'
+import { exists } from '@cipherlog/core/files'
 import type { TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { recognise, type Input } from './inputs.ts'

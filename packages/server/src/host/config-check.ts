@@ -10,6 +10,7 @@ import { createServer } from 'node:net'
 import { dirname, isAbsolute, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { CipherlogError, refuseUnknownOptions, toHex, type OptionsOf } from '@cipherlog/core'
+import { isThere } from '@cipherlog/core/files'
 import type { NodeKeys } from '@cipherlog/format'
 import { openGenesis } from '@cipherlog/registry'
 import { checkOwner, readIdentity } from '@cipherlog/storage'
@@ -184,14 +185,4 @@ async function tryPort(address: Address): Promise<void> {
   const server = createServer()
   await listen(server, address)
   await new Promise((resolve) => server.close(resolve))
-}
-
-async function isThere(path: string): Promise<boolean> {
-  try {
-    await access(path)
-    return true
-  } catch (error) {
-    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return false
-    throw error
-  }
 }

@@ -1,6 +1,6 @@
 /** Reads, replaces and removes small files by their paths. Each function throws `ERR_STORAGE_FAILED` if the disk fails. */
 import { basename, dirname } from 'node:path'
-import { followLinks } from '@cipherlog/core/rename'
+import { followLinks } from '@cipherlog/core/files'
 import { createFileDisk, replaceFile as replaceOnDisk, StorageFailedError, type Disk } from '@cipherlog/storage'
 
 /** After a crash the file has the old content or the new. The new content is durable when the promise resolves. */

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { lstat, rm } from 'node:fs/promises'
 import { connect, type AddressInfo, type Server } from 'node:net'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { unlessMissing } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 
 /** The lower of the limits of Linux and macOS. Older versions of Node shorten a longer path without an error. */
 const socketPathBytesMax = 103

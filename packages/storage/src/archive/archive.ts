@@ -1,5 +1,6 @@
 /** Cheaper storage for files that never change again: a folder on another disk (here), or an object store (s3/). */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { type Disk, parentOf, replaceFileWith } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 
@@ -32,7 +33,7 @@ export function folderArchive(disk: Disk, name: string): Archive {
   return {
     size: (path) =>
       answered(name, async () => {
-        const file = await ifThere(open(path))
+        const file = await unlessMissing(open(path))
         return file && file.size().finally(() => file.close())
       }),
     read: (path, start, length) =>
@@ -62,16 +63,6 @@ export async function answered<T>(name: string, ask: () => Promise<T>): Promise<
       `Old files of the trail are in ${name}, which cannot be read or written (${reason}); ask another replica.`,
       { cause },
     )
-  }
-}
-
-/** Undefined if the file is missing. */
-export async function ifThere<T>(opened: Promise<T>): Promise<T | undefined> {
-  try {
-    return await opened
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
   }
 }
 

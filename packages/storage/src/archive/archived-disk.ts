@@ -12,6 +12,7 @@
  * - Only old files wait for the archive.
  */
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { type Disk, type DiskFile, type DirectoryEntry, parentOf, replaceFileWith, withFile } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
@@ -20,7 +21,7 @@ import { tileOf } from '../trail/recover-trail.ts'
 import { readLeavesBeforeGap } from '../trail/trail-from.ts'
 import type { ArchiveFailures } from '../trail/trail-store.ts'
 import { archiveMarkerPath, parseArchiveMarker, writeArchiveMarker, type ArchiveMarker } from './archive-marker.ts'
-import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
+import { type Archive, archivePieceBytes, isSame } from './archive.ts'
 
 const pathsOf = (tile: number): string[] => [entriesPath(tile), tilePath(0, tile), bundlePath(tile), bodyPath(tile)]
 
@@ -125,7 +126,7 @@ export class ArchivedDisk implements Disk {
 
   /** Runs `use` on the local copy of an old file. Returns undefined if there is none. */
   async #here<T>(path: string, use: (file: DiskFile) => Promise<T>): Promise<T | undefined> {
-    const file = await ifThere(this.#disk.open(path, { readOnly: true }))
+    const file = await unlessMissing(this.#disk.open(path, { readOnly: true }))
     return file && use(file).finally(() => file.close())
   }
 

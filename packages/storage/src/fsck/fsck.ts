@@ -7,8 +7,9 @@ import { cp, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { groupFolders, lockDataDirectory, readIdentity } from '../data-directory.ts'
+import { unlessMissing } from '@cipherlog/core/files'
 import { decodeInterimHead, decodeSignedHead, interimHeadFile } from '@cipherlog/format/signed-head'
+import { groupFolders, lockDataDirectory, readIdentity } from '../data-directory.ts'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { StateDamagedError } from '../errors.ts'
 import { LevelDamage, verifyLevel } from '../level/open-level.ts'
@@ -28,7 +29,6 @@ import {
   type FsckReport,
   problemsMax,
 } from './report.ts'
-import { ifThere } from '../archive/archive.ts'
 
 /**
  * Checks the data directory of a replica. The state store is copied first, because opening it writes.
@@ -115,15 +115,15 @@ async function checkAgainstLog(folder: string, log: FsckGroup, report: Report): 
   }
   if (!isNeeded || [...snapshots.values()].includes(undefined)) return
   // An earlier start may have removed the damaged snapshot. A group without a state fetches both from its peers.
-  if (isRoot(group) || (await ifThere(stat(path.join(folder, 'state', 'generation')))) !== undefined)
+  if (isRoot(group) || (await unlessMissing(stat(path.join(folder, 'state', 'generation')))) !== undefined)
     report({ store: 'snapshots', path: '', offset: undefined, problem: 'lacks the one that the log needs', remedy })
 }
 
 async function signedHeadProblem(folder: string): Promise<string | undefined> {
-  const bytes = await ifThere(readFile(path.join(folder, 'signed-head')))
+  const bytes = await unlessMissing(readFile(path.join(folder, 'signed-head')))
   if (bytes === undefined) return 'is missing, although this replica has taken part in the log'
   if (decodeSignedHead(bytes) === undefined) return 'has a wrong checksum'
-  const interim = await ifThere(readFile(path.join(folder, interimHeadFile.name)))
+  const interim = await unlessMissing(readFile(path.join(folder, interimHeadFile.name)))
   return interim === undefined || decodeInterimHead(interim)
     ? undefined
     : `has no whole record in ${interimHeadFile.name}`
@@ -223,5 +223,5 @@ async function checkTrailFiles(
 }
 
 async function exists(directory: string): Promise<boolean> {
-  return (await ifThere(stat(directory)))?.isDirectory() === true
+  return (await unlessMissing(stat(directory)))?.isDirectory() === true
 }

@@ -7,9 +7,9 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ClassicLevel, type DatabaseOptions } from 'classic-level'
 import { emptyBytes } from '@cipherlog/core'
-import { ifThere } from '../archive/archive.ts'
+import { unlessMissing } from '@cipherlog/core/files'
+import { ClassicLevel, type DatabaseOptions } from 'classic-level'
 import { replaceFile } from '../disk/disk.ts'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { readManifest, readRecords, verifyTable } from './level-formats.ts'
@@ -114,7 +114,7 @@ export function tablesWithin(
 
 /** Verifies the manifest and the logs, and returns the tables in use. A crash may have left other, unfinished tables. */
 async function verifyLogs(folder: string, mayBeNew: boolean): Promise<Map<number, number>> {
-  const names = (await ifThere(readdir(folder))) ?? []
+  const names = (await unlessMissing(readdir(folder))) ?? []
   if (names.includes(damagedName)) throw new LevelDamage(folder, 'an earlier check found a damaged table')
   if (mayBeNew && !names.some((name) => /^(CURRENT|\d+\.(log|ldb))$/.test(name))) return new Map()
   const manifest = await parseFile(join(folder, 'CURRENT'), (bytes) => {

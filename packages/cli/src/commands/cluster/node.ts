@@ -1,8 +1,8 @@
 /** `cipherlog node`: checks the files of one node. */
-import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { nodeNumbered } from '@cipherlog/cluster/layout'
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
+import { isThere } from '@cipherlog/core/files'
 import type { FsckReport } from '@cipherlog/storage'
 import type { CliCommand } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
@@ -37,19 +37,9 @@ export function addNode(program: CliCommand): void {
 /** If the path is a node's folder, its data folder is meant. @throws CipherlogError `ERR_FILE` */
 async function dataFolderOf(path: string): Promise<string> {
   const candidates = [path, join(path, 'data')]
-  for (const folder of candidates) if (await exists(join(folder, 'identity.json'))) return folder
-  const problem = (await exists(path)) ? 'holds no data of a node' : 'is not a folder'
+  for (const folder of candidates) if (await isThere(join(folder, 'identity.json'))) return folder
+  const problem = (await isThere(path)) ? 'holds no data of a node' : 'is not a folder'
   throw new CipherlogError('ERR_FILE', `${path} ${problem}; name a node of this cluster, or its data folder.`)
-}
-
-async function exists(path: string): Promise<boolean> {
-  try {
-    await stat(path)
-    return true
-  } catch (error) {
-    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return false
-    throw error
-  }
 }
 
 function showProgress(output: Output) {

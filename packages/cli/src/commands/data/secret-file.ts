@@ -1,7 +1,8 @@
 /** The file of `apply --secret --out`. It can be the only copy of a client's keys, so it is never overwritten. */
 import type { Cipherlog } from '@cipherlog/client'
-import { exists, readText, requireWritable } from '@cipherlog/common/files'
+import { readText, requireWritable } from '@cipherlog/common/files'
 import { CipherlogError } from '@cipherlog/core'
+import { exists } from '@cipherlog/core/files'
 
 /**
  * @returns true if the file has the secret of the active client with this label, and false if the file can be created.

@@ -1,7 +1,7 @@
 /** `backup test` compares every base with the replay, because that alone shows a state which a quorum has falsified. */
 import type { ReplayedBatch } from '@cipherlog/audit/store'
-import { exists } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes } from '@cipherlog/core'
+import { exists } from '@cipherlog/core/files'
 import type { BaseStatement } from '@cipherlog/format/base'
 import { baseStream, digestOfStream } from '@cipherlog/machine'
 import { basesIn, isIntact } from './base-files.ts'

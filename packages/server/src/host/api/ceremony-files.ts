@@ -15,6 +15,7 @@ import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { promisify } from 'node:util'
 import type { Logger } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { rename } from '@cipherlog/core/rename'
 import { chunkBytes, textResponse, type TrailResponse } from './trail-http.ts'
 
@@ -168,12 +169,7 @@ function file(path: string, size: number): TrailResponse {
 }
 
 async function sizeOf(path: string): Promise<number | undefined> {
-  try {
-    return (await stat(path)).size
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
+  return (await unlessMissing(stat(path)))?.size
 }
 
 async function* readFrom(path: string, size: number): AsyncGenerator<Uint8Array> {

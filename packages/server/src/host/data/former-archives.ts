@@ -4,11 +4,11 @@
  */
 import { isAbsolute, join } from 'node:path'
 import { errorCode, toHex } from '@cipherlog/core'
+import { isThere } from '@cipherlog/core/files'
 import { entriesPath } from '@cipherlog/merkle/verify'
 import type { Registry } from '@cipherlog/registry'
 import { openArchive } from '@cipherlog/storage'
 import type { Problem } from '../../problem.ts'
-import { isThere } from '../backup/folder/source-folders.ts'
 
 /** The peer ids of the nodes that have left the cluster, in hex. */
 export function formerNodes(registry: Pick<Registry, 'cosignerSets' | 'generation' | 'nodes'>): string[] {

@@ -4,10 +4,11 @@
  */
 import { join } from 'node:path'
 import { toHex } from '@cipherlog/core'
+import { isThere } from '@cipherlog/core/files'
 import { group0, splitOrigin } from '@cipherlog/format'
 import { diskSource, isMissingInArchive, type Disk, type TrailSource } from '@cipherlog/storage'
 import { groupTrailName, olderTrailName, rootTrailName } from '../backup/folder/layout.ts'
-import { diskOfTrail, foldersWithTrails, isThere } from '../backup/folder/source-folders.ts'
+import { diskOfTrail, foldersWithTrails } from '../backup/folder/source-folders.ts'
 
 export class TrailSeed {
   readonly path: string

@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { decodeAsciiFile } from '@cipherlog/core'
-import { ifThere } from '../archive.ts'
+import { unlessMissing } from '@cipherlog/core/files'
 
 export interface S3Credentials {
   readonly region: string
@@ -28,7 +28,7 @@ export async function readCredentials(env: NodeJS.ProcessEnv = process.env): Pro
   if (fromVariables !== undefined) return fromVariables
   const file = env.AWS_SHARED_CREDENTIALS_FILE ?? path.join(homedir(), '.aws', 'credentials')
   const name = env.AWS_PROFILE ?? 'default'
-  const profile = profileIn((await ifThere(readFile(file).then(decodeAsciiFile))) ?? '', name)
+  const profile = profileIn((await unlessMissing(readFile(file).then(decodeAsciiFile))) ?? '', name)
   const fromFile = from((key) => profile.get(key))
   if (fromFile !== undefined) return fromFile
   throw new Error(`AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set, and ${file} has no profile ${name}`)

@@ -3,7 +3,7 @@
  * missing, damaged or hostile, so a failed read gives undefined, and the caller tries the next copy.
  */
 import { concatBytes, emptyBytes, equalBytes, VerificationError } from '@cipherlog/core'
-import { ifThere } from '../../archive/archive.ts'
+import { unlessMissing } from '@cipherlog/core/files'
 import type { Disk, DiskFile } from '../../disk/disk.ts'
 import { packSlots, PackTable, packTableBytes, readSlot } from '../pack.ts'
 import type { TrailSource } from '../trail-store.ts'
@@ -120,7 +120,7 @@ export function diskSource(disk: Disk): TrailSource {
   }
   return {
     async file(path) {
-      const size = await ifThere(withOpen(path, (file) => file.size()))
+      const size = await unlessMissing(withOpen(path, (file) => file.size()))
       if (size === undefined) return undefined
       return { size, read: (start, length) => withOpen(path, (file) => file.read(start, length)) }
     },

@@ -3,8 +3,8 @@
  * and never beside an erasure.
  */
 import { equalBytes, errorCode } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { ifThere } from '../../archive/archive.ts'
 import type { Disk } from '../../disk/disk.ts'
 import { TrailDamagedError } from '../../errors.ts'
 import { packSlots } from '../pack.ts'
@@ -203,7 +203,7 @@ export class Mender {
   async removeTemporaries(tile: number): Promise<void> {
     const files = new TrailFiles(this.#disk)
     for (const path of [`${bundlePath(tile)}.tmp`, `${bodyPath(tile)}.tmp`]) {
-      const file = await ifThere(this.#disk.open(path, { readOnly: true }))
+      const file = await unlessMissing(this.#disk.open(path, { readOnly: true }))
       await file?.close()
       if (file !== undefined) await files.remove(path)
     }

@@ -2,9 +2,10 @@
  * Finds the folders with trails below a path that an operator has named. A restore and `storage.seed` both use these functions, so
  * that the nodes can read whatever a restore has accepted.
  */
-import { access, readdir } from 'node:fs/promises'
+import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
+import { isThere } from '@cipherlog/core/files'
 import { archivedDisk, createFileDisk, type Disk } from '@cipherlog/storage'
 import { asidePattern, rootTrailName, seriesPattern } from './layout.ts'
 
@@ -51,15 +52,4 @@ export function diskOfTrail(trail: string, onDamage?: (error: Error) => void): P
 async function newestFirst(folder: string, pattern: RegExp): Promise<string[]> {
   const names = (await readdir(folder)).filter((name) => pattern.test(name)).sort()
   return names.reverse().map((name) => join(folder, name))
-}
-
-/** It does not block the thread, because a node must go on if a mount hangs. */
-export function isThere(path: string): Promise<boolean> {
-  return access(path).then(
-    () => true,
-    (error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return false
-      throw error
-    },
-  )
 }

@@ -7,9 +7,9 @@
 import { link, mkdir, open, stat, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { encode, utf8 } from '@cipherlog/core'
+import { unlessMissing } from '@cipherlog/core/files'
 import { rename } from '@cipherlog/core/rename'
 import { backedUpEnvelopes, envelopesPerFile, type BackedUpEnvelope } from '@cipherlog/format'
-import type { State } from '@cipherlog/machine'
 import { createFileDisk, writeFileWithHoles, type LevelTables } from '@cipherlog/storage'
 import { backupFiles, envelopesIn, envelopesName } from './layout.ts'
 import type { Manifest } from './manifest.ts'
@@ -52,12 +52,8 @@ export class BackupFolder {
 
   /** The tag of a file in an earlier backup; undefined if it has none. */
   async tagIn(earlier: string, name: string): Promise<string | undefined> {
-    try {
-      return String(Math.round((await stat(this.#fileOf(name, earlier))).mtimeMs))
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw error
-    }
+    const found = await unlessMissing(stat(this.#fileOf(name, earlier)))
+    return found && String(Math.round(found.mtimeMs))
   }
 
   /** Links or copies a file from an earlier backup. @returns false if that backup lacks it. */
@@ -105,7 +101,7 @@ export class EnvelopeFiles {
   readonly #folder: BackupFolder
   readonly #tables: LevelTables
   /** Groups that were split from the same group share envelopes. */
-  readonly #seen: State
+  readonly #seen: ReturnType<LevelTables['create']>
   readonly #batch: BackedUpEnvelope[] = []
   #files: number | undefined
   #count = 0
