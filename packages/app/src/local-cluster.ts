@@ -1,8 +1,8 @@
 /** Connects as the owner of a local cluster, which is created, started and set up if needed. */
 import { join } from 'node:path'
 import { Cipherlog, type OpenOptions, type Warning } from '@cipherlog/client'
-import { withLock } from '@cipherlog/client/lock'
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { withLock } from '@cipherlog/core/lock'
 import { loadLocal } from './load-local.ts'
 
 export interface LocalCluster {

@@ -2,8 +2,8 @@
 import { createInterface } from 'node:readline'
 import { Writable, type Readable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
+import { passphraseFrom, notText, passphraseError } from '@cipherlog/cluster/passphrase-text'
 import { readBytes } from '@cipherlog/common/files'
-import { passphraseFrom, notText, passphraseError } from '@cipherlog/common/passphrase-text'
 import { CipherlogError } from '@cipherlog/core'
 import type { Output, Streams } from './output.ts'
 

@@ -12,11 +12,11 @@ import {
   type Random,
 } from '@cipherlog/core'
 import { exists, followLinks, replaceFile } from '@cipherlog/core/files'
+import { withLock } from '@cipherlog/core/lock'
 import { passphraseCostDefault, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
 import { generatedPassphraseFiles } from './generated-passphrase.ts'
-import { withLock } from './lock.ts'
 import { openWithSecretText } from './passphrase.ts'
 
 /** The largest keyring, and the bytes that sealing adds. */

@@ -33,7 +33,7 @@ export function holdCluster(
   const chosen = async (): Promise<string | undefined> => {
     const text = await givenPassphrase(passphrase, passphraseFile)
     if (text === undefined) return undefined
-    const { passphraseFrom } = await import('@cipherlog/common/passphrase-text')
+    const { passphraseFrom } = await import('../passphrase-text.ts')
     const file = passphrase === undefined ? passphraseFile : undefined
     return passphraseFrom(text, { file, variable: 'the given text', warn }, true)
   }

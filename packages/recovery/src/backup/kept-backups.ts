@@ -7,11 +7,11 @@
 import { existsSync } from 'node:fs'
 import { lstat, mkdtemp, readdir, realpath, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { withLock } from '@cipherlog/client/lock'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { createFolder, renameDurably, requireAbsent } from '@cipherlog/common/files'
 import { errorCode } from '@cipherlog/core'
 import { syncDirectory, unlessMissing } from '@cipherlog/core/files'
+import { withLock } from '@cipherlog/core/lock'
 import { rename } from '@cipherlog/core/rename'
 import {
   asidePattern,

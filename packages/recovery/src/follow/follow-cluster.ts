@@ -1,8 +1,8 @@
 /** The loop of `cipherlog backup --follow` (docs/operating/continuous-backup.md). */
 import { join } from 'node:path'
-import { withLock } from '@cipherlog/client/lock'
 import { createFolder } from '@cipherlog/common/files'
 import { BoundedCache, CipherlogError, equalBytes, errorCode, sleep, systemClock } from '@cipherlog/core'
+import { withLock } from '@cipherlog/core/lock'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { requireNamedFiles } from '../backup/named-files.ts'
 import { ClusterViewer, titleOf, type ClusterView } from './cluster-view.ts'

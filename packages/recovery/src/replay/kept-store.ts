@@ -16,10 +16,10 @@ import { copyFile, link, mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile 
 import { join } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
 import { ReplayStore, type KeptLog } from '@cipherlog/audit/store'
-import { withLock } from '@cipherlog/client/lock'
 import { version } from '@cipherlog/common/version'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
+import { withLock } from '@cipherlog/core/lock'
 import { rename } from '@cipherlog/core/rename'
 import { LevelTables, withScratchTables } from '@cipherlog/storage'
 

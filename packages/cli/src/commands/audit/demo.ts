@@ -1,9 +1,9 @@
 /** `cipherlog demo tamper`: a host tries to change its stored data, and each attempt is refused. */
 import { join } from 'node:path'
-import { withLock } from '@cipherlog/client/lock'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { CipherlogError } from '@cipherlog/core'
 import { exists } from '@cipherlog/core/files'
+import { withLock } from '@cipherlog/core/lock'
 import type { CliCommand, Context } from '../../session/context.ts'
 import type { AttackResult, StageOptions } from '../../demo/index.ts'
 import { liveProfile, lockFile } from '../../session/session.ts'

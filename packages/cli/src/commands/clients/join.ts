@@ -5,7 +5,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
-import { withLock } from '@cipherlog/client/lock'
 import { formatProfile, readProfile } from '@cipherlog/client/profile'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -13,6 +12,7 @@ import { readText, readTrustPolicy, replaceContent } from '@cipherlog/common/fil
 import { makeSecretFolder } from '@cipherlog/common/git-ignore'
 import { shown } from '@cipherlog/common/shown-path'
 import { equalBytes, toHex } from '@cipherlog/core'
+import { withLock } from '@cipherlog/core/lock'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { lockFile } from '../../session/session.ts'
 

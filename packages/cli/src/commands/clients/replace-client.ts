@@ -1,11 +1,11 @@
 /** `cipherlog clients replace`: a new secret for a client, as a routine or after the theft of a secret or keyring. */
 import type { IndexProgress, ReplacedClient } from '@cipherlog/client/operator'
-import { withLock } from '@cipherlog/client/lock'
 import { listNodes } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseMoment } from '@cipherlog/common/units'
 import { counted, errorCode, fromHex, toHex } from '@cipherlog/core'
+import { withLock } from '@cipherlog/core/lock'
 import { collect, noteTimes } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'

@@ -1,7 +1,7 @@
 /** `cipherlog keys change-passphrase`: seals the keyring of this directory under another passphrase. */
-import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import { shown } from '@cipherlog/common/shown-path'
+import { withLock } from '@cipherlog/core/lock'
 import type { CliCommand } from '../../session/context.ts'
 import { lockFile } from '../../session/session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'

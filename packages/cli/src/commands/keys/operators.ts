@@ -1,6 +1,5 @@
 /** `cipherlog operators`: changes who may sign key events, and collects signatures from several machines. */
 import type { Keyring } from '@cipherlog/client'
-import { withLock } from '@cipherlog/client/lock'
 import type { NewOperatorsOptions } from '@cipherlog/client/operator'
 import { readProfile } from '@cipherlog/client/profile'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -8,6 +7,7 @@ import { readText, replaceContent, readTrustPolicy } from '@cipherlog/common/fil
 import { toJson } from '@cipherlog/common/printable-json'
 import { formatDuration, parseLongDuration } from '@cipherlog/common/units'
 import { equalBytes, toHex } from '@cipherlog/core'
+import { withLock } from '@cipherlog/core/lock'
 import { collect, hexBytes, integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'

@@ -10,7 +10,7 @@ import { systemClock, type TimedClock } from '@cipherlog/core'
 import { needsLinux, needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createKeyringFile } from '../../../../packages/client/src/node/keyring-file.ts'
-import { withLock } from '../../../../packages/client/src/node/lock.ts'
+import { withLock } from '../../../../packages/core/src/node/lock.ts'
 
 let directory: string
 beforeAll(async () => (directory = await mkdtemp(join(tmpdir(), 'cipherlog-lock-'))))
@@ -32,7 +32,7 @@ const waitFor = (path: string, clock = skippingClock()) =>
 
 /** A program that takes the lock, prints a line, and keeps the lock. */
 const holding = (path: string): string => `
-  import('${import.meta.resolve('../../../../packages/client/src/node/lock.ts')}').then(({ withLock }) =>
+  import('${import.meta.resolve('../../../../packages/core/src/node/lock.ts')}').then(({ withLock }) =>
     withLock('${path}', () => new Promise(() => (console.log('held'), setInterval(() => {}, 1000)))))`
 
 /** Writes the lock of a process in another container. */
@@ -172,7 +172,7 @@ testUnless(needsUnix('the limits'))('withLock() removes the lock file if writing
   // A limit on file sizes stands for a full disk. Its signal would end the process.
   const program = `
     import { existsSync } from 'node:fs'
-    import { withLock } from '${import.meta.resolve('../../../../packages/client/src/node/lock.ts')}'
+    import { withLock } from '${import.meta.resolve('../../../../packages/core/src/node/lock.ts')}'
     process.on('SIGXFSZ', () => {})
     const path = '${join(directory, 'f')}'
     const error = await withLock(path, () => {}).catch((error) => error)

@@ -6,8 +6,10 @@
  * is a lease: the holder renews the file's time, and loses the lock when it stops doing so.
  */
 import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
-import { CipherlogError, sleep, systemClock, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
-import { hasEnded, pidIn, threadName, threadState } from '@cipherlog/core/processes'
+import { toHex } from '../bytes.ts'
+import { sleep, systemClock, systemRandom, type TimedClock } from '../environment.ts'
+import { CipherlogError } from '../errors.ts'
+import { hasEnded, pidIn, threadName, threadState } from './processes.ts'
 
 /** Longer than a command takes, and short enough to notice one that hangs. */
 const waitMsMax = 60_000
