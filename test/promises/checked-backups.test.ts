@@ -15,9 +15,8 @@ import {
   type ClusterClient,
 } from '@cipherlog/server'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
-import { backupsIn } from '@cipherlog/server/backup-folder'
+import { backupsIn, readManifest } from '@cipherlog/storage/backup-folder'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { readManifest } from '@cipherlog/server/backup-folder'
 import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/recovery/src/backup/checked-backup.ts'
 import { rebuildCompleted } from '../../packages/recovery/src/backup/completed-backup.ts'
 import { withDecrypted } from '../../packages/recovery/src/backup/decrypted-backup.ts'

@@ -9,7 +9,7 @@ import { toHex, errorCode } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import type { Circuit, KeyOperation, NamespaceDefinition } from '@cipherlog/format'
 import { namedFileBytesMax, type ClusterClient } from '@cipherlog/server'
-import { BackupFolder } from '@cipherlog/server/backup-folder'
+import { BackupFolder } from '@cipherlog/storage/backup-folder'
 import { setUnlessSet } from './node-files.ts'
 
 export interface NamedFile {

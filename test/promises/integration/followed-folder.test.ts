@@ -15,7 +15,7 @@ import {
 } from '@cipherlog/server'
 import { bodiesOfLeaf, bundleOfLeaf, openFileTrail, zeroedInLeaf } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { readManifest } from '@cipherlog/server/backup-folder'
+import { readManifest } from '@cipherlog/storage/backup-folder'
 import { followCluster, type FollowOptions } from '../../../packages/recovery/src/follow/follow-cluster.ts'
 import type { FollowedNode } from '../../../packages/recovery/src/follow/nodes.ts'
 import { openTrails } from '../../../packages/recovery/src/replay/trails.ts'

@@ -2,7 +2,7 @@
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { loadMachine } from '@cipherlog/server'
-import { backupsIn } from '@cipherlog/server/backup-folder'
+import { backupsIn } from '@cipherlog/storage/backup-folder'
 import { readSlot } from '@cipherlog/storage'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished, test, vi } from 'vitest'

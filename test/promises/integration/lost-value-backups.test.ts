@@ -2,7 +2,7 @@
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { backupsIn, readManifest } from '@cipherlog/server/backup-folder'
+import { backupsIn, readManifest } from '@cipherlog/storage/backup-folder'
 import { readSlot } from '@cipherlog/storage'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'

@@ -8,7 +8,7 @@ import { trailDirectory } from '@cipherlog/audit/node'
 import { connectCluster, cosignerMemberOf, openBackup, readNodeKeys, type ClusterClient } from '@cipherlog/server'
 import { bodyPath } from '@cipherlog/merkle/verify'
 import { packTableBytes } from '@cipherlog/storage'
-import { backupsIn } from '@cipherlog/server/backup-folder'
+import { backupsIn } from '@cipherlog/storage/backup-folder'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import {
   fetchBackup,

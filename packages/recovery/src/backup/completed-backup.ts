@@ -8,8 +8,8 @@ import { join } from 'node:path'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { toHex } from '@cipherlog/core'
 import type { Backup } from '@cipherlog/server'
-import { groupTrailName } from '@cipherlog/server/backup-folder'
 import { archivedDisk, copyFolderWithHoles } from '@cipherlog/storage'
+import { groupTrailName } from '@cipherlog/storage/backup-folder'
 import { rebuildBackup, UnusableBackupError, type RebuildOptions, type RebuiltBackup } from './rebuild-backup.ts'
 
 export interface CompleteOptions extends RebuildOptions {

@@ -4,8 +4,8 @@ import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { rename } from '@cipherlog/core/rename'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import type { BackupFolder } from '@cipherlog/server/backup-folder'
 import { packTableBytes } from '@cipherlog/storage'
+import type { BackupFolder } from '@cipherlog/storage/backup-folder'
 import { filesOf, type LogFile } from './log-files.ts'
 
 interface GrowingTrail {

@@ -27,6 +27,7 @@ import {
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, policyChain } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import type { BackupAnswer, BackupPlan, ClusterClient, PlannedLog } from '@cipherlog/server'
+import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
 import {
   BackupFolder,
   backupFiles,
@@ -34,8 +35,7 @@ import {
   parseTrailName,
   rootTrailName,
   type Manifest,
-} from '@cipherlog/server/backup-folder'
-import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
+} from '@cipherlog/storage/backup-folder'
 import { keepingBodies, removeOutgrown } from './extended-trail.ts'
 import { readableManifest } from './kept-backups.ts'
 import { fileCountOf, filesOf, type LogFile } from './log-files.ts'

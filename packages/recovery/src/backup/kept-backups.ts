@@ -23,7 +23,7 @@ import {
   rootTrailName,
   seriesPattern,
   type Manifest,
-} from '@cipherlog/server/backup-folder'
+} from '@cipherlog/storage/backup-folder'
 import { canBeSearched, mayHoldAny, type ListedBackup } from './losses/older-bodies.ts'
 
 const unfinished = '.unfinished-'

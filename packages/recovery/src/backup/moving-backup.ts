@@ -3,7 +3,7 @@
  * bodies for erasures in logs that the reader does not know. `--keep` removes the backup altogether.
  */
 import { unlessMissing } from '@cipherlog/core/files'
-import { asidesIn, rootTrailName } from '@cipherlog/server/backup-folder'
+import { asidesIn, rootTrailName } from '@cipherlog/storage/backup-folder'
 import { backupAt, readableManifest } from './kept-backups.ts'
 
 const attemptsMax = 5

@@ -7,7 +7,7 @@ import { unlessMissing } from '@cipherlog/core/files'
 import { splitOrigin } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { rootTrailName, type Manifest, type ManifestLog } from '@cipherlog/server/backup-folder'
+import { rootTrailName, type Manifest, type ManifestLog } from '@cipherlog/storage/backup-folder'
 import { readableManifest } from './kept-backups.ts'
 
 const newSeries = 'No backup was removed. If the loss is accepted, begin a new series in a new folder.'

@@ -12,7 +12,7 @@ import {
   type PolicyView,
   type VerifiedCheckpoint,
 } from '@cipherlog/registry'
-import { groupTrailName, olderTrailName, rootTrailName } from '@cipherlog/server/backup-folder'
+import { groupTrailName, olderTrailName, rootTrailName } from '@cipherlog/storage/backup-folder'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import { faulty, unlessRejected, type Claim, type Nodes } from './nodes.ts'
 

@@ -18,7 +18,7 @@ import {
   dataPattern,
   readManifest,
   type Manifest,
-} from '@cipherlog/server/backup-folder'
+} from '@cipherlog/storage/backup-folder'
 import { z } from 'zod'
 import { inParallel } from '../backup/fetch-backup.ts'
 import { readableManifest } from '../backup/kept-backups.ts'

@@ -5,7 +5,7 @@ import { decode, encode, plainBytes, toHex } from '@cipherlog/core'
 import { syncDirectory, unlessMissing } from '@cipherlog/core/files'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, type BackedUpEnvelope } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { BackupFolder, backupFiles, envelopesIn, followedEnvelopesName } from '@cipherlog/server/backup-folder'
+import { BackupFolder, backupFiles, envelopesIn, followedEnvelopesName } from '@cipherlog/storage/backup-folder'
 import { unlessRejected } from './nodes.ts'
 
 /** Adding or removing an envelope rewrites its file, so files are small. */

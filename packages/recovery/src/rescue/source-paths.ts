@@ -6,7 +6,7 @@ import { nodeNumbered } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { loadConfig } from '@cipherlog/server'
-import { dataDirectoryIn, isBackup, nodesIn } from '@cipherlog/server/backup-folder'
+import { dataDirectoryIn, isBackup, nodesIn } from '@cipherlog/storage/backup-folder'
 import { backupAt, backupsAround } from '../backup/kept-backups.ts'
 import type { SourceFolder } from './sources.ts'
 

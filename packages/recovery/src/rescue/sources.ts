@@ -10,7 +10,6 @@ import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, 
 import { unlessMissing } from '@cipherlog/core/files'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, splitOrigin } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes, type State } from '@cipherlog/machine'
-import { envelopesIn, envelopesName, trailsIn, type Manifest } from '@cipherlog/server/backup-folder'
 import {
   archiveMarkerPath,
   copyFolderWithHoles,
@@ -19,6 +18,7 @@ import {
   openFileSnapshots,
   readIdentity,
 } from '@cipherlog/storage'
+import { envelopesIn, envelopesName, trailsIn, type Manifest } from '@cipherlog/storage/backup-folder'
 import { withArchive } from '../replay/archived-source.ts'
 import { manifestUnlessDamaged } from '../backup/kept-backups.ts'
 import { openCopiedWal } from './copied-wal.ts'

@@ -15,6 +15,7 @@ import { toBase64, toHex } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { openBackup } from '@cipherlog/server'
+import { installFileTrail, openFileTrail, trailEdge, withScratchTables } from '@cipherlog/storage'
 import {
   BackupFolder,
   backupFiles,
@@ -24,8 +25,7 @@ import {
   rootTrailName,
   trailsIn,
   type Manifest,
-} from '@cipherlog/server/backup-folder'
-import { installFileTrail, openFileTrail, trailEdge, withScratchTables } from '@cipherlog/storage'
+} from '@cipherlog/storage/backup-folder'
 import { addNamedFiles } from '../backup/named-files.ts'
 import { withRescueTools, type ToolOptions } from './rescue-tools.ts'
 

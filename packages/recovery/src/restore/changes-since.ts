@@ -15,7 +15,6 @@ import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
 import { clusterOfSigned, openPolicyChain, originOfGroup, policyChainBytesMax, Registry } from '@cipherlog/registry'
-import { trailsIn } from '@cipherlog/server/backup-folder'
 import {
   copyFolderWithHoles,
   createScratch,
@@ -23,6 +22,7 @@ import {
   loggedChanges,
   unreadInAll,
 } from '@cipherlog/storage'
+import { trailsIn } from '@cipherlog/storage/backup-folder'
 import { hasGroups } from '../backup/backup-barrier.ts'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import { joinChanges, parseChanges, type Changes } from './erasure-list.ts'

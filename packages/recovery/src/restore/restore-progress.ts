@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { errorCode } from '@cipherlog/core'
-import { trailsIn } from '@cipherlog/server/backup-folder'
+import { trailsIn } from '@cipherlog/storage/backup-folder'
 import { checkpointOfTrail } from './changes-since.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 

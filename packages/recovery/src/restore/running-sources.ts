@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { checkpointIn } from '@cipherlog/audit/rescue'
 import { pollUntil, systemClock } from '@cipherlog/core'
-import { rootTrailName } from '@cipherlog/server/backup-folder'
+import { rootTrailName } from '@cipherlog/storage/backup-folder'
 import { replicaOf } from '../backup/replicas.ts'
 import { Nodes, type Claim } from '../follow/nodes.ts'
 

@@ -10,7 +10,7 @@ import { unlessMissing } from '@cipherlog/core/files'
 import { sha256Stream } from '@cipherlog/crypto/hash'
 import { baseStatement, signedBase, type BaseStatement, type SignedBase } from '@cipherlog/format/base'
 import { baseStream, digestOfStream } from '@cipherlog/machine'
-import { BackupFolder, backupFiles, baseName } from '@cipherlog/server/backup-folder'
+import { BackupFolder, backupFiles, baseName } from '@cipherlog/storage/backup-folder'
 import { unlessRejected } from '../../follow/nodes.ts'
 
 const headerBytesMax = 8192

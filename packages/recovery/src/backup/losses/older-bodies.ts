@@ -6,8 +6,8 @@ import { bundleIn } from '@cipherlog/audit/rescue'
 import { unlessMissing } from '@cipherlog/core/files'
 import { bodyStates, parsePosition, trailBodyBytes, verdicts } from '@cipherlog/format'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { BackupFolder, type Manifest } from '@cipherlog/server/backup-folder'
 import { readSlot } from '@cipherlog/storage'
+import { BackupFolder, type Manifest } from '@cipherlog/storage/backup-folder'
 
 export interface ListedBackup {
   readonly path: string

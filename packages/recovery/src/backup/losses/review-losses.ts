@@ -1,6 +1,6 @@
 /** Decides what the sealed values that a new backup lacks mean for it. */
 import { parsePosition, splitOrigin } from '@cipherlog/format'
-import { readManifest } from '@cipherlog/server/backup-folder'
+import { readManifest } from '@cipherlog/storage/backup-folder'
 import { UnusableBackupError } from '../rebuild-backup.ts'
 import type { LogMembers } from './accepted-losses.ts'
 import { fillFromOlder, type ListedBackup } from './older-bodies.ts'

@@ -19,6 +19,7 @@ import {
   type DataDirectory,
   type StateStore,
 } from '@cipherlog/storage'
+import { BackupFolder, backupFiles, EnvelopeFiles, envelopesIn, olderTrailName } from '@cipherlog/storage/backup-folder'
 import {
   badTrail,
   copyTrailToPoint,
@@ -29,7 +30,6 @@ import {
   readRootBackupPoint,
   type CopiedGroups,
 } from './group-backups.ts'
-import { BackupFolder, backupFiles, EnvelopeFiles, envelopesIn, olderTrailName } from './folder/index.ts'
 import { olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../replace-file.ts'
 

@@ -20,7 +20,7 @@ import {
   type DataDirectory,
   type StateStore,
 } from '@cipherlog/storage'
-import { groupTrailName, trailsIn } from './folder/layout.ts'
+import { groupTrailName, trailsIn } from '@cipherlog/storage/backup-folder'
 import { openJoinNotes } from '../data/marker-files.ts'
 import { publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../replace-file.ts'

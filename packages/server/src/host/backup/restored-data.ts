@@ -21,9 +21,9 @@ import {
   type DataDirectory,
   type DataIdentity,
 } from '@cipherlog/storage'
+import { olderTrailName } from '@cipherlog/storage/backup-folder'
 import { beginWal, writeFirstLeaves } from '../../pipeline/groups/begin-log.ts'
 import { isPartial } from './group-backups.ts'
-import { olderTrailName } from './folder/layout.ts'
 import { openOlderTrail, publishedSizeOf } from '../data/older-trails.ts'
 import { openSignedHead } from '../data/signed-head.ts'
 

@@ -3,13 +3,13 @@
  * another replica, and may still lack their older leaves. They are only read, and end with the checkpoint at which the next generation begins.
  */
 import { join } from 'node:path'
-import { archivedDisk, beginFileTrail, openEndedTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { errorCode, utf8ToString } from '@cipherlog/core'
+import { archivedDisk, beginFileTrail, openEndedTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
+import { olderTrailName, trailsIn } from '@cipherlog/storage/backup-folder'
 import { erasable, type ErasableTrail } from '../../pipeline/erase/erasable-trail.ts'
 import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
 import type { TrailHolders } from '../../pipeline/repair/trail-holders.ts'
-import { olderTrailName, trailsIn } from '../backup/folder/layout.ts'
 import { readIfThere } from '../replace-file.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 

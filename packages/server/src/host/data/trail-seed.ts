@@ -7,8 +7,13 @@ import { toHex } from '@cipherlog/core'
 import { isThere } from '@cipherlog/core/files'
 import { group0, splitOrigin } from '@cipherlog/format'
 import { diskSource, isMissingInArchive, type Disk, type TrailSource } from '@cipherlog/storage'
-import { groupTrailName, olderTrailName, rootTrailName } from '../backup/folder/layout.ts'
-import { diskOfTrail, foldersWithTrails } from '../backup/folder/source-folders.ts'
+import {
+  diskOfTrail,
+  foldersWithTrails,
+  groupTrailName,
+  olderTrailName,
+  rootTrailName,
+} from '@cipherlog/storage/backup-folder'
 
 export class TrailSeed {
   readonly path: string

@@ -6,7 +6,9 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
 import { isThere } from '@cipherlog/core/files'
-import { archivedDisk, createFileDisk, type Disk } from '@cipherlog/storage'
+import type { Disk } from '../disk/disk.ts'
+import { createFileDisk } from '../disk/file-disk.ts'
+import { archivedDisk } from '../trail/open-trail.ts'
 import { asidePattern, rootTrailName, seriesPattern } from './layout.ts'
 
 /** The complete backups in a folder of backups, the newest first. */

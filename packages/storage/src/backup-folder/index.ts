@@ -15,7 +15,8 @@ export {
   rootTrailName,
   seriesPattern,
   trailsIn,
+  type TrailFolder,
 } from './layout.ts'
 export { readManifest, type Manifest, type ManifestLog } from './manifest.ts'
-export { asidesIn, backupsIn, dataDirectoryIn, diskOfTrail, nodesIn } from './source-folders.ts'
+export { asidesIn, backupsIn, dataDirectoryIn, diskOfTrail, foldersWithTrails, nodesIn } from './source-folders.ts'
 export { BackupFolder, EnvelopeFiles } from './writer.ts'
