@@ -44,7 +44,7 @@ export const discardedMutants: readonly Mutant[] = [
   mutant(
     'rescue-keeps-aborted-body',
     'the trails of a rescue have the prepares that it has dropped',
-    ['audit/src/rescue/erasures', 'each >= trail.trailFrom', 'each < trail.trailFrom'],
+    ['recovery/src/rescued-logs/erasures', 'each >= trail.trailFrom', 'each < trail.trailFrom'],
     /has the body of an aborted prepare/,
   ),
 ]

@@ -1,5 +1,5 @@
 /** The caller of a backup or a restore shows its progress and its plan. Nothing that it shows decides anything. */
-import type { RescuePlan } from '@cipherlog/audit/rescue'
+import type { RescuePlan } from './rescued-logs/index.ts'
 import type { Reporter } from '@cipherlog/common/reporter'
 
 export interface Display {

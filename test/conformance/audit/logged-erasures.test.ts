@@ -10,7 +10,7 @@ import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-clust
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { Remarks } from '../../../packages/audit/src/report.ts'
-import { TrailCopy } from '../../../packages/audit/src/rescue/trail-copy.ts'
+import { TrailCopy } from '../../../packages/recovery/src/rescued-logs/trail-copy.ts'
 import { TrailReader } from '../../../packages/audit/src/trail-reader.ts'
 import { lostChanges } from '../../../packages/recovery/src/restore/lost-changes.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'

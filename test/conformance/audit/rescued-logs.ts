@@ -1,7 +1,7 @@
 /** Makes sources of the logs that a real ledger has written, rescues them, and audits the result. */
 import { Readable } from 'node:stream'
 import { auditTrail, trailFiles } from '@cipherlog/audit'
-import { rescueLogs, type RescueSource } from '@cipherlog/audit/rescue'
+import { rescueLogs, type RescueSource } from '@cipherlog/recovery/rescued-logs'
 import { memoryTables, rebuildInto, ReplayStore } from '@cipherlog/audit/store'
 import { encode, fromHex, toHex } from '@cipherlog/core'
 import { group0, logEntry, mark, markReasons, type GroupStart, type TrustPolicy } from '@cipherlog/format'

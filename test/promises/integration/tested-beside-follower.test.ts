@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createCluster } from '@cipherlog/cluster'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { ClusterReplay } from '../../../packages/audit/src/rescue/cluster-replay.ts'
+import { ClusterReplay } from '../../../packages/recovery/src/rescued-logs/cluster-replay.ts'
 import { command, connect, passphrase } from '../../support/damaged-backups/commands.ts'
 import { servingGroups } from '../../support/damaged-backups/workload.ts'
 

@@ -1,7 +1,7 @@
 /** Shows the plan of a rescue. */
-import type { RescuePlan } from '@cipherlog/audit/rescue'
 import { counted } from '@cipherlog/core'
 import { planSummary } from '@cipherlog/recovery/rescue/review-plan'
+import type { RescuePlan } from '@cipherlog/recovery/rescued-logs'
 import type { Output } from './output.ts'
 import { table } from './table.ts'
 

@@ -5,7 +5,7 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { chainAsLogged } from '@cipherlog/audit/rescue'
+import { chainAsLogged } from '../rescued-logs/index.ts'
 import { filesOfCircuit, findFiles, pathsOf } from '@cipherlog/cluster/named-files'
 import { equalBytes } from '@cipherlog/core'
 import { inParallel } from '../backup/fetch-backup.ts'

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RescueOptions } from '@cipherlog/audit/rescue'
+import type { RescueOptions } from '../rescued-logs/index.ts'
 import { folderSource, writeFiles, type FileSource, type FoundFile } from '@cipherlog/cluster/named-files'
 import { errorCode } from '@cipherlog/core'
 import { keyEventsOfBase } from '@cipherlog/machine'

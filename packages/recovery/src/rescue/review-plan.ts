@@ -1,5 +1,5 @@
 /** Presents the plan of a rescue, and refuses one with gaps that the operator has not accepted. */
-import type { RescuePlan } from '@cipherlog/audit/rescue'
+import type { RescuePlan } from '../rescued-logs/index.ts'
 import { CipherlogError } from '@cipherlog/core'
 import type { Display } from '../display.ts'
 

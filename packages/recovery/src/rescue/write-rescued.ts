@@ -9,7 +9,7 @@ import {
   type RescueOptions,
   type RescuePlan,
   type TrailEnd,
-} from '@cipherlog/audit/rescue'
+} from '../rescued-logs/index.ts'
 import type { Tables } from '@cipherlog/audit/store'
 import { toBase64, toHex } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'

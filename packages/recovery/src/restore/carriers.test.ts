@@ -1,4 +1,4 @@
-import type { Repeat } from '@cipherlog/audit/rescue'
+import type { Repeat } from '../rescued-logs/index.ts'
 import { expect, test } from 'vitest'
 import { chooseCarrier, receiptGrowthOf, type CarrierOptions } from './carriers.ts'
 import { countListed } from './erasure-list.ts'

@@ -5,7 +5,7 @@
  *
  * Invariant: every repeat gets a carrier, or the restore is refused.
  */
-import { targetOf, type Repeat } from '@cipherlog/audit/rescue'
+import { targetOf, type Repeat } from '../rescued-logs/index.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { counted, encode, toHex } from '@cipherlog/core'
 import { listedErasures, type ListedErasures } from '@cipherlog/format'

@@ -1,4 +1,4 @@
-import type { Erasure } from '@cipherlog/audit/rescue'
+import type { Erasure } from '../rescued-logs/index.ts'
 import { encode } from '@cipherlog/core'
 import { listedErasuresBytesMax, listedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'

@@ -7,7 +7,7 @@
  * searched: origin#size and the log time there. A line `scope` has the subject, namespace, keyset, client and position of
  * the command behind a line `subject`.
  */
-import { targetOf, type Erasure } from '@cipherlog/audit/rescue'
+import { targetOf, type Erasure } from '../rescued-logs/index.ts'
 import type { BlindedErasures } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { counted, encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'

@@ -4,7 +4,7 @@
  *
  * Invariant: a restore erases a subject only in keysets in which a client has erased it.
  */
-import type { Erasure } from '@cipherlog/audit/rescue'
+import type { Erasure } from '../rescued-logs/index.ts'
 import type { BlindedErasures } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'

@@ -1,6 +1,6 @@
 /** Decides which erasures of a list a running cluster lacks, by the rule of a restore (docs/internals/repeated-erasures.md). */
 import { existsSync } from 'node:fs'
-import { describeCopy, planRepeats, targetOf, type Copy, type Erasure } from '@cipherlog/audit/rescue'
+import { describeCopy, planRepeats, targetOf, type Copy, type Erasure } from '../rescued-logs/index.ts'
 import { Cipherlog } from '@cipherlog/client'
 import { erasuresSince } from '@cipherlog/client/past-erasures'
 import { listNodes } from '@cipherlog/cluster/layout'

@@ -1,5 +1,5 @@
 /** Collects what a restore of a cluster must repeat, from the old nodes and the given sources, and says what stays unknown. */
-import { planRepeats, targetOf, type Copy, type Erasure, type Repeat } from '@cipherlog/audit/rescue'
+import { planRepeats, targetOf, type Copy, type Erasure, type Repeat } from '../rescued-logs/index.ts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { splitOrigin } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'

@@ -1,6 +1,6 @@
 /** The first phase of a restore finds out all that can make it fail or lose data. It changes nothing outside its scratch folder. */
 import { join } from 'node:path'
-import { describeCopy, isApplicable, type FoundInRescue, type Repeat } from '@cipherlog/audit/rescue'
+import { describeCopy, isApplicable, type FoundInRescue, type Repeat } from '../rescued-logs/index.ts'
 import type { Tables } from '@cipherlog/audit/store'
 import { openKeyringFile, type Keyring } from '@cipherlog/client'
 import type { Profile } from '@cipherlog/client/profile'

@@ -9,7 +9,7 @@ import {
   NoValidBase,
   type RescueOptions,
   type RescuePlan,
-} from '@cipherlog/audit/rescue'
+} from '../rescued-logs/index.ts'
 import type { Tables } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
 import { clusterFiles } from '@cipherlog/cluster/layout'

@@ -4,7 +4,7 @@
  */
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Erasure } from '@cipherlog/audit/rescue'
+import type { Erasure } from '../rescued-logs/index.ts'
 import { readText, replaceContent } from '@cipherlog/common/files'
 import { unlessMissing } from '@cipherlog/core/files'
 import { formatChanges, parseChanges } from './erasure-list.ts'

@@ -4,7 +4,7 @@
  */
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { erasuresInList, targetOf, type RescuePlan } from '@cipherlog/audit/rescue'
+import { erasuresInList, targetOf, type RescuePlan } from '../rescued-logs/index.ts'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
 import { isRestoreScratch, listNodes } from '@cipherlog/cluster/layout'

@@ -1,6 +1,6 @@
 /** A running node acknowledges an erasure a moment before the files of its trail have it. */
 import { existsSync } from 'node:fs'
-import { checkpointIn } from '@cipherlog/audit/rescue'
+import { checkpointIn } from '../rescued-logs/index.ts'
 import { pollUntil, systemClock } from '@cipherlog/core'
 import { rootTrailName } from '@cipherlog/storage/backup-folder'
 import { replicaOf } from '../backup/replicas.ts'

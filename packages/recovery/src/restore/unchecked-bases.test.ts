@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { RescuePlan } from '@cipherlog/audit/rescue'
+import type { RescuePlan } from '../rescued-logs/index.ts'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import { encode, toBase64 } from '@cipherlog/core'
 import { baseStatement } from '@cipherlog/format/base'

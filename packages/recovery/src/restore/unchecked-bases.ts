@@ -4,7 +4,7 @@
  */
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RescuePlan } from '@cipherlog/audit/rescue'
+import type { RescuePlan } from '../rescued-logs/index.ts'
 import { replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, decode, fromBase64 } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'

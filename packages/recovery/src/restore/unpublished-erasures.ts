@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleIn, heldEntries, proposalOf, unlessInvalid } from '@cipherlog/audit/rescue'
+import { bundleIn, heldEntries, proposalOf, unlessInvalid } from '../rescued-logs/index.ts'
 import { errorCode, toHex } from '@cipherlog/core'
 import { entryKinds, group0, splitOrigin } from '@cipherlog/format'
 import { createScratch, lockDataDirectory, readIdentity } from '@cipherlog/storage'

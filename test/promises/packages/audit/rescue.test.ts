@@ -1,6 +1,6 @@
 /** Rescues of logs that a real ledger has written and that end at chosen moments, and what verifiers accept afterwards. */
 import { Readable } from 'node:stream'
-import { rescueLogs, type RescueSource, type StoredBase } from '@cipherlog/audit/rescue'
+import { rescueLogs, type RescueSource, type StoredBase } from '@cipherlog/recovery/rescued-logs'
 import { memoryTables } from '@cipherlog/audit/store'
 import { concatBytes, decode, emptyBytes, encode, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import {

@@ -2,7 +2,7 @@
 import { createReadStream } from 'node:fs'
 import { open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { StoredBase } from '@cipherlog/audit/rescue'
+import type { StoredBase } from '../../rescued-logs/index.ts'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import { shown } from '@cipherlog/common/shown-path'
 import { concatBytes, decode, emptyBytes, encode, equalBytes, plainBytes, readU32, writeU32 } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /** Collects the digests that replicas have signed at their snapshots, and finds those that a quorum has confirmed. */
-import { signersOfBase } from '@cipherlog/audit/rescue'
+import { signersOfBase } from '../../rescued-logs/index.ts'
 import { decode, toHex } from '@cipherlog/core'
 import { splitOrigin, type CosignerSet } from '@cipherlog/format'
 import { baseStatement, baseStatements, type SignedBase } from '@cipherlog/format/base'

@@ -2,7 +2,7 @@
 import { createReadStream } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleIn } from '@cipherlog/audit/rescue'
+import { bundleIn } from '../../rescued-logs/index.ts'
 import { unlessMissing } from '@cipherlog/core/files'
 import { bodyStates, parsePosition, trailBodyBytes, verdicts } from '@cipherlog/format'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'

@@ -2,7 +2,7 @@
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { replayLogs, signersOfBase } from '@cipherlog/audit/rescue'
+import { replayLogs, signersOfBase } from '../../rescued-logs/index.ts'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import { decode, doubledPause, errorCode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'

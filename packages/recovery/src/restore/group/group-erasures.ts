@@ -4,7 +4,7 @@
  */
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { isRootLog, type Evidence } from '@cipherlog/audit/rescue'
+import { isRootLog, type Evidence } from '../../rescued-logs/index.ts'
 import type { Backup } from '@cipherlog/server'
 import { changesInLogs, changesInSource, changesInTrails, dataDirectoriesIn, type EndOf } from '../changes-since.ts'
 import { joinChanges, type SearchedLog } from '../erasure-list.ts'

@@ -2,7 +2,7 @@
  * Rebuilds a group that has permanently lost its majority, on one node. Its data come from the published trail of a
  * surviving node, or from a backup. That copy is audited first.
  */
-import { describeCopy, isApplicable, planRepeats, type Copy } from '@cipherlog/audit/rescue'
+import { describeCopy, isApplicable, planRepeats, type Copy } from '../../rescued-logs/index.ts'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'

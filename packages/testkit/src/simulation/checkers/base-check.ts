@@ -1,10 +1,10 @@
 /** Compares the digests that replicas have signed with a replay, and a rescue from bases with one from the first leaves. */
 import type { RebuiltState } from '@cipherlog/audit'
-import type { RescuePlan, StoredBase } from '@cipherlog/audit/rescue'
 import type { ReplayedBatch } from '@cipherlog/audit/store'
 import { decode, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { baseStatement, type SignedBase } from '@cipherlog/format/base'
 import { baseStream, digestOfStream, Ledger, type LedgerOptions } from '@cipherlog/machine'
+import type { RescuePlan, StoredBase } from '@cipherlog/recovery/rescued-logs'
 
 export class BaseCheck {
   /** By origin and size: each different statement with all its signatures. */

@@ -2,9 +2,8 @@
  * Rescues the cluster from images of its disks, which are taken under faults and during splits and merges. The survivors are a
  * random set of nodes, which may have stopped at different moments. The run itself goes on, and so shows what was committed.
  */
-import { rebuildInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { trailFiles } from '@cipherlog/audit'
-import { heldEntries, rescueLogs, type RescuePlan, type RescueSource, type TrailEnd } from '@cipherlog/audit/rescue'
+import { rebuildInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { decode, equalBytes, errorCode, invariant, toHex } from '@cipherlog/core'
 import {
   commandBundle,
@@ -18,6 +17,13 @@ import {
 } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
+import {
+  heldEntries,
+  rescueLogs,
+  type RescuePlan,
+  type RescueSource,
+  type TrailEnd,
+} from '@cipherlog/recovery/rescued-logs'
 import {
   createMemoryDisk,
   createMemoryStateStore,

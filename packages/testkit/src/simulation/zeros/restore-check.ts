@@ -1,8 +1,8 @@
 /** Restores from copies of the nodes' disks that have lost bodies and leaves with erasures. The workload's record judges the result. */
-import { rescueLogs } from '@cipherlog/audit/rescue'
 import { memoryTables } from '@cipherlog/audit/store'
 import { invariant } from '@cipherlog/core'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { rescueLogs } from '@cipherlog/recovery/rescued-logs'
 import {
   createMemoryDisk,
   loggedChanges,

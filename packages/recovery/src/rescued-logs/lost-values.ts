@@ -2,6 +2,7 @@
  * The values whose ciphertext no source has, although no erasure or retention explains that. No state depends on a sealed body, so an
  * append or an old version stays as a hole. Every read of a name would fail at a lost live value, so the rescue erases that name.
  */
+import { ErasedBodies, type Tables, type UnexplainedBody as Missing } from '@cipherlog/audit/internal'
 import { decode, fromHex, toHex } from '@cipherlog/core'
 import {
   appendOperation,
@@ -14,8 +15,6 @@ import {
 import { settledItemsMax } from '@cipherlog/format/rescue'
 import { isNewestAt } from '@cipherlog/machine'
 import { decodeKeyEvent, rangeContains, routingKeyOf } from '@cipherlog/registry'
-import { ErasedBodies, type UnexplainedBody as Missing } from '../erased-bodies.ts'
-import type { Tables } from '../store/tables.ts'
 import type { BaseChoice } from './bases/base-choice.ts'
 import { judgeByStates, type StoredCommand } from './bases/state-verdicts.ts'
 import type { ClusterReplay } from './cluster-replay.ts'

@@ -1,4 +1,6 @@
 /** The inputs of a rescue: the disks of stopped nodes, and backups. All of it is a claim until a replay has verified it. */
+import { LeafReader, type TrailSource } from '@cipherlog/audit'
+import { Remarks, TrailReader, type Tables } from '@cipherlog/audit/internal'
 import { CipherlogError, decode, emptyBytes, encode, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
@@ -22,11 +24,6 @@ import {
   type OpenedKeyEvent,
   type PolicyView,
 } from '@cipherlog/registry'
-import { LeafReader } from '../leaf-reader.ts'
-import { Remarks } from '../report.ts'
-import type { Tables } from '../store/tables.ts'
-import { TrailReader } from '../trail-reader.ts'
-import type { TrailSource } from '../trail-source.ts'
 import type { BackupEnds } from './backup-ends.ts'
 import { chainAsLogged } from './logged-chain.ts'
 import { bundleIn, checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'

@@ -1,4 +1,5 @@
 /** Keeps erased data erased in a rescue: in groups that lag, and before the leaves that the rescue leaves out. */
+import { kindOf } from '@cipherlog/audit/internal'
 import { decode, fromHex, toHex } from '@cipherlog/core'
 import {
   erasuresOf,
@@ -14,7 +15,6 @@ import { settledItemsMax } from '@cipherlog/format/rescue'
 import type { Ledger } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { hasErasablePartitions, originOfGroup, rangeContains, routingKeyOf, type Registry } from '@cipherlog/registry'
-import { kindOf } from '../leaf-check.ts'
 import type { ClusterReplay } from './cluster-replay.ts'
 import type { RebuiltLog, TrailSink } from './rebuilt-log.ts'
 import { describeCopy, type CopiedLog, type Copy } from './repeats/copy.ts'

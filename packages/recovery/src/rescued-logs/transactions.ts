@@ -2,12 +2,11 @@
  * Keeps transactions across groups whole in a rescue. A transaction is finished if a group has applied a part of it, or if it
  * is committed and every group has its part. Any other one is dropped as a whole.
  */
+import { erasedIn, TableList, TableMap, type Tables } from '@cipherlog/audit/internal'
 import { compareBytes, decode, toHex } from '@cipherlog/core'
 import { leafKinds, verdicts, type CommandBundle } from '@cipherlog/format'
 import { decideRequest, signedDecideRequest, transactionId, transactionMsMax } from '@cipherlog/format/transaction'
 import type { Leaf } from '@cipherlog/machine'
-import { erasedIn } from '../replay-leaf.ts'
-import { TableList, TableMap, type Tables } from '../store/tables.ts'
 import type { RebuiltLog } from './rebuilt-log.ts'
 import { unusable } from './sources.ts'
 

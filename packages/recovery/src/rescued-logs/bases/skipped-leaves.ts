@@ -1,12 +1,10 @@
 /** Reads the few leaves before the bases that a rescue cannot do without. */
+import { kindOf, Remarks, TransactionCheck, type SeeLeaf } from '@cipherlog/audit/internal'
 import { decode } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { batchRecord, leafKinds, leafRecord, verdicts } from '@cipherlog/format'
 import { transactionMsMax } from '@cipherlog/format/transaction'
 import { putPrepared } from '@cipherlog/machine'
-import { TransactionCheck, type SeeLeaf } from '../../groups/transaction-check.ts'
-import { kindOf } from '../../leaf-check.ts'
-import { Remarks } from '../../report.ts'
 import type { ClusterReplay } from '../cluster-replay.ts'
 import { RebuiltLog } from '../rebuilt-log.ts'
 import type { BaseChoice } from './base-choice.ts'

@@ -1,8 +1,8 @@
 /** The account that a rescue gives of itself: where each log ends, and what it could not make whole. */
+import type { RebuiltState } from '@cipherlog/audit'
 import { toBase64, toHex } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import type { Rescue } from '@cipherlog/format/rescue'
-import type { RebuiltState } from '../audit-trail.ts'
 import { findShortfall, type ReplayedEnd } from './backup-ends.ts'
 import type { ClusterReplay } from './cluster-replay.ts'
 import type { Losses } from './lost-values.ts'

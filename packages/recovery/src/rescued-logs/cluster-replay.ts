@@ -2,6 +2,15 @@
  * One attempt to replay all logs of a cluster for a rescue. The groups follow from the logs themselves, and not from the
  * directory: a group begins if every predecessor has reached the end that its first leaf names.
  */
+import {
+  attestationIn,
+  inheritance,
+  kindOf,
+  TableList,
+  TableMap,
+  type Attestation,
+  type OlderGeneration,
+} from '@cipherlog/audit/internal'
 import { decode, emptyBytes, encode, equalBytes, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
@@ -23,10 +32,6 @@ import {
 import { groupCheckpoints } from '@cipherlog/format/group-leaves'
 import { restoredSuccessor, type Leaf, type Successor } from '@cipherlog/machine'
 import { changesPolicy, originOfGroup, tailOf } from '@cipherlog/registry'
-import { inheritance } from '../groups/group-trails.ts'
-import { kindOf } from '../leaf-check.ts'
-import { attestationIn, type Attestation, type OlderGeneration } from '../replay-leaf.ts'
-import { TableList, TableMap } from '../store/tables.ts'
 import { erasedInLeaf } from './erasures.ts'
 import type { BaseChoice, ChosenBase } from './bases/base-choice.ts'
 import { ProvenLeaves } from './bases/proven-leaves.ts'

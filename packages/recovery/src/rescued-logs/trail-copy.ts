@@ -1,4 +1,15 @@
 /** Reads the leaves of one copy of a log, and leaves out those whose files are damaged, so that another copy can supply them. */
+import {
+  hashRow,
+  kindOf,
+  readLeaves,
+  readTile,
+  recordRow,
+  type FoundQuarantine,
+  type TrailLeaf,
+  type TrailReader,
+} from '@cipherlog/audit/internal'
+import { openPack, readRun } from '@cipherlog/audit/packs'
 import { CipherlogError, decode, equalBytes, InvariantViolation } from '@cipherlog/core'
 import {
   commandBundle,
@@ -14,12 +25,6 @@ import {
   type VerifiedLeaf,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
-import { kindOf } from '../leaf-check.ts'
-import type { FoundQuarantine } from '../replay-leaf.ts'
-import { openPack, readRun } from '../packs.ts'
-import { hashRow, readTile, recordRow } from '../tile-files.ts'
-import { readLeaves, type TrailLeaf } from '../trail-leaves.ts'
-import type { TrailReader } from '../trail-reader.ts'
 
 interface CopyOf {
   readonly source: string

@@ -1,9 +1,9 @@
 /** Reads the leaves of a tree that is not replayed. Each comes from a copy that has it intact, and is proven against the root. */
+import { rootOfBatch } from '@cipherlog/audit/internal'
 import { BoundedCache, concatBytes, emptyBytes, equalBytes } from '@cipherlog/core'
 import type { Seen } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
-import { rootOfBatch } from '../../root-of-batch.ts'
 import { joined, type IntactLeaf, type TrailCopy } from '../trail-copy.ts'
 
 type Hashes = readonly Uint8Array[]

@@ -2,6 +2,14 @@
  * One log of a rescue. The ordinary ledger replays it from leaf 0 or from a base: first the leaves that any copy of its trail has, and then the
  * entries of the newest write-ahead log. No survivor's state is trusted. Each leaf goes into a new trail.
  */
+import {
+  LeafProblem,
+  Replay,
+  TableMap,
+  type ReplayStart,
+  type ReplayTools,
+  type Tables,
+} from '@cipherlog/audit/internal'
 import { decode, DecodeError, emptyBytes, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import {
   entryKinds,
@@ -27,9 +35,6 @@ import {
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince, verifyCheckpoint } from '@cipherlog/registry'
-import { LeafProblem } from '../leaf-problem.ts'
-import { Replay, type ReplayStart, type ReplayTools } from '../replay-leaf.ts'
-import { TableMap, type Tables } from '../store/tables.ts'
 import type { ChosenBase } from './bases/base-choice.ts'
 import type { ProvenLeaves } from './bases/proven-leaves.ts'
 import { Restart } from './restart.ts'
