@@ -14,17 +14,8 @@ export type { FindOptions } from './indexes/find.ts'
 export type { Transaction, TransactionFound, TransactionPutOptions, TransactionRead } from './transactions/attempt.ts'
 export type { TransactionDone } from './transactions/transactions.ts'
 export type { AppendCount, AppendLog, AppendOptions } from './values/append-log.ts'
-export type {
-  ColumnType,
-  QueryOptions,
-  SearchOptions,
-  SqlColumn,
-  SqlOptions,
-  SqlParameter,
-  SqlTable,
-  SqlValue,
-  SqlView,
-} from './sql/sql-view.ts'
+export type { ColumnType, SqlColumn, SqlParameter, SqlTable, SqlValue } from './sql/types.ts'
+export type { QueryOptions, SearchOptions, SqlOptions, SqlView } from './sql/sql-view.ts'
 export type { Warning } from '@cipherlog/core'
 export type { Counter, CounterReading } from './sums/counter.ts'
 export type { CommandFacts, ReplicatedMachine, ReplicateOptions } from './replicate/definition.ts'
@@ -49,7 +40,8 @@ export type { AmountProver, ProveStage } from './sums/prover.ts'
 export type { Done } from './write/done.ts'
 export type { Attribution, RecordWriter } from './model/attribution.ts'
 export type { Read } from './read/reader.ts'
-export type { Listed, ListOptions, ListPage, UnreadableValue } from './read/listing.ts'
+export type { UnreadableValue } from './model/content.ts'
+export type { Listed, ListOptions, ListPage } from './read/listing.ts'
 export type { ListAtOptions, PastValue } from './watch/proven/past-values.ts'
 export type { NameNotUndone, UndoneName, UndoOptions, UndoPlan, UndoProgress } from './undo/options.ts'
 export type { MissingValue } from './watch/unreadable.ts'

@@ -5,7 +5,7 @@
  * would transform a value twice, or drop the fields of a newer schema.
  */
 import type { Value } from '@cipherlog/client'
-import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
+import { isPartitionOfFiles } from '@cipherlog/client/files/manifest'
 import { cellsOf, columnTypes } from '@cipherlog/client/schema'
 import { CipherlogError, recognizeCopies } from '@cipherlog/core'
 import type { CheckedNamespace } from './define-schema.ts'

@@ -91,7 +91,7 @@ export async function* plannedRecords(
   onWarning = onNote,
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
-  const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
+  const { isPartitionOfFiles } = await import('@cipherlog/client/files/manifest')
   const exactDecimals = round === true ? decimalsMax : decimals
   const identifiers = [...(keyField ?? []), nameField, amountField, cellField, plan.subjectField].filter(
     (field) => field !== undefined,

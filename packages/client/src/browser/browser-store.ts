@@ -5,9 +5,8 @@
  */
 import { CipherlogError, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { Keyring } from '../keys/keyring.ts'
+import { Keyring, readerOf } from '../keys/keyring.ts'
 import { checkArgument } from '../model/arguments.ts'
-import { readerOf } from '../operator/reader-keys.ts'
 import type { ClientMemory } from '../verify/trusted-state.ts'
 
 const table = 'records'

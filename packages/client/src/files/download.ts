@@ -8,7 +8,7 @@ import { sha256Stream } from '@cipherlog/crypto/hash'
 import type { CallOptions } from '../model/deadline.ts'
 import { isBytes } from '../model/realm.ts'
 import type { Kv } from '../values/kv.ts'
-import { partBytes, partCountOf, type Manifest } from './layout.ts'
+import { partBytes, partCountOf, type Manifest } from './file-manifest.ts'
 
 /** Hides the round trips, and bounds the memory of a download. */
 const partsAheadMax = 4

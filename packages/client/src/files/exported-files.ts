@@ -1,8 +1,8 @@
 /** Joins the files in an export from their manifests and parts (docs/internals/files.md). */
-import { sha256Stream } from '@cipherlog/crypto/hash'
 import { toHex } from '@cipherlog/core'
-import { isManifest, Layout, partCountOf, type Manifest } from './layout.ts'
-import { isPartitionOfFiles, type Value } from '../model/content.ts'
+import { sha256Stream } from '@cipherlog/crypto/hash'
+import { isManifest, isPartitionOfFiles, manifestsPartition, partCountOf, type Manifest } from './file-manifest.ts'
+import type { Value } from '../model/content.ts'
 import type { OpenedRecord } from '../verify/export/record-lines.ts'
 import { partsPrefix } from '../verify/export/write-lines.ts'
 
@@ -19,7 +19,7 @@ export interface ExportedFile {
   readonly problem?: string
 }
 
-const manifestsPrefix = Layout.manifestsPartition('')
+const manifestsPrefix = manifestsPartition('')
 
 export class ExportedFiles {
   readonly #manifests: OpenedRecord[] = []

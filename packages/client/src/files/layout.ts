@@ -8,22 +8,16 @@
 import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Cipherlog } from '../cipherlog.ts'
-import { checkedName, type Value } from '../model/content.ts'
+import { isCount, isHex, manifestsPartition, partsMax } from './file-manifest.ts'
+import { checkedName } from '../model/content.ts'
 import { nameBytesMax } from '../model/unicode-forms.ts'
 import type { Kv } from '../values/kv.ts'
-
-export { isPartitionOfFiles } from '../model/content.ts'
 
 export type FileHost = Pick<
   Cipherlog,
   'kv' | 'transaction' | 'clock' | 'random' | 'view' | 'replicas' | 'identity' | 'lowLevel'
 >
 
-/** Small parts bound the wait of other writes. With its name, a part is padded to exactly 512 KiB. */
-export const partBytes = 512 * 1024 - 512
-/** Bounds the work that the record of a faulty writer can cause. */
-export const partsMax = 2 ** 21
-export const fileBytesMax = partsMax * partBytes
 /** The name of an upload's lease. It lies beside the parts, so that one log orders both, and erases their subject at once. */
 export const leaseName = 'lease'
 
@@ -42,14 +36,6 @@ export type Upload = {
   readonly parts: number
 }
 
-export type Manifest = {
-  readonly version: 1
-  readonly id: string
-  readonly size: number
-  readonly sha256: string
-  readonly meta?: Value
-}
-
 export class Layout {
   readonly host: FileHost
   readonly namespace: string
@@ -63,18 +49,13 @@ export class Layout {
     this.host = host
     this.namespace = namespace
     this.#partition = partition
-    this.manifests = host.kv(namespace, { partition: Layout.manifestsPartition(partition) })
+    this.manifests = host.kv(namespace, { partition: manifestsPartition(partition) })
     this.loose = this.#kv('loose')
-  }
-
-  /** The partition that has the manifests of a partition's files. */
-  static manifestsPartition(partition: string): string {
-    return `cipherlog/files/${partition}`
   }
 
   /** Whether a partition is short enough to have files. */
   static fits(partition: string): boolean {
-    return utf8(Layout.manifestsPartition(partition)).length <= nameBytesMax
+    return utf8(manifestsPartition(partition)).length <= nameBytesMax
   }
 
   /** Without a partition, uploads are not registered. */
@@ -120,24 +101,7 @@ export class Layout {
   }
 }
 
-export function partCountOf(size: number): number {
-  return Math.ceil(size / partBytes)
-}
-
-export function isManifest(value: unknown): value is Manifest {
-  const { version, id, size, sha256: hash } = (value ?? {}) as Partial<Manifest>
-  return version === 1 && isHex(id, 32) && isCount(size, fileBytesMax) && isHex(hash, 64)
-}
-
 export function isUpload(value: unknown, name: string): value is Upload {
   const { file, id, parts } = (value ?? {}) as Partial<Upload>
   return id === name && isHex(id, 32) && isHex(file, 64) && isCount(parts, partsMax)
-}
-
-function isHex(value: unknown, digits: number): boolean {
-  return typeof value === 'string' && value.length === digits && /^[0-9a-f]+$/.test(value)
-}
-
-function isCount(value: unknown, max: number): boolean {
-  return typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= max
 }

@@ -4,13 +4,12 @@
  * Invariant: no part is removed on the claim of one replica, and the record that leads to parts goes after them.
  */
 import { compareBytes } from '@cipherlog/core'
-import { partitionIdBytes } from '@cipherlog/format'
+import { commandsPerBundleMax, partitionIdBytes } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
-import { commandsPerBundleMax } from '@cipherlog/format'
 import type { CallOptions } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
-import type { UnreadableValue } from '../read/listing.ts'
+import type { UnreadableValue } from '../model/content.ts'
 import type { Transaction } from '../transactions/attempt.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { LastErasures } from '../values/erasures.ts'
@@ -18,7 +17,8 @@ import type { Kv } from '../values/kv.ts'
 import type { Done } from '../write/done.ts'
 import { noSubjectOrExpiry } from '../write/update-options.ts'
 import { faultyFile } from './download.ts'
-import { housekeeping, isManifest, isUpload, leaseName, partCountOf, type Layout, type Upload } from './layout.ts'
+import { isManifest, partCountOf } from './file-manifest.ts'
+import { housekeeping, isUpload, leaseName, type Layout, type Upload } from './layout.ts'
 
 /**
  * Deletes the only part of a manifest, or marks its parts as loose, in the transaction that replaces or deletes it.

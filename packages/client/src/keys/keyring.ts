@@ -456,3 +456,12 @@ function nextClientPurpose(cluster: Uint8Array, client: Uint8Array): string {
 function contentKeyPurpose(cluster: Uint8Array, envelope: Uint8Array): string {
   return `contentKey ${toHex(cluster)} ${toHex(envelope)}`
 }
+
+/** The reader of a keyring. Adds an entry if there is none. */
+export function readerOf(keyring: Keyring, cluster: Uint8Array, random: Random): Entry<'reader'> {
+  const known = keyring.of('reader', cluster)[0]
+  if (known !== undefined) return known
+  const reader: Entry<'reader'> = { type: 'reader', cluster, signingKey: random.bytes(32), kemKey: random.bytes(32) }
+  keyring.add(reader)
+  return reader
+}

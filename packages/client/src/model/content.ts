@@ -9,7 +9,6 @@
  * written as a bignum (tags 2 and 3). A Date is tag 1. Values from rules 1 and 2 lack these tags, so a 5n from then
  * comes back as 5.
  */
-import { decode, encode, Tag } from 'cbor2'
 import {
   CborReader,
   CborWriter,
@@ -25,6 +24,7 @@ import {
 } from '@cipherlog/core'
 import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal/value'
 import { tagsMax } from '@cipherlog/format'
+import { decode, encode, Tag } from 'cbor2'
 import { checkArgument } from './arguments.ts'
 import { attributionIn, type Attribution } from './attribution.ts'
 import { depthMax, readPlain, writePlain, type Encoding } from './plain-values.ts'
@@ -45,6 +45,13 @@ export type Value =
   | Date
   | readonly Value[]
   | { readonly [name: string]: Value }
+
+export interface UnreadableValue {
+  readonly position: string
+  /** The client that wrote it, 16 bytes. */
+  readonly client: Uint8Array
+  readonly error: CipherlogError
+}
 
 /** The tags of an appended record: up to four names, each with a text. */
 export type Tags = Readonly<Record<string, string>>
@@ -243,10 +250,6 @@ export function checkedName(name: string, what = 'a name'): string {
 export function checkedPartition(partition: string): string {
   return checkedName(partition, 'a partition')
 }
-
-/** Whether a partition holds the records of files, which are valid only together and only as `Files` writes them. */
-export const isPartitionOfFiles = (partition: string): boolean =>
-  /^cipherlog\/(?:loose$|files\/|uploads\/|parts\/)/.test(partition)
 
 /** As {@link checkedName}, but also accepts the empty name, which means the namespace's default cell. */
 export function checkedCellName(name: string): string {

@@ -13,7 +13,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'
-import type { AppliedEvent } from './operator.ts'
+import type { AppliedEvent } from './calls/call-types.ts'
 import { EventSender } from './event-sender.ts'
 import { inTurn } from './event-turns.ts'
 
@@ -51,7 +51,6 @@ export function changeClientKey(
   warn: (warning: Warning) => void = emitWarning,
 ): Promise<AppliedEvent | undefined> {
   return withDeadline(log.clock, options, async (deadline) => {
-    // An `Operator` would bring all its code into every browser's bundle.
     const events = new EventSender(log, [], warn)
     const event = await inTurn(log, async () => {
       deadline?.signal.throwIfAborted()

@@ -28,20 +28,18 @@ import {
 } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
-import { logTimeOf } from './access/findings.ts'
-import { widenedByRules } from './access/grant-warnings.ts'
+import { widenedByRules } from './widened-grants.ts'
 import { keyMissing } from '../model/errors.ts'
 import { groupsSynced } from '../verify/following.ts'
 import { eventMsMax } from '../verify/key-ages.ts'
 import { firstCheckpointOfHour } from '../verify/lasting-checkpoint.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
-import type { Report } from './access/report.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { inTurn } from './event-turns.ts'
-import type { AppliedEvent, SubmitOptions, WaitOptions } from './operator.ts'
+import type { AppliedEvent, SubmitOptions, WaitOptions } from './calls/call-types.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
-import { EventDraft } from './signing-requests.ts'
+import { EventDraft } from './event-draft.ts'
 
 /**
  * The default validity of a draft, which may travel to several people. The log remembers the checkpoint that a draft
@@ -67,10 +65,22 @@ interface SignedEntry {
   readonly log?: OpenLog
 }
 
+/** Collects the warnings of one call. */
+export interface CallReport {
+  /** Whether the call ends with a comparison of keys and grants. */
+  checksAccess: boolean
+  readonly warnings: readonly Warning[]
+  add(...warnings: readonly Warning[]): void
+  noteEvent(operation: KeyOperation): void
+}
+
+/** The log time that the next entry will have at least. The newest proven time of an idle log is in the past. */
+export const logTimeOf = ({ view, clock }: Cipherlog): number => Math.max(clock.now(), view.current.batchRecord.logTime)
+
 export class EventSender {
   readonly log: Cipherlog
   /** In the sender of one call: collects its warnings. */
-  report: Report | undefined
+  report: CallReport | undefined
   /** Undefined: the keys that the log's keyring has at each moment. */
   readonly #signers: readonly OperatorSigner[] | undefined
   readonly #onWarning: ((warning: Warning) => void) | undefined

@@ -30,9 +30,9 @@ import {
   type JoinRequest,
 } from '@cipherlog/format/invitation'
 import { possessionOf } from '@cipherlog/registry'
-import type { Keyring } from '../keys/keyring.ts'
+import { readerOf, type Keyring } from '../keys/keyring.ts'
 import { noResult } from '../model/errors.ts'
-import { memberOf, readerOf } from './reader-keys.ts'
+import { memberOf } from './reader-keys.ts'
 
 const requestPrefix = 'cipherlog-request:'
 /** The second prefix, as it appears once everything but base64 has been removed from the line. */

@@ -19,12 +19,12 @@ import {
   type Registry,
   writesSince,
 } from '@cipherlog/registry'
+import { Report } from './access/report.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
 import { warningOfRotation } from '../sums/slice-warnings.ts'
-import { logTimeOf } from './access/findings.ts'
-import type { EventSender } from './event-sender.ts'
+import { logTimeOf, type EventSender } from './event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
 import {
   isDestroyable,
@@ -269,17 +269,19 @@ function holdingOf(registry: Registry, entry: KeysetEntry, rotation: Rotation) {
 
 /** Makes a key version, and saves its secrets in the keyrings before anything is sent. */
 async function savedVersion(
-  { log: { cluster, random, view }, report }: EventSender,
+  events: EventSender,
   keyrings: readonly Keyring[],
   parts: Omit<Parameters<typeof makeKeyVersion>[0], 'cluster' | 'cellNames' | 'random'>,
 ): Promise<KeyVersion> {
+  const { cluster, random, view } = events.log
   const cellNames = view.current.registry.rulesVersion >= cellNamesSince
   for (const keyring of keyrings) await makeRoom(keyring, view.current.registry)
   const version = await makeKeyVersion({ ...parts, cluster, cellNames, random })
   for (const keyring of keyrings) await keyring.save()
   const { keyset, keyEpoch, readers } = parts
   const holders = [...new Set(readers.map(({ keyring }) => keyring))]
-  if (!isOnLog(version) && holders.length === 1) report?.onlyCopies.push({ keyring: holders[0]!, keyset, keyEpoch })
+  if (!isOnLog(version) && holders.length === 1)
+    Report.of(events)?.onlyCopies.push({ keyring: holders[0]!, keyset, keyEpoch })
   return version
 }
 

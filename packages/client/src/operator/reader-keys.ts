@@ -9,8 +9,8 @@ import { cellNameKeyOf, elgamalPop, generateElgamalKey, generateReaderKey, loadB
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, suites, type KeysetMember, type KeyVersion, type Suite } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
+import { readerOf, type Entry, type Keyring } from '../keys/keyring.ts'
 import type { Cipherlog } from '../cipherlog.ts'
-import type { Entry, Keyring } from '../keys/keyring.ts'
 import { sealShare } from '../keys/key-shares.ts'
 
 /**
@@ -37,15 +37,6 @@ export async function asOnlyRotation<T>(
   if (keyring === undefined) return log.view.refresh().then(rotate)
   const unlocked = others.filter((other) => other !== keyring)
   return keyring.exclusively('rotate', () => asOnlyRotation(log, unlocked, rotate))
-}
-
-/** The reader of a keyring. Adds an entry if there is none. */
-export function readerOf(keyring: Keyring, cluster: Uint8Array, random: Random): Entry<'reader'> {
-  const known = keyring.of('reader', cluster)[0]
-  if (known !== undefined) return known
-  const reader: Entry<'reader'> = { type: 'reader', cluster, signingKey: random.bytes(32), kemKey: random.bytes(32) }
-  keyring.add(reader)
-  return reader
 }
 
 /** A reader's public entry in a keyset. Readers on other machines send it to the operator. */

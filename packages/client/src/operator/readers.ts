@@ -13,10 +13,11 @@ import {
   toHex,
   type Warning,
 } from '@cipherlog/core'
+import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { grant, roles, type Grant, type KeysetMember } from '@cipherlog/format'
 import { builtInOperations } from '@cipherlog/format/grant-operations'
-import { keyEnds } from '@cipherlog/format/key-rules'
 import type { InvitationContent } from '@cipherlog/format/invitation'
+import { keyEnds } from '@cipherlog/format/key-rules'
 import {
   allowsKey,
   endorseSignature,
@@ -28,14 +29,12 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
-import { generateSigningKey } from '@cipherlog/crypto/signature'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
-import { logTimeOf } from './access/findings.ts'
+import { logTimeOf, type EventSender } from './event-sender.ts'
 import { grantWarnings, requireConsent, requireOperations } from './access/grant-warnings.ts'
-import type { EventSender } from './event-sender.ts'
 import { checkRequest } from './check-request.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'

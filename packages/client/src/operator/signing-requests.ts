@@ -2,58 +2,14 @@
  * Key events that operators on other machines sign (docs/reference/formats/signing-request.md). A request is made where the cluster
  * can be reached, signed where the keys are, and sent from anywhere.
  */
-import { CipherlogError, decode, encode, equalBytes, toBase64 } from '@cipherlog/core'
-import { keyEvent, type KeyEvent, type KeyOperation, type Seen } from '@cipherlog/format'
+import { CipherlogError, decode, equalBytes } from '@cipherlog/core'
+import { keyEvent, type KeyEvent } from '@cipherlog/format'
 import { signingRequest, type SigningRequest } from '@cipherlog/format/signing-request'
-import {
-  assembleKeyEvent,
-  buildKeyEvent,
-  operatorSignature,
-  signersOf,
-  type Registry,
-  type SigningRole,
-} from '@cipherlog/registry'
+import { assembleKeyEvent, operatorSignature, signersOf, type SigningRole } from '@cipherlog/registry'
 import { keyMissing } from '../model/errors.ts'
 import type { Keyring } from '../keys/keyring.ts'
+import { formatRequest, invalidRequest, requestPrefix } from './event-draft.ts'
 import { decodeLine } from './invitation.ts'
-
-const prefix = 'cipherlog-signing-request:'
-
-/** Collects the events of one piece of work, each built on the one before. */
-export class EventDraft {
-  /** The registry once the events so far are applied. */
-  readonly registry: Registry
-  readonly #present: Registry
-  readonly #parts: { readonly seen: Seen; readonly notAfter: number }
-  readonly #events: Uint8Array[] = []
-
-  constructor(present: Registry, parts: { readonly seen: Seen; readonly notAfter: number }) {
-    this.registry = present.copy()
-    this.#present = present
-    this.#parts = parts
-  }
-
-  /** @throws RefusedError `ERR_REGISTRY_*` if the log would refuse the event. */
-  add(operation: KeyOperation): KeyEvent {
-    const bytes = buildKeyEvent({ after: this.registry, operation, ...this.#parts })
-    this.registry.preview(bytes)
-    this.#events.push(bytes)
-    return decode(keyEvent, bytes)
-  }
-
-  /**
-   * Returns the request to sign.
-   * @throws CipherlogError `ERR_REQUEST_INVALID` if that is nothing, or if the cluster has no recovery set.
-   */
-  request(role: SigningRole): string {
-    const { cluster, genesis, operatorSet } = this.#present
-    const signers = role === 1 ? operatorSet.quorum : operatorSet.recovery?.keys
-    if (signers === undefined) throw invalid('The cluster has no recovery set')
-    if (this.#events.length === 0) throw invalid('There is nothing to sign: the cluster has it already')
-    const events = this.#events.map((event) => ({ event, signatures: [] }))
-    return format({ version: 1, cluster, name: genesis.name, role, signers, events })
-  }
-}
 
 /** A request as its signers see it. */
 export interface OpenedSigningRequest {
@@ -93,7 +49,7 @@ export function signRequest(text: string, keyring: Keyring): string {
     event,
     signatures: joined([...signatures, ...here.map((signer) => operatorSignature(event, signer, role as SigningRole))]),
   }))
-  return format({ ...request, events })
+  return formatRequest({ ...request, events })
 }
 
 /**
@@ -104,11 +60,11 @@ export function signRequest(text: string, keyring: Keyring): string {
 export function signedEvents(texts: readonly string[]): Uint8Array[] {
   const requests = texts.map(parse)
   const [first] = requests
-  if (first === undefined) throw invalid('No request was given')
+  if (first === undefined) throw invalidRequest('No request was given')
   return first.events.map(({ event }, i) => {
     const copies = requests.map(({ events }) => events[i])
     if (copies.some((copy) => copy === undefined || !equalBytes(copy.event, event))) {
-      throw invalid('These are copies of different requests')
+      throw invalidRequest('These are copies of different requests')
     }
     const signatures = joined(copies.flatMap((copy) => copy!.signatures))
     const { threshold } = first.signers
@@ -127,8 +83,4 @@ function joined(signatures: Signatures): Signatures {
   return [...new Map(signatures.map((signature) => [signature[1], signature])).values()]
 }
 
-const format = (request: SigningRequest): string => `${prefix}${toBase64(encode(signingRequest, request))}\n`
-
-const parse = (text: string): SigningRequest => decodeLine(text, prefix, signingRequest)
-
-const invalid = (what: string): CipherlogError => new CipherlogError('ERR_REQUEST_INVALID', `${what}.`)
+const parse = (text: string): SigningRequest => decodeLine(text, requestPrefix, signingRequest)

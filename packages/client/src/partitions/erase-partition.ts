@@ -12,7 +12,8 @@ import {
   routingKeyOf,
   type Registry,
 } from '@cipherlog/registry'
-import { isPartitionOfFiles, type FileHost } from '../files/layout.ts'
+import { isPartitionOfFiles } from '../files/file-manifest.ts'
+import type { FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { NameScope } from '../keys/names.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'

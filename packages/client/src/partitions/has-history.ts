@@ -5,6 +5,7 @@
  * Invariant: an erasure alone is no history. Otherwise the repetition of a call that has missed its data would succeed.
  */
 import { errorCode } from '@cipherlog/core'
+import { manifestsPartition } from '../files/file-manifest.ts'
 import { Layout } from '../files/layout.ts'
 import type { NameScope } from '../keys/names.ts'
 import { wasWritten } from '../read/key-history.ts'
@@ -35,7 +36,7 @@ export async function hasHistory(log: LogContext, targets: readonly HistoryTarge
 
 async function wasEverWritten(log: LogContext, { name, file, ...scope }: HistoryTarget): Promise<boolean> {
   const { namespace, partition = '' } = scope
-  const manifests = { namespace, partition: Layout.manifestsPartition(partition) }
+  const manifests = { namespace, partition: manifestsPartition(partition) }
   const ofName = (where: NameScope, each: string) =>
     readWithDeadline(log.replicas, {}, () => wasWritten(log.reader.context, where, each))
   if (name !== undefined) return ofName(scope, name)

@@ -4,7 +4,8 @@
  * Invariant: a record that leads to an upload is erased after its parts, so a repetition finds what is left.
  */
 import { CipherlogError, utf8 } from '@cipherlog/core'
-import { isManifest, isUpload, Layout, leaseName, type Upload } from '../files/layout.ts'
+import { isManifest } from '../files/file-manifest.ts'
+import { isUpload, Layout, leaseName, type Upload } from '../files/layout.ts'
 import { eraseInEachGroup } from '../files/removal.ts'
 import type { NameScope } from '../keys/names.ts'
 import type { Value } from '../model/content.ts'

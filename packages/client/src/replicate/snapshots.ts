@@ -8,7 +8,7 @@ import { CipherlogError, equalBytes, errorCode, PolicyError, toHex, utf8 } from 
 import { appendOperation } from '@cipherlog/format'
 import { decodeKeyEvent, findGrant } from '@cipherlog/registry'
 import type { Files, StoredFile } from '../files/files.ts'
-import type { UnreadableValue } from '../read/listing.ts'
+import type { UnreadableValue } from '../model/content.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { noSubjectOrExpiry } from '../write/update-options.ts'
 import { isCount } from './definition.ts'

@@ -8,7 +8,7 @@ import { fromHex } from '@cipherlog/core'
 import { isShortenedBySpreadsheet, readBoolean, readDouble, readInteger, readTime } from '../fields/index.ts'
 import type { Value } from '../model/content.ts'
 import { isBytes, isDate } from '../model/realm.ts'
-import type { ColumnType, SqlValue } from './sql-view.ts'
+import type { ColumnType, SqlValue } from './types.ts'
 
 interface TypeRule {
   readonly affinity: string

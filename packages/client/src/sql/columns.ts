@@ -4,7 +4,7 @@ import { checkArgument, checkOptions } from '../model/arguments.ts'
 import type { Value } from '../model/content.ts'
 import { kindOf } from '../model/realm.ts'
 import { cellOf, columnTypes } from './column-types.ts'
-import type { ColumnType, SqlColumn, SqlOptions, SqlValue } from './sql-view.ts'
+import type { ColumnType, SqlColumn, SqlValue } from './types.ts'
 
 export interface Column {
   readonly name: string
@@ -24,10 +24,16 @@ export type DeclaredColumns = ReadonlyMap<string, readonly Column[]>
 /** SQLite ignores the case of ASCII letters in names. */
 export const foldCase = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase())
 
+/** By namespace: the further columns, and the columns in which a search looks. */
+interface ColumnOptions {
+  readonly columns?: Readonly<Record<string, Readonly<Record<string, SqlColumn>>>> | undefined
+  readonly search?: Readonly<Record<string, readonly string[]>> | undefined
+}
+
 /** @throws TypeError, RangeError on a wrong declaration. */
 export function declaredColumns(
   namespaces: readonly string[],
-  { columns = {}, search = {} }: Pick<SqlOptions, 'columns' | 'search'>,
+  { columns = {}, search = {} }: ColumnOptions,
 ): DeclaredColumns {
   const [typed, searched] = [new Map(entriesOf('columns', columns)), new Map(entriesOf('search', search))]
   const stranger = [...typed.keys(), ...searched.keys()].find((name) => !namespaces.includes(name))

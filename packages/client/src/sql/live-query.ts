@@ -8,8 +8,7 @@ import { interruptible } from '../model/deadline.ts'
 import { isBytes } from '../model/realm.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import { objectsOf } from './query.ts'
-import type { Change } from './source.ts'
-import type { SqlTable, SqlValue } from './sql-view.ts'
+import type { Change, SqlTable, SqlValue } from './types.ts'
 
 /** The pause after a run that has failed in an outage. */
 const retryMs = 1000

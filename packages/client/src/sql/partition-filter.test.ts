@@ -7,7 +7,7 @@ import type { Reading } from './database.ts'
 import { hourMs, openTrips, spell } from './parameters/view.fixture.ts'
 import { PartitionFilter } from './partition-filter.ts'
 import { checkQuery, spellingsOf } from './query.ts'
-import type { SqlParameter, SqlValue } from './sql-view.ts'
+import type { SqlParameter, SqlValue } from './types.ts'
 
 const schema = `create index by_km on trips (km); create index by_at on trips (value->>'at');
   create view all_trips as select * from trips; create view late as select * from trips where value->>'at' > '2027-01-01';

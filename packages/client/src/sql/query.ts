@@ -10,7 +10,7 @@ import { checkedPartition } from '../model/content.ts'
 import { isBytes, isDate, kindOf } from '../model/realm.ts'
 import { columnTypes } from './column-types.ts'
 import type { DeclaredColumns } from './columns.ts'
-import type { SearchOptions, SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
+import type { SqlParameter, SqlTable, SqlValue } from './types.ts'
 import { tokensOf } from './tokens.ts'
 import { allWords } from './words.ts'
 
@@ -54,7 +54,7 @@ export const textIndexNameOf = (namespace: string): string => quoted(`search ${n
 export function searchQueryOf(
   namespace: string,
   words: string,
-  { partition, limit = -1 }: Pick<SearchOptions, 'partition' | 'limit'> = {},
+  { partition, limit = -1 }: { readonly partition?: string | undefined; readonly limit?: number | undefined } = {},
 ): [text: string, parameters: SqlParameter[]] {
   const forms = partition === undefined ? [] : spellingsOf(partition)
   const where = partition === undefined ? '' : 'where t.partition in (?, ?)'

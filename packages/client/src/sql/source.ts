@@ -3,6 +3,7 @@ import { PolicyError, toHex } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { decodeKeyEvent, erasureEndsBatchSince } from '@cipherlog/registry'
+import type { Change } from './types.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import type { LogContext } from '../watch/log-entry.ts'
@@ -12,13 +13,6 @@ import type { TableLayout } from './table.ts'
 
 /** Raise it when the tables change. A file of another version is loaded again. */
 const layoutVersion = 6
-
-/** Rows of one table have changed. */
-export interface Change {
-  readonly namespace: string
-  /** Undefined if the rows have no partition, or if it is not known. */
-  readonly partition?: string | undefined
-}
 
 export interface Source extends Pick<SqlOptions, 'onProblem' | 'onMisfit' | 'onWarning'> {
   readonly context: LogContext

@@ -1,18 +1,8 @@
 /** The public types of `log.sql` (docs/coding/sql.md). They name no module of Node, so programs for browsers compile too. */
 import type { Warning } from '@cipherlog/core'
+import type { SqlColumn, SqlParameter, SqlTable, SqlValue } from './types.ts'
 import type { CallOptions } from '../model/deadline.ts'
-import type { UnreadableValue } from '../read/listing.ts'
-
-export type ColumnType = 'text' | 'integer' | 'real' | 'boolean' | 'date' | 'bytes'
-
-/**
- * By default a column shows the field of its own name. `field` names another one, or the path to a nested one. With `of`, it
- * shows the `by` or `reason` of the write instead, or the label of its `writer`, which is the id in hex for a client without one.
- */
-export type SqlColumn =
-  | ColumnType
-  | { readonly type: ColumnType; readonly field?: string | readonly string[] | undefined; readonly of?: undefined }
-  | { readonly type: 'text'; readonly of: 'by' | 'reason' | 'writer'; readonly field?: undefined }
+import type { UnreadableValue } from '../model/content.ts'
 
 /** `timeoutMs` and `signal` limit the first load. By default it fails only when it makes no progress. */
 export interface SqlOptions extends CallOptions {
@@ -74,17 +64,6 @@ export interface QueryOptions extends CallOptions {
 export interface SearchOptions extends QueryOptions {
   /** The maximum number of rows. Default: all. */
   readonly limit?: number | undefined
-}
-
-/** An integer is a bigint only if a number cannot hold it. */
-export type SqlValue = null | number | bigint | string | Uint8Array
-
-/** A boolean becomes 1 or 0, as the field of a value does. A `Date`, or text that spells a time, is compared as a time. */
-export type SqlParameter = SqlValue | boolean | Date
-
-export interface SqlTable {
-  readonly columns: readonly string[]
-  readonly rows: readonly (readonly SqlValue[])[]
 }
 
 /** A local SQLite copy of namespaces, which follows the log. Each namespace is a table. */

@@ -5,10 +5,10 @@
  * still has erased bytes is marked.
  */
 import type { TimedClock } from '@cipherlog/core'
-import type { UnreadableValue } from '../read/listing.ts'
+import type { UnreadableValue } from '../model/content.ts'
 import type { Database } from './database.ts'
 import type { Partitions } from './query.ts'
-import type { Change } from './source.ts'
+import type { Change } from './types.ts'
 import { Table, type TableLayout } from './table.ts'
 
 /** After a rewrite of the file, the next one waits this many times as long as that one took. */

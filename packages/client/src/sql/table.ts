@@ -9,17 +9,15 @@
 import type { StatementSync } from 'node:sqlite'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { partitionedNameBytes } from '@cipherlog/format'
-import type { Value } from '../model/content.ts'
+import type { Tags, UnreadableValue, Value } from '../model/content.ts'
 import { isBytes } from '../model/realm.ts'
-import type { UnreadableValue } from '../read/listing.ts'
-import type { WatchEntry } from '../watch/log-entry.ts'
+import type { Attribution, RecordWriter } from '../model/attribution.ts'
 import { columnTypes } from './column-types.ts'
 import { builtInOf, cellsOf, requireFreeNames, type Column } from './columns.ts'
 import { isFaultOfSql } from './connection.ts'
 import type { Database } from './database.ts'
 import { quoted, type Partitions } from './query.ts'
-import type { Change } from './source.ts'
-import type { SqlValue } from './sql-view.ts'
+import type { Change, SqlValue } from './types.ts'
 import { textIndexOf } from './text-search.ts'
 
 export interface TableLayout {
@@ -35,10 +33,20 @@ export interface Row {
   readonly key: Uint8Array | string
   /** The stored key of the value, if that is under an earlier name key; the partition id of an append. */
   readonly otherKey?: Uint8Array | undefined
-  readonly record: Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'position' | 'client' | 'subjectId'> &
-    Partial<Pick<WatchEntry, 'writer' | 'by' | 'reason'>>
+  readonly record: RowRecord
   readonly time: number
   readonly expires: number | undefined
+}
+
+interface RowRecord extends Attribution {
+  readonly name: string | undefined
+  readonly partition?: string
+  readonly tags?: Tags
+  readonly value: Value | undefined
+  readonly position: string
+  readonly client: Uint8Array
+  readonly subjectId?: string
+  readonly writer?: RecordWriter
 }
 
 /** An {@link UnreadableValue} as JSON. */

@@ -4,7 +4,7 @@
  */
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime } from '@cipherlog/format'
-import { isPartitionOfFiles } from '../files/layout.ts'
+import { isPartitionOfFiles } from '../files/file-manifest.ts'
 import type { Value } from '../model/content.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { erased, type LogContext } from '../watch/log-entry.ts'

@@ -14,7 +14,8 @@ import { testWorld } from '../../../../packages/client/src/fixtures/test-world.f
 import { RejectedError } from '../../../../packages/client/src/model/errors.ts'
 import { Reader } from '../../../../packages/client/src/read/reader.ts'
 import type { FilePutOptions, Files } from '../../../../packages/client/src/files/files.ts'
-import { fileBytesMax, Layout, partBytes } from '../../../../packages/client/src/files/layout.ts'
+import { fileBytesMax, partBytes } from '../../../../packages/client/src/files/file-manifest.ts'
+import { Layout } from '../../../../packages/client/src/files/layout.ts'
 import { leaseMs, smallBytesMax } from '../../../../packages/client/src/files/upload.ts'
 
 const small = Buffer.from('a small file')

@@ -1,9 +1,10 @@
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { systemRandom } from '@cipherlog/core'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import type { Dial } from '../../../../packages/client/src/transport/connection.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
-import type { Listed, ListOptions, UnreadableValue } from '../../../../packages/client/src/read/listing.ts'
+import type { UnreadableValue } from '../../../../packages/client/src/model/content.ts'
+import type { Listed, ListOptions } from '../../../../packages/client/src/read/listing.ts'
 import { dialManyValues, type ManyValuesLog } from '../../../../packages/client/src/fixtures/many-values.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { checkQuery } from '../../../../packages/client/src/sql/query.ts'
-import type { SqlParameter, SqlValue } from '../../../../packages/client/src/sql/sql-view.ts'
+import type { SqlParameter, SqlValue } from '../../../../packages/client/src/sql/types.ts'
 import { dayMs, hourMs, openTrips, spell } from '../../../../packages/client/src/sql/parameters/view.fixture.ts'
 
 const start = Date.UTC(2033, 2, 9)

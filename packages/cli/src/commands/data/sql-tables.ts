@@ -1,8 +1,8 @@
 /** The tables of `cipherlog sql` without `--namespace`. */
 import { opensNewValues } from '@cipherlog/app/plan/needs'
 import type { Cipherlog } from '@cipherlog/client'
-import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { canBeTable } from '@cipherlog/client/sql/source'
+import { isPartitionOfFiles } from '@cipherlog/client/files/manifest'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Context } from '../../session/context.ts'
 import { withReadOnlyLog } from '../../session/session.ts'

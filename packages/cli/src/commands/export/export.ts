@@ -286,7 +286,7 @@ async function* values(
   allPartitions: boolean,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
-  const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
+  const { isPartitionOfFiles } = await import('@cipherlog/client/files/manifest')
   for await (const { name, position, value, partition, expiresAt, subjectId } of listed) {
     found.records++
     found.hasFiles ||= isPartitionOfFiles(partition ?? '')

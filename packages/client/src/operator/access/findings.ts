@@ -3,7 +3,6 @@ import { toHex, type Warning } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
 import { differencesOf, exposedIndexCount, nameOfClient } from '@cipherlog/registry/access'
-import type { Cipherlog } from '../../cipherlog.ts'
 
 interface Finding<Code extends string> extends Pick<Warning, 'severity'> {
   readonly code: Code
@@ -12,9 +11,6 @@ interface Finding<Code extends string> extends Pick<Warning, 'severity'> {
   readonly says: string
   readonly action: string
 }
-
-/** The log time that the next entry will have at least. The newest proven time of an idle log is in the past. */
-export const logTimeOf = ({ view, clock }: Cipherlog): number => Math.max(clock.now(), view.current.batchRecord.logTime)
 
 /** Each difference between keys and grants, the worst first, and each namespace with an exposed index. */
 export function checkAccess(registry: Registry, logTime: number): Warning[] {

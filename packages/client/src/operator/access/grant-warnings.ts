@@ -2,15 +2,7 @@
 import type { Warning } from '@cipherlog/core'
 import type { Grant, NamespaceDefinition } from '@cipherlog/format'
 import { builtInOperations, formatGrant } from '@cipherlog/format/grant-operations'
-import {
-  covers,
-  hasErasablePartitions,
-  hasRule,
-  partitionErasuresSince,
-  shownNames,
-  type Registry,
-} from '@cipherlog/registry'
-import { nameOfClient } from '@cipherlog/registry/access'
+import { covers, hasRule, shownNames, type Registry } from '@cipherlog/registry'
 
 type Namespaces = Pick<Registry, 'namespaces'>
 
@@ -40,22 +32,6 @@ export class KeyOpensMoreError extends RangeError {
 export function requireConsent(beyond: readonly string[], force: boolean | undefined): void {
   if (beyond.length > 0 && force !== true)
     throw new KeyOpensMoreError(`that key also opens ${shownNames(beyond)}, which the client may not read`)
-}
-
-/** Names the clients whose grants allow more once the rules are raised to this version. */
-export function widenedByRules(registry: Registry, rulesVersion: number, logTime: number): Warning[] {
-  if (registry.rulesVersion >= partitionErasuresSince || rulesVersion < partitionErasuresSince) return []
-  const isWidened = ({ namespaces, operations, notAfter = Infinity }: Grant): boolean => {
-    // A pattern, or the name of no namespace, also covers namespaces that are created later.
-    const named = registry.namespace(namespaces)
-    return operations.includes('erase') && logTime <= notAfter && (named === undefined || hasErasablePartitions(named))
-  }
-  return registry.clients().flatMap((client) => {
-    const where = client.revoked === undefined ? client.grants.filter(isWidened) : []
-    if (where.length === 0) return []
-    const message = `Under rules ${rulesVersion}, the grant erase also lets the client ${nameOfClient(client)} erase whole partitions in ${where.map(({ namespaces }) => namespaces).join(', ')}, including the events of logs that have no subject. If that is not intended, narrow its grant with \`cipherlog clients grant\`.`
-    return { code: 'rules-widen-grant', severity: 'warning', message }
-  })
 }
 
 /**

@@ -8,13 +8,12 @@ import { readPolicies, type KeysetMember } from '@cipherlog/format'
 import type { ClientEntry, KeysetEntry, Registry } from '@cipherlog/registry'
 import { accessOf, nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
-import type { EventSender } from '../event-sender.ts'
+import { logTimeOf, type EventSender } from '../event-sender.ts'
 import { describeKeyset, isKit, namespacesOf } from '../kit/coverage.ts'
 import { earlierRotationWarnings } from '../kit/only-copies.ts'
 import type { Operator } from '../operator.ts'
 import { isAmong, localReaders } from '../reader-keys.ts'
 import { keysetsOf, type RemovedReader, type RotatedKeyset } from '../readers.ts'
-import { logTimeOf } from './findings.ts'
 
 export interface NamedKeyset {
   readonly keyset: Uint8Array

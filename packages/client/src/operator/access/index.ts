@@ -1,6 +1,8 @@
 /** The checks of an operator's calls, for the command line, which shows them before a call, or asks when one refuses. */
-export { checkAccess, judgeCircuits, judgeIndexes, judgeReplacements, logTimeOf } from './findings.ts'
-export { grantWarnings, KeyOpensMoreError, requireOperations, resettableBy, widenedByRules } from './grant-warnings.ts'
+export { logTimeOf } from '../event-sender.ts'
+export { checkAccess, judgeCircuits, judgeIndexes, judgeReplacements } from './findings.ts'
+export { widenedByRules } from '../widened-grants.ts'
+export { grantWarnings, KeyOpensMoreError, requireOperations, resettableBy } from './grant-warnings.ts'
 export { lockedOutByIndex, openedBy } from './held-keys.ts'
 export { KeyChange } from './key-change.ts'
 export { sharesOf } from './remove-client.ts'

@@ -20,12 +20,11 @@ import {
 import { nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { hasEnvelopesOnlyUnder } from '../../values/rewrap.ts'
-import type { EventSender } from '../event-sender.ts'
+import { logTimeOf, type EventSender } from '../event-sender.ts'
 import { namespacesOf } from '../kit/coverage.ts'
 import type { Operator } from '../operator.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
 import { joinGrants, mayStillRead } from '../readers.ts'
-import { logTimeOf } from './findings.ts'
 import { openedBy, type NamedKeyset } from './held-keys.ts'
 
 interface Wish {

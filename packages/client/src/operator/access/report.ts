@@ -7,7 +7,8 @@ import { emitWarning, type Warning } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { onlyCopyWarnings, type OnlyCopy } from '../kit/only-copies.ts'
-import { checkAccess, logTimeOf } from './findings.ts'
+import { logTimeOf, type CallReport, type EventSender } from '../event-sender.ts'
+import { checkAccess } from './findings.ts'
 
 /** The part of a result that says what is left to decide or to do. */
 export interface Warned {
@@ -28,9 +29,8 @@ const changesOfAccess: readonly KeyOperation['type'][] = [
 /** The differences at the last check of each connection. One that lasts is emitted only once. */
 const knownDifferences = new WeakMap<Cipherlog, ReadonlySet<string>>()
 
-export class Report {
+export class Report implements CallReport {
   readonly onlyCopies: OnlyCopy[] = []
-  /** Whether the call ends with a comparison of keys and grants. */
   checksAccess = false
   readonly #log: Cipherlog
   readonly #onWarning: ((warning: Warning) => void) | undefined
@@ -39,6 +39,11 @@ export class Report {
   constructor(log: Cipherlog, onWarning: ((warning: Warning) => void) | undefined) {
     this.#log = log
     this.#onWarning = onWarning
+  }
+
+  /** The report of the call that a sender belongs to. */
+  static of({ report }: EventSender): Report | undefined {
+    return report instanceof Report ? report : undefined
   }
 
   get warnings(): Warning[] {

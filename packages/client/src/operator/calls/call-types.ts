@@ -1,6 +1,4 @@
-/** The options and the result that most calls of an operator share. */
-import type { Warning } from '@cipherlog/core'
-import type { OperatorSigner } from '@cipherlog/registry'
+/** The options and the result of the calls that send a key event. */
 import type { CallOptions } from '../../model/deadline.ts'
 import type { FollowingGroup } from '../../verify/following.ts'
 
@@ -15,16 +13,6 @@ export interface AppliedEvent {
    * running, or they cannot reach the root log.
    */
   readonly openGroups?: readonly string[]
-}
-
-export interface OperatorOptions {
-  /** Default: the operator keys of the log's keyring. */
-  readonly signers?: readonly OperatorSigner[]
-  /**
-   * Gets every warning, also of a call that then fails. It must not throw. Default: those of the severity `warning` become
-   * process warnings of the type `CipherlogWarning`.
-   */
-  readonly onWarning?: ((warning: Warning) => void) | undefined
 }
 
 export interface SubmitOptions extends WaitOptions {

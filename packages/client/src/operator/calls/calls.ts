@@ -1,12 +1,23 @@
 /** The steps that all calls of an operator share: the search for unknown options, the deadline, and the warnings. */
-import { refuseUnknownOptions, type KnownOptions } from '@cipherlog/core'
+import { refuseUnknownOptions, type KnownOptions, type Warning } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
+import type { OperatorSigner } from '@cipherlog/registry'
 import { hasLimits, type CallOptions } from '../../model/deadline.ts'
 import { Report, type Warned } from '../access/report.ts'
-import type { AppliedEvent, OperatorOptions, SubmitOptions } from './call-types.ts'
+import type { AppliedEvent, SubmitOptions } from './call-types.ts'
 import { fieldsOf } from './definition-fields.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
+
+export interface OperatorOptions {
+  /** Default: the operator keys of the log's keyring. */
+  readonly signers?: readonly OperatorSigner[]
+  /**
+   * Gets every warning, also of a call that then fails. It must not throw. Default: those of the severity `warning` become
+   * process warnings of the type `CipherlogWarning`.
+   */
+  readonly onWarning?: ((warning: Warning) => void) | undefined
+}
 
 export type Work<T> = (operator: Operator, events: EventSender) => Promise<T>
 
@@ -36,7 +47,7 @@ export class Calls {
   /** Runs a call. One that is part of another adds to that call's warnings, and keeps its deadline unless it has its own. */
   async run<T>([method, ...checked]: Checked, options: CallOptions, work: Work<T>): Promise<T> {
     for (const [argument, known] of checked) refuseUnknownOptions(method, argument, known)
-    const outer = this.#events.report
+    const outer = Report.of(this.#events)
     const report = outer ?? new Report(this.#events.log, this.#onWarning)
     if (outer === undefined) return this.#within(options, report, work).finally(() => report.end())
     return hasLimits(options) ? this.#within(options, report, work) : work(this.#using(this.#events), this.#events)

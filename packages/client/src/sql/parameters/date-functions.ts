@@ -1,5 +1,5 @@
 /** SQLite's date functions (sqlite.org/lang_datefunc.html): the forms of their results, and the times that they cannot read. */
-import type { SqlValue } from '../sql-view.ts'
+import type { SqlValue } from '../types.ts'
 import type { Draft, Operand } from './draft.ts'
 import {
   datetimeForm,

@@ -5,7 +5,7 @@
  * right for every later call that gives the same answers.
  */
 import { quotedText, type CheckedQuery } from '../query.ts'
-import type { SqlValue } from '../sql-view.ts'
+import type { SqlValue } from '../types.ts'
 import { convert, convertedSql, type Conversion } from './conversions.ts'
 import {
   factsOf,

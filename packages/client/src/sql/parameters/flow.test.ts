@@ -3,7 +3,7 @@ import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { declaredColumns } from '../columns.ts'
 import { Database } from '../database.ts'
 import { checkQuery } from '../query.ts'
-import type { SqlParameter, SqlValue } from '../sql-view.ts'
+import type { SqlParameter, SqlValue } from '../types.ts'
 import { Store } from '../store.ts'
 import { hourMs, openTrips, spell } from './view.fixture.ts'
 

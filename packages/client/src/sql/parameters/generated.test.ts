@@ -4,7 +4,7 @@ import { byForm } from '@cipherlog/testkit/long-form'
 import { seed } from '@cipherlog/testkit/seed'
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import type { SqlParameter, SqlValue } from '../sql-view.ts'
+import type { SqlParameter, SqlValue } from '../types.ts'
 import { dayMs, hourMs, openTrips, spell } from './view.fixture.ts'
 
 const times = [-dayMs, -2 * hourMs, 0, 500, 550, hourMs, 7 * hourMs, dayMs].map((ms) => Date.UTC(2033, 2, 9) + ms)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { SqlParameter } from '../sql-view.ts'
+import type { SqlParameter } from '../types.ts'
 import { openTrips } from './view.fixture.ts'
 
 const byKm = "create index by_km on trips (value->>'km')"

@@ -5,7 +5,7 @@
 import { isOtherDate, readTime } from '../../fields/times.ts'
 import { columnTypes } from '../column-types.ts'
 import { quoted } from '../query.ts'
-import type { SqlValue } from '../sql-view.ts'
+import type { SqlValue } from '../types.ts'
 import { aboutParameter, type Draft, type Operand } from './draft.ts'
 import { examine, hasOnly, hasTimes, isNumeric, unite, type Facts } from './forms.ts'
 

@@ -4,7 +4,7 @@ import type { Value } from '../../model/content.ts'
 import { declaredColumns } from '../columns.ts'
 import { Database } from '../database.ts'
 import { checkQuery } from '../query.ts'
-import type { ColumnType, SqlParameter, SqlValue } from '../sql-view.ts'
+import type { ColumnType, SqlParameter, SqlValue } from '../types.ts'
 import { Store } from '../store.ts'
 
 export const [hourMs, dayMs] = [3_600_000, 86_400_000]

@@ -8,7 +8,7 @@
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
-import { isPartitionOfFiles } from '../../model/content.ts'
+import { isPartitionOfFiles } from '../../files/file-manifest.ts'
 import { withDeadline } from '../../model/deadline.ts'
 import { attributionIn } from '../../model/attribution.ts'
 import { isProblemOfValue, wrongName } from '../../model/value-problems.ts'
