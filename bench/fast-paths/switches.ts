@@ -33,7 +33,7 @@ export const fastPathList: readonly FastPath[] = [
     inClient: ['api/src/index.ts', './twins/generated-messages.ts'],
     inNodes: ['api/src/index.ts', './twins/general-streams.ts'],
   },
-  { name: 'plain-values', inClient: ['client/src/model/content.ts', './twins/plain-values.ts'] },
+  { name: 'plain-values', inClient: ['value/src/content.ts', './twins/plain-values.ts'] },
   { name: 'recent-keys', inClient: ['client/src/verify/recent-keys.ts', './twins/recent-keys.ts'] },
   { name: 'transient-map', ...inBoth('core/src/transient-map.ts', './twins/transient-map.ts') },
 ]

@@ -1,7 +1,7 @@
 /** cbor2 encodes and decodes every value. */
-import * as fast from '../../../packages/client/src/model/content.ts'
+import * as fast from '../../../packages/value/src/content.ts'
 
-export * from '../../../packages/client/src/model/content.ts'
+export * from '../../../packages/value/src/content.ts'
 
 export const decodeContent = fast.decodeAnyContent
 

@@ -1,10 +1,10 @@
 /** The options with which a program connects to a cluster. */
 import type { Clock, Random, TimedClock, Warning } from '@cipherlog/core'
 import { trustPolicy, type TrustPolicy } from '@cipherlog/format'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import { checkedIdentity, type Identity } from './keys/identity.ts'
 import type { Keyring } from './keys/keyring.ts'
 import type { MissingKey } from './keys/sole-reader.ts'
-import type { OptionKinds } from './model/arguments.ts'
 import { callOptionKinds } from './model/deadline.ts'
 import type { TlsTrust } from './node/http2-session.ts'
 import type { AmountProver } from './sums/prover.ts'

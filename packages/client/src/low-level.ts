@@ -6,8 +6,8 @@
  */
 import { refuseUnknownOptions } from '@cipherlog/core'
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
+import { checkedName, type Value } from '@cipherlog/value/content'
 import { withBodies } from './keys/seal-command.ts'
-import { checkedName, type Value } from './model/content.ts'
 import { callOptionKinds, type CallOptions } from './model/deadline.ts'
 import { identityMissing } from './model/errors.ts'
 import type { Reader } from './read/reader.ts'

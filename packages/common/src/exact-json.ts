@@ -7,7 +7,7 @@ import { lineAndColumnOf } from '@cipherlog/core'
 import { printParseErrorCode, visit } from 'jsonc-parser'
 import { UsageError } from './exit-codes.ts'
 
-export { toExactJson, toStrictJson } from '@cipherlog/client/fields/output'
+export { toExactJson, toStrictJson } from '@cipherlog/value/fields/output'
 
 /** Nesting of arrays and objects; the SDK's limit. */
 const depthMax = 64

@@ -18,7 +18,7 @@ import {
   signGroupStart,
   signKeyEvent,
 } from '@cipherlog/registry'
-import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import { encodeContent } from '../../../packages/value/src/content.ts'
 import { padme } from '../../../packages/crypto/src/seal/padme.ts'
 import * as paper from '../../../packages/registry/src/example-cluster.fixture.ts'
 

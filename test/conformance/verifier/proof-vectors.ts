@@ -1,7 +1,7 @@
 /** The vectors for receipts and disclosures. Each expected outcome is stated here, and none comes from a verifier. */
 import { concatBytes, encode, toBase64, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, trustPolicy, verdicts } from '@cipherlog/format'
-import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import { encodeContent } from '../../../packages/value/src/content.ts'
 import * as paper from '../../../packages/registry/src/example-cluster.fixture.ts'
 import { afterChange, afterRestore, bothSets, type Cases, entry, flipLast, newSet, other, recorded } from './cases.ts'
 import { rescued, rescuedGroup, restored, toNewSet, toNina, withKey, witnessed } from './cases.ts'

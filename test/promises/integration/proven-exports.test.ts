@@ -18,7 +18,7 @@ import { auditExport, type ExportAuditOptions } from '../../../packages/cli/src/
 import { auditTrails, openTrails } from '../../../packages/recovery/src/replay/trails.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { sealContent } from '../../../packages/client/src/keys/seal-command.ts'
-import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import { encodeContent } from '../../../packages/value/src/content.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { passphrase, type ProcessCluster } from '../../integration/processes.ts'
 import { startRules4 } from '../../support/rules-4.ts'

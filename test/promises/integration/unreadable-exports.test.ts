@@ -12,7 +12,7 @@ import { auditExport } from '../../../packages/cli/src/export/audit-export.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { envelopeIdOf } from '../../../packages/client/src/keys/envelope-fetcher.ts'
 import { envelopeCommand, sealContent } from '../../../packages/client/src/keys/seal-command.ts'
-import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import { encodeContent } from '../../../packages/value/src/content.ts'
 import { passphrase, startInProcess, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster

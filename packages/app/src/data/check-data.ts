@@ -1,10 +1,10 @@
 /** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
 import type { CallOptions, Cipherlog, Value, WatchEntry } from '@cipherlog/client'
-import { isPartitionOfFiles } from '@cipherlog/client/files/manifest'
 import { checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
 import { resolveName, shownMachine, shownName } from '@cipherlog/registry'
+import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import { plainKv } from '../handle.ts'
 import { findNewerRegistry } from '../plan/plan.ts'
 import { checkSchema, type CheckedNamespace } from '../schema/define-schema.ts'

@@ -1,7 +1,7 @@
 /** Runs the function `backfill` of a namespace on one value. */
 import type { Value } from '@cipherlog/client'
-import { isFields } from '@cipherlog/client/fields'
 import { isSameValue } from '@cipherlog/client/schema'
+import { isFields } from '@cipherlog/value/fields'
 
 /** The function is at fault. The message completes "the backfill …", and has nothing of the value. */
 export class BackfillFault extends Error {}

@@ -5,9 +5,9 @@
  * would transform a value twice, or drop the fields of a newer schema.
  */
 import type { Value } from '@cipherlog/client'
-import { isPartitionOfFiles } from '@cipherlog/client/files/manifest'
 import { cellsOf, columnTypes } from '@cipherlog/client/schema'
 import { CipherlogError, recognizeCopies } from '@cipherlog/core'
+import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import type { CheckedNamespace } from './define-schema.ts'
 import { fieldNamesOf } from './field-names.ts'
 import { findNew, findStripped, type Path } from './stripped-fields.ts'

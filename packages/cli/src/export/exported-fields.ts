@@ -1,6 +1,9 @@
 /** Turns the exported form of a record, with `cipherlog.position` and the like, back into the record. */
 import type { Value } from '@cipherlog/client'
-import { isFields, nameAmong, readTime } from '@cipherlog/client/fields'
+import { parseExactJson } from '@cipherlog/common/exact-json'
+import { UsageError } from '@cipherlog/common/exit-codes'
+import { fromHex, nearest } from '@cipherlog/core'
+import { isFields, nameAmong, readTime } from '@cipherlog/value/fields'
 import {
   addedPrefix,
   expiryField,
@@ -16,10 +19,7 @@ import {
   valueField,
   type Attributes,
   type ExportedFields,
-} from '@cipherlog/client/fields/output'
-import { parseExactJson } from '@cipherlog/common/exact-json'
-import { UsageError } from '@cipherlog/common/exit-codes'
-import { fromHex, nearest } from '@cipherlog/core'
+} from '@cipherlog/value/fields/output'
 
 /** These count in every file, whether an export has written it or not. */
 const attributeFields = [partitionField, tagsField, expiryField, subjectField]

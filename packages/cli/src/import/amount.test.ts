@@ -1,5 +1,5 @@
+import { decimalText } from '@cipherlog/value/fields'
 import { expect, test } from 'vitest'
-import { decimalText } from '@cipherlog/client/fields'
 import { amountOf } from './amount.ts'
 
 test.each([

@@ -4,9 +4,9 @@
  *
  * Every field stays text, unless it stands for null. Spaces around a field are dropped unless it is in quotes.
  */
-import { FieldFinder, nameAmong } from '@cipherlog/client/fields'
-import { withFormulas } from '@cipherlog/client/fields/output'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { FieldFinder, nameAmong } from '@cipherlog/value/fields'
+import { withFormulas } from '@cipherlog/value/fields/output'
 import { CsvError, parse } from 'csv-parse'
 import { headerRowsMax, separatorOf } from './csv-separator.ts'
 

@@ -1,6 +1,6 @@
 /** Finds the character that separates the fields of a table, from its first lines. It refuses to guess between two. */
-import { nameAmong } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { nameAmong } from '@cipherlog/value/fields'
 
 const separators = [',', ';', '\t', '|']
 /** Rows in which the names of the columns are looked for. */

@@ -1,6 +1,6 @@
 /** Dates and times as people and spreadsheets write them. Neither the order of day and month nor a zone is guessed. */
-import { readTime, type WrittenTime } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { readTime, type WrittenTime } from '@cipherlog/value/fields'
 
 export const dateOrders = ['dmy', 'mdy'] as const
 

@@ -1,8 +1,8 @@
 /** Stores the fields that the command line names as numbers and dates, and notices other fields that hold numbers as text. */
 import type { Value } from '@cipherlog/client'
-import { isFields, nameAmong } from '@cipherlog/client/fields'
-import { isAdded, valueField } from '@cipherlog/client/fields/output'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { isFields, nameAmong } from '@cipherlog/value/fields'
+import { isAdded, valueField } from '@cipherlog/value/fields/output'
 import { readDate, type DateRules } from './date-text.ts'
 import { withChangedField } from './fields.ts'
 import { readNumber, type DecimalMark } from './number-text.ts'

@@ -1,4 +1,4 @@
-import { nameAmong } from '@cipherlog/client/fields'
+import { nameAmong } from '@cipherlog/value/fields'
 import { expect, test } from 'vitest'
 import { fieldOf, textOfField, withoutField } from './fields.ts'
 

@@ -1,6 +1,6 @@
 /** Reads and changes the fields of a record that the command line names. */
 import type { Value } from '@cipherlog/client'
-import { FieldFinder, isFields, nameAmong } from '@cipherlog/client/fields'
+import { FieldFinder, isFields, nameAmong } from '@cipherlog/value/fields'
 
 type Fields = { readonly [name: string]: Value }
 

@@ -1,7 +1,7 @@
 /** `import --schema`: judges each record before the first one is sent, and gives each the declared subject and expiry. */
 import type { Cipherlog, Value } from '@cipherlog/client'
-import { FieldFinder } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { FieldFinder } from '@cipherlog/value/fields'
 import { loadSchema } from '../session/load-schema.ts'
 import type { PlannedRecord } from './planned-records.ts'
 

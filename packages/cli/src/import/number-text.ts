@@ -1,5 +1,5 @@
 /** Brings numbers as people and spreadsheets write them into the form that programs write. Nothing is rounded or guessed. */
-import { isShortenedBySpreadsheet, readDouble, readInteger } from '@cipherlog/client/fields'
+import { isShortenedBySpreadsheet, readDouble, readInteger } from '@cipherlog/value/fields'
 
 export const decimalMarks = ['point', 'comma'] as const
 export type DecimalMark = (typeof decimalMarks)[number]

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream'
-import { exportedFields, withTypes } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
+import { exportedFields, withTypes } from '@cipherlog/value/fields/output'
 import { expect, test } from 'vitest'
 import { plannedRecords, type ImportPlan, type PlannedRecord } from './planned-records.ts'
 

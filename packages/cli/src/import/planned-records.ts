@@ -1,8 +1,8 @@
 /** Converts the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
-import type { Attributes } from '@cipherlog/client/fields/output'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { utf8 } from '@cipherlog/core'
+import type { Attributes } from '@cipherlog/value/fields/output'
 import {
   checkReservedFields,
   importedAttributes,
@@ -91,7 +91,7 @@ export async function* plannedRecords(
   onWarning = onNote,
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
-  const { isPartitionOfFiles } = await import('@cipherlog/client/files/manifest')
+  const { isPartitionOfFiles } = await import('@cipherlog/value/file-manifest')
   const exactDecimals = round === true ? decimalsMax : decimals
   const identifiers = [...(keyField ?? []), nameField, amountField, cellField, plan.subjectField].filter(
     (field) => field !== undefined,

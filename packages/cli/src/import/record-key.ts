@@ -1,9 +1,9 @@
 /** The idempotency key of a record: the values of its identifying fields, such as the id of an event. */
 import type { Value } from '@cipherlog/client'
-import { isFields } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { utf8 } from '@cipherlog/core'
 import { idempotencyKeyBytesMax } from '@cipherlog/format'
+import { isFields } from '@cipherlog/value/fields'
 import { textOfField } from './fields.ts'
 
 /**

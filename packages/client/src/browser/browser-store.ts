@@ -5,8 +5,8 @@
  */
 import { CipherlogError, equalBytes, systemRandom, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
+import { checkArgument } from '@cipherlog/value/arguments'
 import { Keyring, readerOf } from '../keys/keyring.ts'
-import { checkArgument } from '../model/arguments.ts'
 import type { ClientMemory } from '../verify/trusted-state.ts'
 
 const table = 'records'

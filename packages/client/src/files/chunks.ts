@@ -1,5 +1,5 @@
 /** Reads the kinds of source that `files.put` takes. Unlike the rest of an upload, it is loaded with the handle. */
-import { kindOf } from '../model/realm.ts'
+import { kindOf } from '@cipherlog/value/realm'
 import type { FileSource } from './files.ts'
 
 export const isBlob = (source: unknown): source is Blob => ['Blob', 'File'].includes(kindOf(source))

@@ -5,10 +5,10 @@
  */
 import { CipherlogError, toHex, VerificationError } from '@cipherlog/core'
 import { sha256Stream } from '@cipherlog/crypto/hash'
+import { partBytes, partCountOf, type Manifest } from '@cipherlog/value/file-manifest'
+import { isBytes } from '@cipherlog/value/realm'
 import type { CallOptions } from '../model/deadline.ts'
-import { isBytes } from '../model/realm.ts'
 import type { Kv } from '../values/kv.ts'
-import { partBytes, partCountOf, type Manifest } from './file-manifest.ts'
 
 /** Hides the round trips, and bounds the memory of a download. */
 const partsAheadMax = 4

@@ -1,8 +1,14 @@
 /** Joins the files in an export from their manifests and parts (docs/internals/files.md). */
 import { toHex } from '@cipherlog/core'
 import { sha256Stream } from '@cipherlog/crypto/hash'
-import { isManifest, isPartitionOfFiles, manifestsPartition, partCountOf, type Manifest } from './file-manifest.ts'
-import type { Value } from '../model/content.ts'
+import type { Value } from '@cipherlog/value/content'
+import {
+  isManifest,
+  isPartitionOfFiles,
+  manifestsPartition,
+  partCountOf,
+  type Manifest,
+} from '@cipherlog/value/file-manifest'
 import type { OpenedRecord } from '../verify/export/record-lines.ts'
 import { partsPrefix } from '../verify/export/write-lines.ts'
 

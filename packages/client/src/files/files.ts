@@ -2,8 +2,8 @@
  * The handle of `log.files` (docs/coding/files.md). It loads the rest of this folder at its first call, so that browsers
  * download that code only if they use files.
  */
-import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import type { Value } from '../model/content.ts'
+import { checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import type { Value } from '@cipherlog/value/content'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ResponseBody } from '../model/response-body.ts'
 import type { ListOptions } from '../read/listing.ts'

@@ -7,10 +7,10 @@
  */
 import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
+import { checkedName } from '@cipherlog/value/content'
+import { isCount, isHex, manifestsPartition, partsMax } from '@cipherlog/value/file-manifest'
+import { nameBytesMax } from '@cipherlog/value/unicode-forms'
 import type { Cipherlog } from '../cipherlog.ts'
-import { isCount, isHex, manifestsPartition, partsMax } from './file-manifest.ts'
-import { checkedName } from '../model/content.ts'
-import { nameBytesMax } from '../model/unicode-forms.ts'
 import type { Kv } from '../values/kv.ts'
 
 export type FileHost = Pick<

@@ -1,7 +1,7 @@
 /** Checks the kind and the size of a source of `files.put`. */
-import { kindOf } from '../model/realm.ts'
+import { fileBytesMax } from '@cipherlog/value/file-manifest'
+import { kindOf } from '@cipherlog/value/realm'
 import { isBlob, isWebStream } from './chunks.ts'
-import { fileBytesMax } from './file-manifest.ts'
 
 const isIterable = (source: unknown): source is Iterable<Uint8Array> | AsyncIterable<Uint8Array> =>
   Symbol.iterator in Object(source) || Symbol.asyncIterator in Object(source)

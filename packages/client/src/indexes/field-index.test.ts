@@ -1,5 +1,5 @@
+import type { Value } from '@cipherlog/value/content'
 import { describe, expect, test } from 'vitest'
-import type { Value } from '../model/content.ts'
 import { FieldIndex, tokensMax, type LookupValue } from './field-index.ts'
 
 const entry = {

@@ -6,10 +6,10 @@ import { encode, normalized, toHex } from '@cipherlog/core'
 import { labelledMac, labels, type Label } from '@cipherlog/crypto/hash'
 import { indexHashInput, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
+import type { Value } from '@cipherlog/value/content'
+import { isBytes, isDate, kindOf } from '@cipherlog/value/realm'
+import { composed } from '@cipherlog/value/unicode-forms'
 import type { NameScope } from '../keys/names.ts'
-import type { Value } from '../model/content.ts'
-import { isBytes, isDate, kindOf } from '../model/realm.ts'
-import { composed } from '../model/unicode-forms.ts'
 import { rowsOf, tokensMax } from './rows.ts'
 
 export { tokensMax }

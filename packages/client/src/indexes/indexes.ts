@@ -1,6 +1,7 @@
 /**
  * The field indexes of a handle (docs/internals/indexes.md). The module is loaded when a handle first meets an index.
  */
+import type { Value } from '@cipherlog/value/content'
 import type { NameScope } from '../keys/names.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
@@ -19,7 +20,6 @@ import { writeIndexed } from './indexed-write.ts'
 import { confirmed, entryAt, entryIn, recordNamed, recordOf } from './records.ts'
 import { isStale } from './scan.ts'
 import { withEntries } from './with-entries.ts'
-import type { Value } from '../model/content.ts'
 
 export class Indexes implements IndexContext {
   readonly reader: Reader

@@ -1,7 +1,7 @@
 /** Lookups against an obvious reference, on generated records. */
+import type { Value } from '@cipherlog/value/content'
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import type { Value } from '../model/content.ts'
 import { FieldIndex } from './field-index.ts'
 
 const entry = {

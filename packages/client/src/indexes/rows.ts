@@ -4,8 +4,8 @@
  * Invariant: fields whose paths pass through the same array take their values from the same element.
  */
 import { commandsPerBundleMax } from '@cipherlog/format'
-import type { Value } from '../model/content.ts'
-import { isPlain } from '../model/realm.ts'
+import type { Value } from '@cipherlog/value/content'
+import { isPlain } from '@cipherlog/value/realm'
 
 /** A record and its entries are one transaction. */
 export const tokensMax = commandsPerBundleMax - 1

@@ -7,7 +7,7 @@
 import { decode, DecodeError, equalBytes, toHex } from '@cipherlog/core'
 import { definitionsIdOf, indexDefinitions, inheritedCountOf, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
-import type { Value } from '../model/content.ts'
+import type { Value } from '@cipherlog/value/content'
 import { keyMissing } from '../model/errors.ts'
 import { versionsOf, type Version } from '../read/key-history.ts'
 import { isGone } from '../read/proven-put.ts'

@@ -6,8 +6,8 @@
  */
 import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
 import { commandArguments } from '@cipherlog/format'
-import { decodeContent } from '../model/content.ts'
-import { composed } from '../model/unicode-forms.ts'
+import { decodeContent } from '@cipherlog/value/content'
+import { composed } from '@cipherlog/value/unicode-forms'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import type { HowAsked } from '../read/reader.ts'
 import { namesMax, type Commands } from '../transactions/attempt.ts'

@@ -1,6 +1,6 @@
 /** Blinds a subject like a name, in the unnamed namespace, which cannot hold values (docs/reference/protocol.md "Erasures"). */
 import { blindName } from '@cipherlog/crypto/seal'
-import { checkedName } from '../model/content.ts'
+import { checkedName } from '@cipherlog/value/content'
 import { isSubjectId, subjectIdOf } from '../model/subject-id.ts'
 import type { Entry, Keyring } from './keyring.ts'
 

@@ -5,9 +5,9 @@
  * than the last sync, and its writer would then give the same numbers to other changes.
  */
 import { systemRandom, toHex } from '@cipherlog/core'
-import { checkArgument } from '../model/arguments.ts'
-import { checkedName, isSameValue, type Value } from '../model/content.ts'
-import { kindOf } from '../model/realm.ts'
+import { checkArgument } from '@cipherlog/value/arguments'
+import { checkedName, isSameValue, type Value } from '@cipherlog/value/content'
+import { kindOf } from '@cipherlog/value/realm'
 import type { Kv } from '../values/kv.ts'
 import type { UpdateOptions } from '../write/update-options.ts'
 import type { Mergeable } from './mergeable.ts'

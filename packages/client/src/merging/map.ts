@@ -7,7 +7,7 @@
  * removed entries take no space, except for one number where their type counts for each writer (lives.ts). Versions are
  * merged only when they are read: merged earlier, a version would bring back parts of another one that was removed meanwhile.
  */
-import { isPlain } from '../model/realm.ts'
+import { isPlain } from '@cipherlog/value/realm'
 import { changeInLife, plainWriter, removalsOf } from './lives.ts'
 import type { Mergeable } from './mergeable.ts'
 import { advanced, countOf, joinClocks, renamed, type VectorClock } from './vector-clock.ts'

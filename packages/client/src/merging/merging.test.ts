@@ -1,7 +1,7 @@
 import { byForm } from '@cipherlog/testkit/long-form'
+import { decodeContent, encodeContent, type Value } from '@cipherlog/value/content'
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { decodeContent, encodeContent, type Value } from '../model/content.ts'
 import { balance, tally } from './counters.ts'
 import { mapOf } from './map.ts'
 import type { Mergeable } from './mergeable.ts'

@@ -2,7 +2,7 @@
  * Vector clocks: how many changes of each writer a state contains. They tell what happened before what, without a common
  * clock.
  */
-import { kindOf } from '../model/realm.ts'
+import { kindOf } from '@cipherlog/value/realm'
 
 /** Changes by name of their writer; a writer without changes is absent. */
 export type VectorClock = Readonly<Record<string, number>>

@@ -1,8 +1,8 @@
 import { fromHex, toHex } from '@cipherlog/core'
+import { checkedAttribution, decodeAnyContent, decodeContent, encodeContent } from '@cipherlog/value/content'
 import { expect, onTestFinished, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { checkedAttribution, decodeAnyContent, decodeContent, encodeContent } from './content.ts'
 
 test('a write without by and reason keeps its bytes, and one with either has five items', () => {
   expect(toHex(encodeContent('a', 1, undefined, undefined, checkedAttribution({ by: undefined })))).toBe('82616101')

@@ -3,7 +3,7 @@
  * bytes that were sent.
  */
 import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
-import type { OptionKinds } from './arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 
 /**
  * Options that every call accepts. If a write ends early after it was sent, the error is

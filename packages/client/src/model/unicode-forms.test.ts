@@ -1,6 +1,6 @@
+import { composed, readableForms, storedForms } from '@cipherlog/value/unicode-forms'
 import { beforeAll, describe, expect, test, vi } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import { composed, readableForms, storedForms } from './unicode-forms.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 const typed = 'Übersicht Köln.pdf'

@@ -15,10 +15,10 @@ import {
   type PlacementLimits,
 } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
+import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
 import type { CallOptions } from '../model/deadline.ts'
 import { Kv } from '../values/kv.ts'
 import type { KeyAge } from '../verify/key-ages.ts'

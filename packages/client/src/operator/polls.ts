@@ -1,13 +1,13 @@
 /** Creates polls (docs/reference/protocol.md "Polls"). */
+import { visibleName, RefusedError } from '@cipherlog/core'
 import { suites, readPolicies } from '@cipherlog/format'
 import { pollOptionsMax } from '@cipherlog/format/poll'
 import { pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
+import { checkArgument } from '@cipherlog/value/arguments'
 import type { Cipherlog } from '../cipherlog.ts'
-import { checkArgument } from '../model/arguments.ts'
 import { requireRulesForWrites } from '../verify/namespaces.ts'
 import { millisecondsOf } from '../watch/log-time.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
-import { visibleName, RefusedError } from '@cipherlog/core'
 
 /** A poll opens this long before it is created, because the log time of a group may lag behind that of the root log. */
 const leadMs = 60_000

@@ -30,9 +30,9 @@ import {
   type ClientEntry,
   type KeyVersionClaim,
 } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Entry } from '../keys/keyring.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
 import { requireRulesForWrites } from '../verify/namespaces.ts'
 import { optionsOf } from './calls/definition-fields.ts'

@@ -12,12 +12,12 @@ import {
   routingKeyOf,
   type Registry,
 } from '@cipherlog/registry'
-import { isPartitionOfFiles } from '../files/file-manifest.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { checkedPartition } from '@cipherlog/value/content'
+import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import type { FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { NameScope } from '../keys/names.ts'
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { checkedPartition } from '../model/content.ts'
 import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { erasePartitionIds, LastErasures } from '../values/erasures.ts'
 import { eraseOperation } from '../values/subject.ts'

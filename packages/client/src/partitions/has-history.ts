@@ -5,7 +5,7 @@
  * Invariant: an erasure alone is no history. Otherwise the repetition of a call that has missed its data would succeed.
  */
 import { errorCode } from '@cipherlog/core'
-import { manifestsPartition } from '../files/file-manifest.ts'
+import { manifestsPartition } from '@cipherlog/value/file-manifest'
 import { Layout } from '../files/layout.ts'
 import type { NameScope } from '../keys/names.ts'
 import { wasWritten } from '../read/key-history.ts'

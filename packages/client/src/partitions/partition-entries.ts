@@ -5,12 +5,12 @@
  */
 import { equalBytes } from '@cipherlog/core'
 import { partitionOfKey } from '@cipherlog/format'
+import type { Value } from '@cipherlog/value/content'
 import { kvAt } from '../indexes/entries.ts'
 import type { FieldIndex } from '../indexes/field-index.ts'
 import { confirmed, entryAt, entryIn } from '../indexes/records.ts'
 import { isStale } from '../indexes/scan.ts'
 import type { NameScope } from '../keys/names.ts'
-import type { Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { timeOfErasure } from '../watch/partition-history.ts'
 import { inBatches } from './batches.ts'

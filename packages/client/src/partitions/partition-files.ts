@@ -4,13 +4,13 @@
  * Invariant: a record that leads to an upload is erased after its parts, so a repetition finds what is left.
  */
 import { CipherlogError, utf8 } from '@cipherlog/core'
-import { isManifest } from '../files/file-manifest.ts'
+import type { Value } from '@cipherlog/value/content'
+import { isManifest } from '@cipherlog/value/file-manifest'
+import { nameBytesMax } from '@cipherlog/value/unicode-forms'
 import { isUpload, Layout, leaseName, type Upload } from '../files/layout.ts'
 import { eraseInEachGroup } from '../files/removal.ts'
 import type { NameScope } from '../keys/names.ts'
-import type { Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
-import { nameBytesMax } from '../model/unicode-forms.ts'
 import type { Listed } from '../read/listing.ts'
 import { eraseKey, erasePartitionId, type LastErasures } from '../values/erasures.ts'
 import type { Kv } from '../values/kv.ts'

@@ -6,10 +6,10 @@
 import { bytesToBigint, decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
 import { commandArguments, type CommandHead } from '@cipherlog/format'
 import { commitmentSaltBytes, commitTo, type Opening } from '@cipherlog/format/own-circuit'
+import { decodeContent, type Content } from '@cipherlog/value/content'
+import { composed } from '@cipherlog/value/unicode-forms'
 import type { Names } from '../keys/names.ts'
-import { decodeContent, type Content } from '../model/content.ts'
 import { wrongName } from '../model/value-problems.ts'
-import { composed } from '../model/unicode-forms.ts'
 import { BehindError } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 

@@ -2,16 +2,16 @@
  * Reads the history of a name: all its values and deletions, or the value at a position. Replicas search their logs for
  * it. Each version is proven, but that none is missing is only the replica's claim.
  */
-import { CipherlogError, DecodeError, equalBytes, isAllZero, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPosition, type HistoryQuery, type KeyHistory } from '@cipherlog/api'
+import { CipherlogError, DecodeError, equalBytes, isAllZero, VerificationError } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
+import type { OptionKinds } from '@cipherlog/value/arguments'
+import { attributionIn } from '@cipherlog/value/attribution'
+import type { Value } from '@cipherlog/value/content'
+import { composed, readableForms } from '@cipherlog/value/unicode-forms'
 import type { NameScope } from '../keys/names.ts'
-import type { OptionKinds } from '../model/arguments.ts'
-import { attributionIn } from '../model/attribution.ts'
-import type { Value } from '../model/content.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { anotherCommand } from '../model/errors.ts'
-import { composed, readableForms } from '../model/unicode-forms.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'

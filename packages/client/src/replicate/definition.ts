@@ -1,7 +1,7 @@
 /** The arguments of `replicate`, and their checks. */
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { kindOf } from '@cipherlog/value/realm'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
-import { kindOf } from '../model/realm.ts'
 import { parsePosition } from '../verify/positions.ts'
 
 /** The facts about a command that are the same in every instance. */

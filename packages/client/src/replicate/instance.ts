@@ -1,6 +1,6 @@
 /** Joins a replay to the log: it follows the partition, and gives the sender of each record its result. */
 import { CipherlogError, equalBytes, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
-import type { Tags } from '../model/content.ts'
+import type { Tags } from '@cipherlog/value/content'
 import type { Deadline } from '../model/deadline.ts'
 import type { AppendLog } from '../values/append-log.ts'
 import type { LogContext } from '../watch/log-entry.ts'

@@ -5,7 +5,7 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
-import { checkArgument } from '../model/arguments.ts'
+import { checkArgument } from '@cipherlog/value/arguments'
 import { RejectedError } from '../model/errors.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import { isCount, keyLifeMsDefault, type AnyMachine, type CommandFacts } from './definition.ts'

@@ -2,7 +2,7 @@
  * Keeps the function of a `read` from changing the state, as `state.items.sort()` would. A copy for each read would cost as much as
  * the state is large. Dates, bytes, frozen objects and instances of classes are passed as they are.
  */
-import { isPlain, kindOf } from '../model/realm.ts'
+import { isPlain, kindOf } from '@cipherlog/value/realm'
 
 type Collection = Map<unknown, unknown> | Set<unknown>
 

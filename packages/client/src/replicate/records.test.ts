@@ -1,6 +1,6 @@
+import { decodeContent, encodeContent, type Value } from '@cipherlog/value/content'
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { decodeContent, encodeContent, type Value } from '../model/content.ts'
 import { keyLifeOf, packProposal, unpackProposal, withKeyLife, type Proposal } from './records.ts'
 
 function appended(value: unknown): unknown {

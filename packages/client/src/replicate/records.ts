@@ -1,5 +1,5 @@
 /** The records that the instances of a machine append (docs/internals/replicated-machines.md). Any writer can append others. */
-import { isPlain } from '../model/realm.ts'
+import { isPlain } from '@cipherlog/value/realm'
 import { isCount, keyLifeMsDefault } from './definition.ts'
 
 /** By its `id`, an instance recognises its own record in the log. */

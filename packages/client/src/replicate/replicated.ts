@@ -1,7 +1,7 @@
 /** The handle that `AppendLog.replicate` returns (docs/coding/replicate.md). */
 import { CipherlogError } from '@cipherlog/core'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
-import type { Value } from '../model/content.ts'
+import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
+import type { Value } from '@cipherlog/value/content'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { checkKeyText, writeOptionKinds } from '../write/idempotency-key.ts'
 import type { Instance, InstanceContext } from './instance.ts'

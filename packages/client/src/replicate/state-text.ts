@@ -7,7 +7,7 @@
  */
 import { concatBytes, fromHex, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { isBytes, isPlain, kindOf } from '../model/realm.ts'
+import { isBytes, isPlain, kindOf } from '@cipherlog/value/realm'
 
 /** An array is a marker. That of a container gives the number of its entries, which follow it. */
 type Token = null | boolean | number | string | readonly [kind: string, argument?: number | string]

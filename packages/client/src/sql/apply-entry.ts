@@ -5,9 +5,9 @@
  */
 import { CipherlogError, decode, equalBytes } from '@cipherlog/core'
 import { commandArguments, erasesPartition, expiryTime } from '@cipherlog/format'
+import type { UnreadableValue } from '@cipherlog/value/content'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { wrongName } from '../model/value-problems.ts'
-import type { UnreadableValue } from '../model/content.ts'
 import type { StoredEntry } from '../watch/log-entry.ts'
 import { lost } from '../watch/proven/accepted-losses.ts'
 import type { FollowedLeaf } from '../watch/proven/follower.ts'

@@ -5,9 +5,9 @@
  * SQLite would store a value of another type unchanged, and compare it wrongly.
  */
 import { fromHex } from '@cipherlog/core'
-import { isShortenedBySpreadsheet, readBoolean, readDouble, readInteger, readTime } from '../fields/index.ts'
-import type { Value } from '../model/content.ts'
-import { isBytes, isDate } from '../model/realm.ts'
+import type { Value } from '@cipherlog/value/content'
+import { isShortenedBySpreadsheet, readBoolean, readDouble, readInteger, readTime } from '@cipherlog/value/fields'
+import { isBytes, isDate } from '@cipherlog/value/realm'
 import type { ColumnType, SqlValue } from './types.ts'
 
 interface TypeRule {

@@ -1,8 +1,8 @@
 /** Checks the options `columns` and `search` of a view, and gives the cells of a value. It needs no SQLite. */
-import { FieldFinder } from '../fields/field-finder.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
-import type { Value } from '../model/content.ts'
-import { kindOf } from '../model/realm.ts'
+import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
+import type { Value } from '@cipherlog/value/content'
+import { FieldFinder } from '@cipherlog/value/fields/field-finder'
+import { kindOf } from '@cipherlog/value/realm'
 import { cellOf, columnTypes } from './column-types.ts'
 import type { ColumnType, SqlColumn, SqlValue } from './types.ts'
 

@@ -4,8 +4,8 @@
  * Invariant: no result waits in a queue, so a slow reader gets only the newest one, and costs nothing meanwhile.
  */
 import { equalBytes, errorCode, type TimedClock } from '@cipherlog/core'
+import { isBytes } from '@cipherlog/value/realm'
 import { interruptible } from '../model/deadline.ts'
-import { isBytes } from '../model/realm.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import { objectsOf } from './query.ts'
 import type { Change, SqlTable, SqlValue } from './types.ts'

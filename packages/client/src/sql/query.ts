@@ -5,9 +5,9 @@
  * SQLite compiles only the first statement of a text, and `query_only` stops the writes that can follow `with`.
  */
 import { BoundedCache, CipherlogError } from '@cipherlog/core'
-import { checkArgument } from '../model/arguments.ts'
-import { checkedPartition } from '../model/content.ts'
-import { isBytes, isDate, kindOf } from '../model/realm.ts'
+import { checkArgument } from '@cipherlog/value/arguments'
+import { checkedPartition } from '@cipherlog/value/content'
+import { isBytes, isDate, kindOf } from '@cipherlog/value/realm'
 import { columnTypes } from './column-types.ts'
 import type { DeclaredColumns } from './columns.ts'
 import type { SqlParameter, SqlTable, SqlValue } from './types.ts'

@@ -5,7 +5,7 @@
  * still has erased bytes is marked.
  */
 import type { TimedClock } from '@cipherlog/core'
-import type { UnreadableValue } from '../model/content.ts'
+import type { UnreadableValue } from '@cipherlog/value/content'
 import type { Database } from './database.ts'
 import type { Partitions } from './query.ts'
 import type { Change } from './types.ts'

@@ -1,10 +1,10 @@
 /** What an application declares about its statistics, and the checks that bring it into one canonical form. */
 import { compareBytes, normalized, utf8 } from '@cipherlog/core'
 import { measureDecimalsMax } from '@cipherlog/format/statistics'
-import { readDecimal } from '../fields/numbers.ts'
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { checkedName } from '../model/content.ts'
-import { kindOf } from '../model/realm.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { checkedName } from '@cipherlog/value/content'
+import { readDecimal } from '@cipherlog/value/fields/numbers'
+import { kindOf } from '@cipherlog/value/realm'
 
 /** A number that each row has, or lacks. */
 export interface MeasureDeclaration {

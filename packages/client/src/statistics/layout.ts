@@ -7,7 +7,7 @@ import { CipherlogError, counted, encode } from '@cipherlog/core'
 import { formatVersion, namespaceName, type NamespaceDefinition } from '@cipherlog/format'
 import { declarationHash, statisticsSlots } from '@cipherlog/format/statistics'
 import { storedNameOf } from '@cipherlog/registry'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
 import {
   checkedDeclaration,
   declarationKinds,

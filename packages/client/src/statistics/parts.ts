@@ -6,7 +6,7 @@
  */
 import { BoundedCache, errorCode, fromHex, toHex, utf8 } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
-import { checkedCellName } from '../model/content.ts'
+import { checkedCellName } from '@cipherlog/value/content'
 import { listCells } from '../sums/cell-listing.ts'
 import { readCell } from '../sums/cell-proof.ts'
 import type { CellsContext } from '../sums/counter.ts'

@@ -7,7 +7,7 @@
 import { CipherlogError, errorCode, nearest, PolicyError, Semaphore, utf8 } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { declaredNameOf, statisticsNamed, storedNameOf } from '@cipherlog/registry'
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import type { CellsContext } from '../sums/counter.ts'

@@ -1,6 +1,6 @@
 /** Answers from totals. All arithmetic is on integers, and each answer is rounded once, to the nearest double. */
-import { decimalText } from '../fields/numbers.ts'
-import { checkArgument } from '../model/arguments.ts'
+import { checkArgument } from '@cipherlog/value/arguments'
+import { decimalText } from '@cipherlog/value/fields/numbers'
 import type { Category, StatisticsDeclaration } from './declaration.ts'
 import { productIndex, type Layout, type PlacedMeasure } from './layout.ts'
 

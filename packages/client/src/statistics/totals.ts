@@ -1,6 +1,6 @@
 /** Adds rows up in this process, before anything is encrypted. Nothing is rounded or guessed, and a bad row refuses them all. */
 import { foldLabel, recognizeCopies } from '@cipherlog/core'
-import { decimalText, readBoolean, readDecimal, readDouble } from '../fields/numbers.ts'
+import { decimalText, readBoolean, readDecimal, readDouble } from '@cipherlog/value/fields/numbers'
 import { categoryText, missingText, othersText, type Grouping, type Measure } from './declaration.ts'
 import { emptyTotals, productIndex, rowsMax, type Layout } from './layout.ts'
 

@@ -5,9 +5,9 @@
  * when its appends have their positions.
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
-import { checkOptions } from '../model/arguments.ts'
-import type { Attribution } from '../model/attribution.ts'
-import { checkedAttribution } from '../model/content.ts'
+import { checkOptions } from '@cipherlog/value/arguments'
+import type { Attribution } from '@cipherlog/value/attribution'
+import { checkedAttribution } from '@cipherlog/value/content'
 import { cancellable, withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'

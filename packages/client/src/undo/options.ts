@@ -1,8 +1,8 @@
 /** The options and the results of `log.undo` (docs/operating/undo.md). */
 import { CipherlogError, counted } from '@cipherlog/core'
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { attributionKinds, type Attribution } from '../model/attribution.ts'
-import { checkedPartition } from '../model/content.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { attributionKinds, type Attribution } from '@cipherlog/value/attribution'
+import { checkedPartition } from '@cipherlog/value/content'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { millisecondsOf, type Moment } from '../watch/log-time.ts'
 

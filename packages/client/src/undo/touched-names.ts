@@ -4,9 +4,9 @@
  */
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime } from '@cipherlog/format'
-import { isPartitionOfFiles } from '../files/file-manifest.ts'
-import type { Value } from '../model/content.ts'
-import { composed } from '../model/unicode-forms.ts'
+import type { Value } from '@cipherlog/value/content'
+import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
+import { composed } from '@cipherlog/value/unicode-forms'
 import { erased, type LogContext } from '../watch/log-entry.ts'
 import { pastValues, writesSince } from '../watch/proven/past-values.ts'
 import type { MissingValue } from '../watch/unreadable.ts'

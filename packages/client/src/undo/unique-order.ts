@@ -4,9 +4,9 @@
  * Invariant: a name gets a unique value only after its present holder has given it up, or in the same transaction.
  */
 import { preparedBytesMax, transactionGroupsMax } from '@cipherlog/format/transaction'
+import { encodeContent } from '@cipherlog/value/content'
 import type { FieldIndex } from '../indexes/field-index.ts'
 import { confirmed, entryAt, holderOf } from '../indexes/records.ts'
-import { encodeContent } from '../model/content.ts'
 import { inBatches } from '../partitions/batches.ts'
 import { namesMax } from '../transactions/attempt.ts'
 import { retryTransient } from '../transport/read-retries.ts'

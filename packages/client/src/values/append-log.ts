@@ -7,9 +7,8 @@
 import { toHex, VerificationError } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
 import { countOperation } from '@cipherlog/registry'
-import type { Files } from '../files/files.ts'
-import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { attributionKinds, type Attribution } from '../model/attribution.ts'
+import { checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { attributionKinds, type Attribution } from '@cipherlog/value/attribution'
 import {
   checkedPartition,
   checkedTags,
@@ -17,7 +16,8 @@ import {
   type Tags,
   type WrittenValue,
   type Value,
-} from '../model/content.ts'
+} from '@cipherlog/value/content'
+import type { Files } from '../files/files.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definition.ts'
 import type { Replicated } from '../replicate/replicated.ts'

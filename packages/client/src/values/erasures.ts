@@ -23,7 +23,7 @@ import {
   type CosignerMember,
 } from '@cipherlog/format'
 import { partitionErasuresSince } from '@cipherlog/registry'
-import type { OptionKinds } from '../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import type { ReplicaErasures } from '../transport/connection.ts'
 import { memberAt } from '../transport/quorum-read.ts'

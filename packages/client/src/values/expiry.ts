@@ -1,7 +1,7 @@
 /** Expiry of values: the log time from which a name counts as absent, for every replica and auditor alike. */
 import { durationMs } from '@cipherlog/core'
 import type { Expiry } from '@cipherlog/format'
-import type { OptionKinds } from '../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { OrNone } from '../write/update-options.ts'
 
 /** When a value expires. */

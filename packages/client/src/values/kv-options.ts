@@ -1,6 +1,6 @@
 /** The options of a `kv` handle and of its calls. */
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { FindOptions } from '../indexes/find.ts'
-import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ReplicasAsked } from '../transport/quorum-read.ts'
 import type { ListAtOptions } from '../watch/proven/past-values.ts'

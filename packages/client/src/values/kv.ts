@@ -2,15 +2,15 @@
 import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
 import { hasRule, omissionsSince, routingKeyOf } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
+import { attributionIn, type Attribution } from '@cipherlog/value/attribution'
+import { checkedName, checkedPartition, encodeContent, type WrittenValue, type Value } from '@cipherlog/value/content'
+import { readableForms, storedForms } from '@cipherlog/value/unicode-forms'
 import type { IndexInfo, LookupValue } from '../indexes/field-index.ts'
 import type { FindOptions } from '../indexes/find.ts'
 import type { Indexes } from '../indexes/indexes.ts'
 import type { StoredName } from '../keys/names.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { attributionIn, type Attribution } from '../model/attribution.ts'
-import { checkedName, checkedPartition, encodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import { eachWithDeadline, withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
-import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import {
   valueAt,
   versionsOf,

@@ -27,8 +27,8 @@ import {
   type MachineDefinition,
   type MachineRecord,
 } from '@cipherlog/registry'
-import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { checkedName, decodeContent, type WrittenValue, type Value } from '@cipherlog/value/content'
 import { withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'

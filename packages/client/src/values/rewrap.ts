@@ -21,12 +21,12 @@ import {
   type Wrap,
 } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { Cipherlog } from '../cipherlog.ts'
 import { Envelopes, wrapInfoOf } from '../keys/envelopes.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { withBodies } from '../keys/seal-command.ts'
-import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'

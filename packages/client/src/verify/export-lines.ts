@@ -8,7 +8,7 @@ import { concatBytes, fromBase64, toBase64, toHex, VerificationError } from '@ci
 import { sha256 } from '@cipherlog/crypto/hash'
 import { bodiesBytesMax } from '@cipherlog/format'
 import type { ExportScope } from '@cipherlog/format/export-scope'
-import type { Content, Value } from '../model/content.ts'
+import type { Content, Value } from '@cipherlog/value/content'
 
 /** A byte of CBOR takes fewer than ten bytes as JSON, and less than two in the proof. */
 export const lineBytesMax: number = 12 * bodiesBytesMax

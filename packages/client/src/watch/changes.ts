@@ -1,7 +1,7 @@
 /** The arguments and results of `changes` of a `kv` or `log` handle. A page loads the stream itself at the first call. */
+import { checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { checkedTags, type Tags, type UnreadableValue, type Value } from '@cipherlog/value/content'
 import type { NameScope } from '../keys/names.ts'
-import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { checkedTags, type Tags, type UnreadableValue, type Value } from '../model/content.ts'
 import { interruptible } from '../model/deadline.ts'
 import type { Kv } from '../values/kv.ts'
 import { consumeOptionKinds, type ConsumeOptions, type Consumers } from './consume.ts'

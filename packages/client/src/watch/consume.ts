@@ -5,8 +5,8 @@
  * stored within a second. So after a crash, about a second's worth of entries is delivered again. A handler that ends
  * after a stop may have given up, so its entry counts only with `finishOnAbort`.
  */
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { Keyring } from '../keys/keyring.ts'
-import type { OptionKinds } from '../model/arguments.ts'
 import { deriveStream, eachWithDeadline, withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
 import type { Consumer } from './consumer-entries.ts'

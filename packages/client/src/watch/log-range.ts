@@ -1,5 +1,5 @@
 /** The options with which `read` and `watch` choose a part of the log. */
-import type { OptionKinds } from '../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { Moment } from './log-time.ts'
 
 /** The part of the log to read: from a leaf, a position or a time, up to a position or a time. */

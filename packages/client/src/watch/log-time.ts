@@ -2,7 +2,7 @@
  * Finds a time on the log by binary search, which works because log time never decreases. Each leaf record that is
  * compared is proven, so a replica cannot mislead the search.
  */
-import { isDate } from '../model/realm.ts'
+import { isDate } from '@cipherlog/value/realm'
 import type { OpenLog } from '../verify/logs.ts'
 import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
 

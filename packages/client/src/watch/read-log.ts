@@ -4,13 +4,13 @@
  *
  * A cursor consists of positions on the log, so it stays valid across restarts, later writes and restores.
  */
-import type { OptionKinds } from '../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
+import type { Value } from '@cipherlog/value/content'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { logRangeKinds, type LogRange } from './log-range.ts'
 import type { PageOptions } from './read-backwards.ts'
 import { follow, followedName } from './watch.ts'
-import type { Value } from '../model/content.ts'
 
 /** Entries are in memory together, each with its value. */
 const limitMax = 10_000

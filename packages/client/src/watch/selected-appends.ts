@@ -2,8 +2,8 @@
  * Reads the appends of one partition, by their tags. A replica is asked to leave the other leaves out, and the client selects
  * the commands again from their signed heads. So a replica that ignores the selection only costs time.
  */
+import type { Tags } from '@cipherlog/value/content'
 import type { NameScope } from '../keys/names.ts'
-import type { Tags } from '../model/content.ts'
 import { eachWithDeadline } from '../model/deadline.ts'
 import { readWithDeadline, retryUntilAborted } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'

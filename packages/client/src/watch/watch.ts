@@ -4,7 +4,7 @@
  */
 import { PolicyError } from '@cipherlog/core'
 import { resolveName } from '@cipherlog/registry'
-import type { OptionKinds } from '../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import { eachWithDeadline, callOptionKinds } from '../model/deadline.ts'
 import { retryUntilAborted } from '../transport/read-retries.ts'
 import type { LogView } from '../verify/log-view.ts'

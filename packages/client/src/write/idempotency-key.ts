@@ -5,7 +5,7 @@
 import { encode, utf8 } from '@cipherlog/core'
 import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
 import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
-import type { OptionKinds } from '../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { WriteTarget } from './write.ts'
 import type { Writer } from './writer.ts'

@@ -14,11 +14,11 @@ import {
   transactionsSince,
   type Registry,
 } from '@cipherlog/registry'
+import { checkFits, isAttributed } from '@cipherlog/value/content'
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
 import { sealContent, startHead, newValueFormat as valueFormat, withBodies } from '../keys/seal-command.ts'
-import { checkFits, isAttributed } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { Replicas } from '../transport/replicas.ts'

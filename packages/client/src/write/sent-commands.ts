@@ -12,7 +12,7 @@ import {
   type CipherlogError,
 } from '@cipherlog/core'
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
-import { checkOptions } from '../model/arguments.ts'
+import { checkOptions } from '@cipherlog/value/arguments'
 import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'

@@ -1,7 +1,7 @@
 /** A value that is read, changed and written again keeps its subject and its expiry, unless the caller gives others. */
 import { argumentsIn, cleared, type CommandHead } from '@cipherlog/format'
-import type { OptionKinds } from '../model/arguments.ts'
-import { attributionKinds, type Attribution } from '../model/attribution.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
+import { attributionKinds, type Attribution } from '@cipherlog/value/attribution'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import type { SubjectOptions } from '../values/subject.ts'

@@ -1,6 +1,6 @@
 /** The records of an audited trail, with filters, a jump to a position or time, and the details of one record. */
-import { readTime } from '@cipherlog/client/fields'
 import { commandsPerBundleMax } from '@cipherlog/format'
+import { readTime } from '@cipherlog/value/fields'
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { countOfText, countText } from '../shell/text.ts'
 import { LongList } from './long-list.ts'

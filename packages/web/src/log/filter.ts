@@ -1,6 +1,6 @@
 /** The filter of the Log tab, and its form in the URL's fragment: `#log/namespace=orders&verdict=rejected`. */
-import { readTime } from '@cipherlog/client/fields'
 import { verdictName, verdicts } from '@cipherlog/format'
+import { readTime } from '@cipherlog/value/fields'
 
 const fields = ['namespace', 'client', 'verdict', 'from', 'until', 'log'] as const
 const verdictNames = ['rejected', ...Object.keys(verdicts)]

@@ -14,7 +14,7 @@ import { testWorld } from '../../../../packages/client/src/fixtures/test-world.f
 import { RejectedError } from '../../../../packages/client/src/model/errors.ts'
 import { Reader } from '../../../../packages/client/src/read/reader.ts'
 import type { FilePutOptions, Files } from '../../../../packages/client/src/files/files.ts'
-import { fileBytesMax, partBytes } from '../../../../packages/client/src/files/file-manifest.ts'
+import { fileBytesMax, partBytes } from '../../../../packages/value/src/file-manifest.ts'
 import { Layout } from '../../../../packages/client/src/files/layout.ts'
 import { leaseMs, smallBytesMax } from '../../../../packages/client/src/files/upload.ts'
 

@@ -10,7 +10,7 @@ import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.f
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { copiedBodies } from '../../../../packages/client/src/model/large-buffers.ts'
 import { openSent } from '../../../../packages/client/src/write/session-recovery.ts'
-import { partBytes } from '../../../../packages/client/src/files/file-manifest.ts'
+import { partBytes } from '../../../../packages/value/src/file-manifest.ts'
 import { PartWindow, partsInFlightMax } from '../../../../packages/client/src/files/part-window.ts'
 import { leaseMs } from '../../../../packages/client/src/files/upload.ts'
 

@@ -11,7 +11,7 @@ import { endLocksBeforeReads } from '../../../../packages/client/src/fixtures/te
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import { Names } from '../../../../packages/client/src/keys/names.ts'
-import { encodeContent, type Value } from '../../../../packages/client/src/model/content.ts'
+import { encodeContent, type Value } from '../../../../packages/value/src/content.ts'
 import { sealContent } from '../../../../packages/client/src/keys/seal-command.ts'
 
 const opened: Cipherlog[] = []

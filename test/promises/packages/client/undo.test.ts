@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { endLocksBeforeReads } from '../../../../packages/client/src/fixtures/test-bank.fixture.ts'
 import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
-import type { Value } from '../../../../packages/client/src/model/content.ts'
+import type { Value } from '../../../../packages/value/src/content.ts'
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 import type { UndoOptions } from '../../../../packages/client/src/undo/options.ts'
 

@@ -14,7 +14,7 @@ import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { isValidKey } from '../../../../examples/verifier/primitives.ts'
 import { decodeContent } from '../../../../examples/verifier/value.ts'
-import * as product from '../../../../packages/client/src/model/content.ts'
+import * as product from '../../../../packages/value/src/content.ts'
 import {
   attempt,
   byExample,

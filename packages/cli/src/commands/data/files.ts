@@ -122,7 +122,7 @@ async function put(
   const stats = path !== '-' ? await stat(path) : context.stdin === process.stdin ? fstatSync(0) : undefined
   if (stats?.isDirectory() === true)
     throw new UsageError(`${path === '-' ? 'Standard input' : path} is a folder. Pack it into one file first.`)
-  const { fileBytesMax } = await import('@cipherlog/client/files/manifest')
+  const { fileBytesMax } = await import('@cipherlog/value/file-manifest')
   if (stats?.isFile() === true && stats.size > fileBytesMax)
     throw new UsageError(`The file has ${stats.size} bytes, and the limit is ${fileBytesMax}. Divide it first.`)
   await withReadOnlyLog(context, async (log) => {

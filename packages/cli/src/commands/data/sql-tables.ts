@@ -2,8 +2,8 @@
 import { opensNewValues } from '@cipherlog/app/plan/needs'
 import type { Cipherlog } from '@cipherlog/client'
 import { canBeTable } from '@cipherlog/client/sql/source'
-import { isPartitionOfFiles } from '@cipherlog/client/files/manifest'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import type { Context } from '../../session/context.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 

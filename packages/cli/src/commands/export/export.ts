@@ -10,14 +10,14 @@ import type {
   Warning,
   WatchOptions,
 } from '@cipherlog/client'
-import { decimalText } from '@cipherlog/client/fields'
-import { csvTable, exportedFields, withTypes, type ExportedFields } from '@cipherlog/client/fields/output'
 import { toStrictJson } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { openStream, requireWritable } from '@cipherlog/common/files'
 import { longLosses, shortPosition } from '@cipherlog/common/positions'
 import { parseMoment } from '@cipherlog/common/units'
 import { CipherlogError, counted } from '@cipherlog/core'
+import { decimalText } from '@cipherlog/value/fields'
+import { csvTable, exportedFields, withTypes, type ExportedFields } from '@cipherlog/value/fields/output'
 import { acceptLossHelp, collect, integer, noteTimes, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import type { UnreadableRecords } from '../../export/unreadable-records.ts'
@@ -286,7 +286,7 @@ async function* values(
   allPartitions: boolean,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
-  const { isPartitionOfFiles } = await import('@cipherlog/client/files/manifest')
+  const { isPartitionOfFiles } = await import('@cipherlog/value/file-manifest')
   for await (const { name, position, value, partition, expiresAt, subjectId } of listed) {
     found.records++
     found.hasFiles ||= isPartitionOfFiles(partition ?? '')

@@ -1,8 +1,8 @@
 /** `cipherlog read` for statistics: a table of the measures, and their histograms. */
 import type { Bucket, Category, StatisticsDeclaration, Summary } from '@cipherlog/client'
-import { nameAmong } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, counted, errorCode } from '@cipherlog/core'
+import { nameAmong } from '@cipherlog/value/fields'
 import type { Context } from '../../session/context.ts'
 import { withSidecarLog } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'

@@ -4,9 +4,9 @@
  * Invariant: a text that may be a missing value or a category is decided by the file, the declaration or an option, or it is refused.
  */
 import type { Category, StatisticsDeclaration, Value } from '@cipherlog/client'
-import { FieldFinder, readDecimal } from '@cipherlog/client/fields'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { normalized } from '@cipherlog/core'
+import { FieldFinder, readDecimal } from '@cipherlog/value/fields'
 import type { WrittenCell } from '../../import/csv-rows.ts'
 import { FieldTypes, type TypePlan } from '../../import/field-types.ts'
 import { readNumber } from '../../import/number-text.ts'

@@ -5,7 +5,7 @@
 import type { KnownOptions } from '@cipherlog/core'
 import { grant, namespaceDefinition, type NamespaceDefinition } from '@cipherlog/format'
 import type { SetKeyRules } from '@cipherlog/format/key-rules'
-import type { OptionKinds } from '../../model/arguments.ts'
+import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { CallOptions } from '../../model/deadline.ts'
 
 export const wantedNamespaceFields: OptionKinds<Omit<NamespaceDefinition, 'poll'>> = {

@@ -2,6 +2,7 @@
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { allowsKey, permanentLogsSince, shownName } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
+import { checkArgument } from '@cipherlog/value/arguments'
 import { defaultCircuit, requireRules, requireRulesForWrites } from '../../verify/namespaces.ts'
 import { logTimeOf, type EventSender } from '../event-sender.ts'
 import { judgeCircuits, warningOf } from '../access/findings.ts'
@@ -13,7 +14,6 @@ import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import { isAmong, localReaders } from '../reader-keys.ts'
 import { usualReadPolicy } from './compare.ts'
 import { requireFreeName } from './statistics.ts'
-import { checkArgument } from '../../model/arguments.ts'
 
 type Given = Parameters<Operator['createNamespace']>[0]
 

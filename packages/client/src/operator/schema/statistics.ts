@@ -2,7 +2,7 @@
 import { RefusedError } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { declaredNameOf, statisticsNamed, type Registry } from '@cipherlog/registry'
-import { checkOptions } from '../../model/arguments.ts'
+import { checkOptions } from '@cipherlog/value/arguments'
 import { statisticsNamespace } from '../../statistics/layout.ts'
 import type { EventSender } from '../event-sender.ts'
 import type { WantedNamespace } from './namespaces.ts'

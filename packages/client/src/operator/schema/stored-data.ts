@@ -1,7 +1,7 @@
 /** The parts of the SDK with which `cipherlog/app` checks and rewrites stored records. */
 export { indexedRowsOf } from '../../indexes/field-index.ts'
 export { isIdOfSubject } from '../../keys/subjects.ts'
-export { encodedAlone } from '../../model/content.ts'
+export { encodedAlone } from '@cipherlog/value/content'
 export { callOptionKinds, withDeadline } from '../../model/deadline.ts'
 export { isProblemOfValue } from '../../model/value-problems.ts'
 export { isReport, isRequest, unpackProposal } from '../../replicate/records.ts'

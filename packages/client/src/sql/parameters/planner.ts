@@ -3,7 +3,7 @@
  * Planning costs more than a lookup in an index, so a plan is kept, and serves again while its assumptions hold.
  */
 import type { StatementSync } from 'node:sqlite'
-import { isBytes } from '../../model/realm.ts'
+import { isBytes } from '@cipherlog/value/realm'
 import type { Catalog } from '../catalog.ts'
 import { columnTypes } from '../column-types.ts'
 import { foldCase, type Column } from '../columns.ts'

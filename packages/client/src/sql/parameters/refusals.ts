@@ -2,7 +2,7 @@
  * Finds the comparisons of times that no conversion can make right (docs/reference/sql.md#times). A query is refused only if it
  * cannot be right. If a unit or zone would be a guess, it is answered with a warning.
  */
-import { isOtherDate, readTime } from '../../fields/times.ts'
+import { isOtherDate, readTime } from '@cipherlog/value/fields/times'
 import { columnTypes } from '../column-types.ts'
 import { quoted } from '../query.ts'
 import type { SqlValue } from '../types.ts'

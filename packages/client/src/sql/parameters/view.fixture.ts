@@ -1,6 +1,6 @@
 /** The tables of a view without a cluster, and the ways in which programs spell a time. */
 import { systemClock } from '@cipherlog/core'
-import type { Value } from '../../model/content.ts'
+import type { Value } from '@cipherlog/value/content'
 import { declaredColumns } from '../columns.ts'
 import { Database } from '../database.ts'
 import { checkQuery } from '../query.ts'

@@ -6,7 +6,7 @@
  */
 import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import type { Value } from '../../model/content.ts'
+import type { Value } from '@cipherlog/value/content'
 import type { VerifiedDisclosure } from './verify-disclosure.ts'
 import { jsonOf } from '../export-lines.ts'
 

@@ -8,7 +8,7 @@ import type { Seen, TrustPolicy } from '@cipherlog/format'
 import { beginsAsDisclosure } from '@cipherlog/format/disclosure'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { verifyReceipt } from '@cipherlog/registry'
-import { checkArgument } from '../../model/arguments.ts'
+import { checkArgument } from '@cipherlog/value/arguments'
 import { verifyDisclosure } from '../disclosure/verify-disclosure.ts'
 import { reportScriptStart } from './report-file.ts'
 

@@ -1,7 +1,7 @@
 /** The first step of verifying an export: its events against its own evidence, with the trust policy alone. */
 import { PolicyError, refuseUnknownOptions } from '@cipherlog/core'
 import { trustPolicy as trustPolicyCodec } from '@cipherlog/format'
-import { checkArgument, checkOptions, type OptionKinds } from '../../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
 import type { ExportHeader } from '../export-lines.ts'
 import { EventCheck, type MatchedEvents } from './event-check.ts'
 import { linesOf, readHeader, requireScope, type EventDemands, type ExportChunks, type Line } from './export-file.ts'

@@ -16,7 +16,7 @@ import {
 import { sha256 } from '@cipherlog/crypto/hash'
 import { appendOperation } from '@cipherlog/format'
 import { kindOfExport, type ExportKind } from '@cipherlog/format/export-scope'
-import { attributionIn } from '../../model/attribution.ts'
+import { attributionIn } from '@cipherlog/value/attribution'
 import { openDisclosed } from '../disclosure/verify-disclosure.ts'
 import {
   malformed,

@@ -5,7 +5,7 @@
  */
 import { concatBytes, fromHex, toBase64 } from '@cipherlog/core'
 import { appendOperation, type CommandHead } from '@cipherlog/format'
-import type { Content, Value } from '../../model/content.ts'
+import type { Content, Value } from '@cipherlog/value/content'
 import { isJsonObject, lineOf, type ExportedRecord } from '../export-lines.ts'
 
 /** An applied write, as the log has it. */

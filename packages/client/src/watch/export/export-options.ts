@@ -1,7 +1,7 @@
 /** The options of exports with proofs. A page loads the exporter itself at the first call. */
-import { checkArgument, checkOptions, type OptionKinds } from '../../model/arguments.ts'
-import type { Attribution } from '../../model/attribution.ts'
-import { checkedName, type Tags, type Value } from '../../model/content.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import type { Attribution } from '@cipherlog/value/attribution'
+import { checkedName, type Tags, type Value } from '@cipherlog/value/content'
 import { callOptionKinds, eachWithDeadline, type CallOptions } from '../../model/deadline.ts'
 import { refuseAsText } from '../../model/response-body.ts'
 import type { NameScope } from '../../keys/names.ts'

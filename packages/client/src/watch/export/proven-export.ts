@@ -6,8 +6,8 @@
  */
 import { CipherlogError, errorCode, utf8 } from '@cipherlog/core'
 import { isOfWholeLog } from '@cipherlog/format/export-scope'
-import { attributionIn } from '../../model/attribution.ts'
-import type { Content } from '../../model/content.ts'
+import { attributionIn } from '@cipherlog/value/attribution'
+import type { Content } from '@cipherlog/value/content'
 import { disclosableOperation } from '../../verify/disclosure/verify-disclosure.ts'
 import { headerLine, recordLine, Trailer, unreadableLine } from '../../verify/export-lines.ts'
 import { factsOf, shownLine, unprovenLine, withheldLine, type Withholding } from '../../verify/export/write-lines.ts'

@@ -5,7 +5,7 @@
  * could hide any value.
  */
 import { emitWarning, PolicyError, VerificationError, type Warning } from '@cipherlog/core'
-import { checkArgument, type OptionKinds } from '../../model/arguments.ts'
+import { checkArgument, type OptionKinds } from '@cipherlog/value/arguments'
 import type { LogView } from '../../verify/log-view.ts'
 import { parsePosition } from '../../verify/positions.ts'
 

@@ -6,9 +6,9 @@
  */
 import { CipherlogError, counted, equalBytes, PolicyError, toHex, VerificationError } from '@cipherlog/core'
 import { partitionOfKey } from '@cipherlog/format'
+import { attributionIn, type Attribution, type RecordWriter } from '@cipherlog/value/attribution'
+import type { Value } from '@cipherlog/value/content'
 import type { NameScope } from '../../keys/names.ts'
-import { attributionIn, type Attribution, type RecordWriter } from '../../model/attribution.ts'
-import type { Value } from '../../model/content.ts'
 import type { CallOptions } from '../../model/deadline.ts'
 import { wrongName } from '../../model/value-problems.ts'
 import { readWithDeadline, retryTransient } from '../../transport/read-retries.ts'

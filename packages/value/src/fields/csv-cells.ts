@@ -2,7 +2,7 @@
  * Cells of an exported table (RFC 4180). No text in them runs as a formula when a spreadsheet opens the file: a tab is put
  * before its first character, as OWASP recommends, and an import of the file takes the tab away.
  */
-import type { Value } from '../model/content.ts'
+import type { Value } from '../content.ts'
 import { toStrictJson } from './json-text.ts'
 
 /**

@@ -2,8 +2,8 @@
  * Finds the field that a user means. A name means the field of exactly that name, else the only one that differs in case, else
  * the only one that also differs in spaces, underscores and hyphens. Failing that, its dots make a path.
  */
-import type { Value } from '../model/content.ts'
-import { isPlain } from '../model/realm.ts'
+import type { Value } from '../content.ts'
+import { isPlain } from '../realm.ts'
 
 type Fields = { readonly [name: string]: Value }
 

@@ -1,6 +1,6 @@
 /** Values as JSON that loses no digit. */
 import { toHex } from '@cipherlog/core'
-import type { Value } from '../model/content.ts'
+import type { Value } from '../content.ts'
 
 /**
  * Writes a value as JSON from which an import reads the same value. Bytes become hex, and dates their ISO

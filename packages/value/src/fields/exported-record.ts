@@ -2,7 +2,7 @@
  * The exported form of a record: its own fields, and beside them `cipherlog.position`, `cipherlog.time` and the like.
  * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
  */
-import type { Value } from '../model/content.ts'
+import type { Value } from '../content.ts'
 import { csvCell } from './csv-cells.ts'
 import { isFields } from './field-finder.ts'
 
