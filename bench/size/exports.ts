@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { TrustPolicy } from '@cipherlog/format'
-import { matchExportedEvents } from '@cipherlog/client/verify'
+import { matchExportedEvents } from '@cipherlog/verify'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { measured, ratio, short } from '../report.ts'
 import { repeat } from './records.ts'

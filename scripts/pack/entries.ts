@@ -29,7 +29,7 @@ export interface Entry {
 export const publicEntries: readonly Entry[] = [
   { name: '.', source: 'packages/client/src/index.ts', inBrowsers: true },
   { name: './app', source: 'packages/app/src/index.ts' },
-  { name: './verify', source: 'packages/client/src/verify/index.ts', inBrowsers: true },
+  { name: './verify', source: 'packages/verify/src/index.ts', inBrowsers: true },
   { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },
   { name: './operator', source: 'packages/client/src/operator/index.ts', inBrowsers: true },

@@ -1,5 +1,5 @@
 /** Changes a self-contained export as its dishonest exporter could. Each line has its line feed. */
-import { Trailer } from '@cipherlog/client/verify/export-lines'
+import { Trailer } from '@cipherlog/verify/export-lines'
 import { utf8 } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
@@ -10,7 +10,7 @@ import {
   parseEvidence,
   type LastLine,
   type Totals,
-} from '../../packages/client/src/verify/export/evidence-lines.ts'
+} from '../../packages/verify/src/export/evidence-lines.ts'
 
 const isRecord = (line: string | undefined): boolean => line?.startsWith('{"position":') === true
 

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import * as product from '@cipherlog/client/verify'
+import * as product from '@cipherlog/verify'
 import { CipherlogError } from '@cipherlog/core'
 import { expect, onTestFinished } from 'vitest'
 import { verifyDisclosure } from '../../../examples/verifier/disclosure.ts'

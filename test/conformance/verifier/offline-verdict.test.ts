@@ -1,6 +1,6 @@
 /** What the offline verdict says about the keys on which a self-contained export rests. */
-import { matchExportedEvents } from '@cipherlog/client/verify'
-import { eventsText } from '@cipherlog/client/verify/export-text'
+import { matchExportedEvents } from '@cipherlog/verify'
+import { eventsText } from '@cipherlog/verify/export/export-text'
 import { idOf, keyOf } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { trustPolicyOf } from '../../../packages/registry/src/example-cluster.fixture.ts'

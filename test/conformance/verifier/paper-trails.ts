@@ -1,6 +1,6 @@
 /** Builds trails with all keys at hand: a real ledger makes an honest log, and its quorum then signs a forged batch. */
 import { decode, encode, toHex, utf8 } from '@cipherlog/core'
-import { recordLine } from '@cipherlog/client/verify/export-lines'
+import { recordLine } from '@cipherlog/verify/export-lines'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { messageKeyOf, sealValue } from '@cipherlog/crypto/seal'
 import { batchRecord, contextBytes, group0, leafKinds, leafRecord, suites, type LeafRecord } from '@cipherlog/format'

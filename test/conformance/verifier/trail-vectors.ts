@@ -1,5 +1,5 @@
 /** The vectors for exports that need a forged trail or a faulty writer. Each expected outcome is stated here. */
-import { headerLine } from '@cipherlog/client/verify/export-lines'
+import { headerLine } from '@cipherlog/verify/export-lines'
 import { encode, toBase64, toHex, utf8 } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'

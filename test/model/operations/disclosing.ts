@@ -1,7 +1,7 @@
 /** Disclosures of single records, and the receipts of what is read. */
 import assert from 'node:assert/strict'
 import type { Cipherlog } from '@cipherlog/client'
-import { verifyDisclosure, type VerifiedDisclosure } from '@cipherlog/client/verify'
+import { verifyDisclosure, type VerifiedDisclosure } from '@cipherlog/verify'
 import { decode, encode, equalBytes } from '@cipherlog/core'
 import { disclosure as codec, disclosureV1 } from '@cipherlog/format/disclosure'
 import { ruledNamespace, type Command } from '../model.ts'

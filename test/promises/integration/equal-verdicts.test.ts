@@ -15,7 +15,7 @@ import {
   RejectedError,
 } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
-import { matchExportedEvents, verifyDisclosure, verifyReceipt } from '@cipherlog/client/verify'
+import { matchExportedEvents, verifyDisclosure, verifyReceipt } from '@cipherlog/verify'
 import { decode, encode, errorCode, toHex } from '@cipherlog/core'
 import { disclosure as disclosureV2, disclosureV1 } from '@cipherlog/format/disclosure'
 import { publicKeyOf } from '@cipherlog/crypto/signature'

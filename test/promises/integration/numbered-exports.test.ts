@@ -1,7 +1,7 @@
 /** The export of a partition proves offline that no event is missing, whatever its exporter signs and a replica sends. */
 import type { AppendLog, Cipherlog } from '@cipherlog/client'
-import { matchExportedEvents, type ListedRecord, type MatchOptions } from '@cipherlog/client/verify'
-import { eventsText } from '@cipherlog/client/verify/export-text'
+import { matchExportedEvents, type ListedRecord, type MatchOptions } from '@cipherlog/verify'
+import { eventsText } from '@cipherlog/verify/export/export-text'
 import { fromBase64, sleep, systemClock } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'

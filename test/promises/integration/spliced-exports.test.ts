@@ -1,7 +1,7 @@
 /** A restore gives the numbers of lost events to new ones. An exporter that signs a lost event in such a place is refused offline. */
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { matchExportedEvents } from '@cipherlog/client/verify'
+import { matchExportedEvents } from '@cipherlog/verify'
 import { decode, encode, fromBase64, toBase64, toHex } from '@cipherlog/core'
 import { groupReceipt, receipt } from '@cipherlog/format'
 import { decodeReceipt } from '@cipherlog/registry'

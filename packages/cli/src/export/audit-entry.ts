@@ -18,5 +18,5 @@ export {
   type TrailSource,
 } from '@cipherlog/audit/node'
 // These decrypt disclosed records, which the package `audit` must not.
-export { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+export { checkpointsIn, type EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
 export { auditExport, type ExportAuditOptions, type VerifiedExport } from './audit-export.ts'

@@ -3,12 +3,12 @@ import { stat } from 'node:fs/promises'
 import { isUint8Array } from 'node:util/types'
 import type { AuditOptions, AuditReport } from '@cipherlog/audit'
 import { auditAppends, auditOptions } from '@cipherlog/audit/store'
-import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/client/verify/export'
-import { matchExportedEvents, type MatchOptions } from '@cipherlog/client/verify/export-events'
 import { openStream } from '@cipherlog/common/files'
 import { CipherlogError, refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
 import { auditTrails, openTrails, type TrailPlaces } from '@cipherlog/recovery/replay/trails'
+import { matchExportedEvents, type MatchOptions } from '@cipherlog/verify/export/match-events'
+import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/verify/export/verify-export'
 
 export interface ExportAuditOptions extends ExportDemands {
   /**

@@ -1,7 +1,7 @@
 /** Counts the records that a plain export cannot open, and says who has written them and what helps. */
-import { valueText } from '@cipherlog/client/verify/disclosure-text'
 import { describeRecord, isFaultOfWriter } from '@cipherlog/client/watch/unreadable'
 import { CipherlogError, counted } from '@cipherlog/core'
+import { valueText } from '@cipherlog/verify/disclosure/disclosure-text'
 
 /** A record with its writer, or a sum, which has many writers. `problem` is the code of the error. */
 export type UnreadableRecord = (Parameters<typeof describeRecord>[0] | { readonly cell: string }) & {

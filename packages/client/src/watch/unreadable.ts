@@ -3,10 +3,10 @@ import { CipherlogError, errorCode, PolicyError } from '@cipherlog/core'
 import type { CommandHead } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { routingKeyOf, type Registry } from '@cipherlog/registry'
+import { valueText } from '@cipherlog/verify/disclosure/disclosure-text'
+import { describeRecord } from '@cipherlog/verify/export-lines'
 import { findSecret } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
-import { valueText } from '../verify/disclosure/disclosure-text.ts'
-import { describeRecord } from '../verify/export-lines.ts'
 import type { LogContext, StoredEntry, WatchEntry } from './log-entry.ts'
 
 /** The last of them is the fault of a replica that serves no body. */

@@ -1,8 +1,8 @@
 /** Reads the files of `--earlier`: the checkpoints that an audited trail must extend. */
-import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
 import { readBytes } from '@cipherlog/common/files'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
+import type { EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
 
 export async function readEarlier(files: readonly string[], trustPolicy: TrustPolicy): Promise<EarlierCheckpoint[]> {
   return (await Promise.all(files.map((file) => readCheckpoints(file, trustPolicy)))).flat()
@@ -10,8 +10,8 @@ export async function readEarlier(files: readonly string[], trustPolicy: TrustPo
 
 async function readCheckpoints(file: string, trustPolicy: TrustPolicy): Promise<EarlierCheckpoint[]> {
   const { disclosureBytesMax } = await import('@cipherlog/format/disclosure')
-  const { checkpointsIn } = await import('@cipherlog/client/verify/earlier')
-  const { reportBytesMax } = await import('@cipherlog/client/verify/report-file')
+  const { checkpointsIn } = await import('@cipherlog/verify/evidence/earlier')
+  const { reportBytesMax } = await import('@cipherlog/verify/evidence/report-file')
   const bytes = await readBytes(file, Math.max(disclosureBytesMax, reportBytesMax))
   try {
     return checkpointsIn(bytes, trustPolicy)

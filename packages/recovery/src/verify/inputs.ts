@@ -2,15 +2,9 @@
 import { openAsBlob } from 'node:fs'
 import { access, constants, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import {
-  backupManifestName,
-  findBackups,
-  findTrails,
-  identifyFile,
-  type KnownFile,
-} from '@cipherlog/client/verify/evidence'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError } from '@cipherlog/core'
+import { backupManifestName, findBackups, findTrails, identifyFile, type KnownFile } from '@cipherlog/verify/evidence'
 
 interface TrailInput {
   readonly is: 'trail' | 'backup'

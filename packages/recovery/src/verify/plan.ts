@@ -3,9 +3,9 @@
  *
  * Invariant: every input is checked or is used by a check, and every option reaches a check. Otherwise nothing runs.
  */
-import { pairBundles, strayBundle } from '@cipherlog/client/verify/evidence'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, equalBytes, VerificationError } from '@cipherlog/core'
+import { pairBundles, strayBundle } from '@cipherlog/verify/evidence'
 import { recognise, type Input } from './inputs.ts'
 import { distrust, trustFrom, type Trust, type TrustSources } from './trust.ts'
 

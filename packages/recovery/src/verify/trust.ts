@@ -4,13 +4,13 @@
  * Invariant: only `--policy`, `--known` and a named cluster directory give trust. The sender of a file can put a policy beside it, even
  * in a hidden folder with the default name.
  */
-import { knownFrom, pairBundles, type Known } from '@cipherlog/client/verify/evidence'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readTrustPolicy } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes, PolicyError, toHex } from '@cipherlog/core'
 import { exists } from '@cipherlog/core/files'
 import type { TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
+import { knownFrom, pairBundles, type Known } from '@cipherlog/verify/evidence'
 import { recognise, type Input } from './inputs.ts'
 
 export interface TrustSources {

@@ -3,8 +3,8 @@
  *
  * Invariant: the tab keeps no trust of its own. Every verdict on it was made with what `page.trust` holds now.
  */
+import { pairBundles } from '@cipherlog/verify/evidence'
 import { html, nothing, render, type TemplateResult } from 'lit-html'
-import { pairBundles } from '@cipherlog/client/verify/evidence'
 import type { PageContext } from '../shell/context.ts'
 import { CompanionPanel, noCompanions } from './drop/companion-panel.ts'
 import type { Companions, Found } from './drop/look.ts'

@@ -6,7 +6,7 @@
  */
 import type { TimelineEntry } from '@cipherlog/audit'
 import { entriesShownMax } from '@cipherlog/audit/timeline-entries'
-import { reportScriptStart } from '@cipherlog/client/verify/report-file'
+import { reportScriptStart } from '@cipherlog/verify/evidence/report-file'
 import type { AuditContext, Conclusion, PlainProblem } from './conclusion.ts'
 import type { AuditEnd } from './thread-api.ts'
 import { countText } from '../shell/text.ts'

@@ -1,6 +1,6 @@
 /** The messages between the page and the auditor's worker. Every call has one answer; events may arrive in between. */
 import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
-import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
+import type { EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
 import type { CheckedDisclosure, DisclosureDemands } from './disclosure/check.ts'
 import type { Companions, Found, NamedBytes } from './drop/look.ts'
 import type { OwnFiles } from './drop/own-files.ts'

@@ -4,10 +4,10 @@
  *
  * Invariants: an item stays until the user removes it, and a file that conflicts with an item is refused.
  */
-import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
-import type { Known } from '@cipherlog/client/verify/evidence'
 import { equalBytes, fromHex, toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
+import type { Known } from '@cipherlog/verify/evidence'
+import type { EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
 import { policyOfCluster, type PinnedTrust, type TextStore, type TrustStore } from './pinned-trust.ts'
 
 /** What the page keeps of a file that the user vouches for. It has no plaintext and no key. */

@@ -1,10 +1,10 @@
 /** `cipherlog audit export`: verifies that an export with proofs is complete, or checks only its events, offline. */
-import type { MatchOptions } from '@cipherlog/client/verify/export-events'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shortPosition } from '@cipherlog/common/positions'
 import { parseMoment } from '@cipherlog/common/units'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
 import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
+import type { MatchOptions } from '@cipherlog/verify/export/match-events'
 import { collect, hexBytes, noteTimes } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
 import type { Output } from '../../terminal/output.ts'
@@ -104,7 +104,7 @@ const factLines = (facts: readonly (readonly [string, string])[]): string[] =>
 /** Neither the text nor the JSON says "valid", so that no script can mistake this step for the other. */
 async function showEvents(output: Output, file: string, demands: Demands, acceptsPart: boolean): Promise<void> {
   const { matchExportAt } = await import('../../export/audit-export.ts')
-  const { eventsText, notComplete } = await import('@cipherlog/client/verify/export-text')
+  const { eventsText, notComplete } = await import('@cipherlog/verify/export/export-text')
   const matched = await matchExportAt(file, demands, showSteps(output))
   if (!matched.isComplete && !acceptsPart) throw notComplete(matched)
   const { facts, headline, says } = eventsText(matched)
@@ -129,7 +129,7 @@ async function showVerdict(
   options: ExportOptions,
 ): Promise<void> {
   const { auditExportAt } = await import('../../export/audit-export.ts')
-  const { exportText } = await import('@cipherlog/client/verify/export-text')
+  const { exportText } = await import('@cipherlog/verify/export/export-text')
   const { older, group, archived, verifyCertificate, acceptUnreadable } = options
   const { received = [] } = options
   const own = options.earlier.filter((name) => !received.includes(name))

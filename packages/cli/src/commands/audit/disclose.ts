@@ -19,7 +19,7 @@ export function addDisclose(program: CliCommand): void {
     .argument('<position>', 'the position of a put, delete or append, such as 17.0')
     .requiredOption('--out <file>', 'the new file')
     .handle(async (context, given: string, { out }: DiscloseOptions) => {
-      const { verifyDisclosure } = await import('@cipherlog/client/verify')
+      const { verifyDisclosure } = await import('@cipherlog/verify')
       await requireWritable(out)
       const { disclosure, trustPolicy } = await withLog(context, async (log) => ({
         disclosure: await log.disclose(await longPosition(log, given)),

@@ -165,8 +165,8 @@ async function showDisclosure(
 ): Promise<void> {
   if (bundle !== undefined) throw new UsageError('A disclosure contains its bundle; leave out --bundle and --command.')
   if (allowRejected === true) output.warn('--allow-rejected has no effect, because it is for a receipt.')
-  const { verifyDisclosure } = await import('@cipherlog/client/verify')
-  const { disclosureText, valueFile } = await import('@cipherlog/client/verify/disclosure-text')
+  const { verifyDisclosure } = await import('@cipherlog/verify')
+  const { disclosureText, valueFile } = await import('@cipherlog/verify/disclosure/disclosure-text')
   const demanded = {
     writerKey,
     policyChain: policyChain === undefined ? undefined : await readPolicyChain(policyChain),

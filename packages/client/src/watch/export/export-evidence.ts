@@ -21,16 +21,16 @@ import { clientKeyProof, keyChangesMax, type ClientKeyProof } from '@cipherlog/f
 import { whyOutside } from '@cipherlog/format/export-scope'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { proveKeyOfBundle, proveKeyOfClient } from '@cipherlog/registry/client-key-proof'
-import { checkMayWrite, type Identity } from '../../keys/identity.ts'
-import { EventCheck } from '../../verify/export/event-check.ts'
+import type { ExportHeader } from '@cipherlog/verify/export-lines'
+import { EventCheck } from '@cipherlog/verify/export/event-check'
 import {
   claimOf,
   evidenceLine,
   type EvidenceLine,
   type LeafLine,
   type Totals,
-} from '../../verify/export/evidence-lines.ts'
-import type { ExportHeader } from '../../verify/export-lines.ts'
+} from '@cipherlog/verify/export/evidence-lines'
+import { checkMayWrite, type Identity } from '../../keys/identity.ts'
 import { commandAt, type Receipt } from '../../verify/receipt.ts'
 import { proofIn } from '../../verify/stored-command.ts'
 import type { LogContext } from '../log-entry.ts'

@@ -1,9 +1,9 @@
 /** Verifies a dropped disclosure, in the auditor's worker. */
-import { verifyDisclosure } from '@cipherlog/client/verify'
-import { disclosureText, type DisclosureText } from '@cipherlog/client/verify/disclosure-text'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
+import { verifyDisclosure } from '@cipherlog/verify'
+import { disclosureText, type DisclosureText } from '@cipherlog/verify/disclosure/disclosure-text'
 import { partsOf } from '../receipt-steps.ts'
 import { trustIn, unknownCluster } from '../trust-in.ts'
 

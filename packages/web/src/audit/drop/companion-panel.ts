@@ -4,9 +4,9 @@
  *
  * Invariant: evidence never supplies its own trust. Only a press of a button makes one of these files trusted.
  */
-import { html, nothing, type TemplateResult } from 'lit-html'
-import { pairBundles, strayBundle } from '@cipherlog/client/verify/evidence'
 import { equalBytes, toHex } from '@cipherlog/core'
+import { pairBundles, strayBundle } from '@cipherlog/verify/evidence'
+import { html, nothing, type TemplateResult } from 'lit-html'
 import type { KeptFile } from '../../shell/user-trust.ts'
 import type { DisclosureDemands } from '../disclosure/check.ts'
 import { disclosureView, type OpenDisclosure } from '../disclosure/view.ts'

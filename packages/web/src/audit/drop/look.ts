@@ -1,7 +1,14 @@
 /** Sorts the files of one drop by kind, in the auditor's worker. Nothing is verified or trusted here. */
-import type { EarlierCheckpoint } from '@cipherlog/client/verify/earlier'
-import { findBackups, findTrails, identifyFile, isOfTrail, trustPolicyName } from '@cipherlog/client/verify/evidence'
-import type { Damage, FoundTrails } from '@cipherlog/client/verify/evidence'
+import {
+  findBackups,
+  findTrails,
+  identifyFile,
+  isOfTrail,
+  trustPolicyName,
+  type Damage,
+  type FoundTrails,
+} from '@cipherlog/verify/evidence'
+import type { EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
 
 export interface NamedBytes {
   readonly name: string

@@ -1,8 +1,8 @@
 /** Says what the page would trust if the user vouched for some files. It runs in the auditor's worker. */
-import { knownFrom, pairBundles, type Known } from '@cipherlog/client/verify/evidence'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { splitOrigin, type TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy } from '@cipherlog/registry'
+import { knownFrom, pairBundles, type Known } from '@cipherlog/verify/evidence'
 import type { KeptFile } from '../../shell/user-trust.ts'
 import { checkReceipt } from '../receipt-steps.ts'
 import type { Companions, NamedBytes } from './look.ts'

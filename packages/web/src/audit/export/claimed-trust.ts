@@ -2,8 +2,8 @@
 import { fromBase64 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { receiptBytesMax } from '@cipherlog/registry'
+import { bytesIn } from '@cipherlog/verify/evidence'
 import { unlessInvalid } from '../../shell/unless-invalid.ts'
-import { bytesIn } from '@cipherlog/client/verify/evidence'
 import { partsOf } from '../receipt-steps.ts'
 import { trustIn } from '../trust-in.ts'
 

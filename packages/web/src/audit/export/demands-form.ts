@@ -1,8 +1,8 @@
 /** The optional demands on an export. The form outlasts each export, so that the next one must meet them too. */
-import { html, render } from 'lit-html'
-import { bytesIn } from '@cipherlog/client/verify/evidence'
 import { fromHex } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
+import { bytesIn } from '@cipherlog/verify/evidence'
+import { html, render } from 'lit-html'
 import type { ExportRequest } from './check.ts'
 
 export class DemandsForm {

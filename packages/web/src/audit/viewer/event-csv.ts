@@ -1,6 +1,6 @@
 /** Events as the CSV file of `cipherlog export`, in which no text runs as a formula. */
-import type { OpenedRecord } from '@cipherlog/client/verify/export'
 import { csvTable, exportedFields, isAdded, valueField } from '@cipherlog/value/fields/output'
+import type { OpenedRecord } from '@cipherlog/verify/export/verify-export'
 
 /** Every row has a cell for each column, so events with names of their own would make the file grow quadratically. */
 export const csvFieldsMax = 256

@@ -3,9 +3,9 @@
  *
  * Invariant: no two fields of an event have the same path, so none can hide another.
  */
-import type { Value } from '@cipherlog/client/verify'
-import { valueText } from '@cipherlog/client/verify/disclosure-text'
 import { isFields } from '@cipherlog/value/fields'
+import type { Value } from '@cipherlog/verify'
+import { valueText } from '@cipherlog/verify/disclosure/disclosure-text'
 import { shownText, typedText } from './event-text.ts'
 import { columnsMax } from './limits.ts'
 

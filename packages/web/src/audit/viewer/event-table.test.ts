@@ -1,5 +1,5 @@
-import type { Value } from '@cipherlog/client/verify'
-import type { OpenedRecord } from '@cipherlog/client/verify/export'
+import type { Value } from '@cipherlog/verify'
+import type { OpenedRecord } from '@cipherlog/verify/export/verify-export'
 import { parse } from 'csv-parse/sync'
 import { expect, test } from 'vitest'
 import { chartOf } from './event-chart.ts'

@@ -3,10 +3,10 @@
  *
  * Invariant: the size of an answer is bounded, whatever the events contain. Only the CSV file has them in full.
  */
-import { ExportedFiles, type ExportedFile } from '@cipherlog/client/files/exported'
-import type { MatchedEvents, Value } from '@cipherlog/client/verify'
-import type { ListedRecord, OpenedRecord } from '@cipherlog/client/verify/export'
 import { toHex } from '@cipherlog/core'
+import type { MatchedEvents, Value } from '@cipherlog/verify'
+import { ExportedFiles, type ExportedFile } from '@cipherlog/verify/export/exported-files'
+import type { ListedRecord, OpenedRecord } from '@cipherlog/verify/export/verify-export'
 import { chartOf, type EventChart } from './event-chart.ts'
 import { csvOf } from './event-csv.ts'
 import { EventFields, fieldsOf, type FieldChoice } from './event-fields.ts'

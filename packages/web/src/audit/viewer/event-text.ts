@@ -3,10 +3,10 @@
  *
  * Invariant: other people have written them, so a control or invisible character is spelt out unless its effect can be seen.
  */
-import type { Value } from '@cipherlog/client/verify'
-import { valueText, visibleText } from '@cipherlog/client/verify/disclosure-text'
 import { normalized } from '@cipherlog/core'
 import { isFields } from '@cipherlog/value/fields'
+import type { Value } from '@cipherlog/verify'
+import { valueText, visibleText } from '@cipherlog/verify/disclosure/disclosure-text'
 import { countText } from '../../shell/text.ts'
 
 /** Longer bytes are shown by their size. */

@@ -1,8 +1,8 @@
 /** What a row says of a record besides its fields: its writer, its place, its changes, or why it has no content. */
-import type { Value } from '@cipherlog/client/verify'
-import type { ListedRecord, OpenedRecord } from '@cipherlog/client/verify/export'
-import { valueText } from '@cipherlog/client/verify/disclosure-text'
 import { toHex } from '@cipherlog/core'
+import type { Value } from '@cipherlog/verify'
+import { valueText } from '@cipherlog/verify/disclosure/disclosure-text'
+import type { ListedRecord, OpenedRecord } from '@cipherlog/verify/export/verify-export'
 import { countOfText } from '../../shell/text.ts'
 import { momentText } from '../moment.ts'
 import { fieldsOf } from './event-fields.ts'

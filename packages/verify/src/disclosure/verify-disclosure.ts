@@ -27,8 +27,14 @@ import { verifyBundleSigner } from '@cipherlog/registry/client-key-proof'
 import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
 import type { Attribution, RecordWriter } from '@cipherlog/value/attribution'
 import { decodeContent, type Tags, type Value } from '@cipherlog/value/content'
-import { checkAgreement, checkWriterKey, operatorChangesOf, restoresOf } from './signers.ts'
-import type { DisclosedOperators, DisclosedRestore } from './signers.ts'
+import {
+  checkAgreement,
+  checkWriterKey,
+  operatorChangesOf,
+  restoresOf,
+  type DisclosedOperators,
+  type DisclosedRestore,
+} from './signers.ts'
 
 /** What a disclosure proves: this client has recorded this content at this position and time. */
 export interface VerifiedDisclosure<T = Value> extends Attribution {

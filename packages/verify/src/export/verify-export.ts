@@ -13,8 +13,15 @@ import type { NumberedEvents } from './event-numbers.ts'
 import { kindOfLine } from './evidence-lines.ts'
 import { linesOf, readHeader, requireScope, type EventDemands, type ExportChunks } from './export-file.ts'
 import { matchLines, notSelfContained } from './match-events.ts'
-import { listedMax, RecordLines, requireProven } from './record-lines.ts'
-import type { OpenedRecord, ProvenWrite, ShownRecords, WorkingMap } from './record-lines.ts'
+import {
+  listedMax,
+  RecordLines,
+  requireProven,
+  type OpenedRecord,
+  type ProvenWrite,
+  type ShownRecords,
+  type WorkingMap,
+} from './record-lines.ts'
 import type { ListedRecord } from './write-lines.ts'
 
 export type { ListedRecord, OpenedRecord }

@@ -9,8 +9,8 @@ import {
   partCountOf,
   type Manifest,
 } from '@cipherlog/value/file-manifest'
-import type { OpenedRecord } from '../verify/export/record-lines.ts'
-import { partsPrefix } from '../verify/export/write-lines.ts'
+import type { OpenedRecord } from './record-lines.ts'
+import { partsPrefix } from './write-lines.ts'
 
 /** One version of a file. */
 export interface ExportedFile {

@@ -21,13 +21,29 @@ import { isOfWholeLog, outsideExport, whyOutside, type ExportScope } from '@ciph
 import { notApplied, openPolicyChain, openReceiptTree, type PolicyView, type ReceiptTree } from '@cipherlog/registry'
 import { numberedAppendsSince, routingKeyOf, type VerifiedReceipt } from '@cipherlog/registry'
 import { verifyBundleWith, verifyClientKey, type BundleSigner } from '@cipherlog/registry/client-key-proof'
-import { checkAgreement, checkWriterKey, operatorChangesOf, restoresOf } from '../disclosure/signers.ts'
-import type { DisclosedOperators, DisclosedRestore } from '../disclosure/signers.ts'
+import {
+  checkAgreement,
+  checkWriterKey,
+  operatorChangesOf,
+  restoresOf,
+  type DisclosedOperators,
+  type DisclosedRestore,
+} from '../disclosure/signers.ts'
 import type { EarlierCheckpoint } from '../evidence/earlier.ts'
 import { headerLine, malformed, Trailer, type ExportHeader } from '../export-lines.ts'
 import { EventNumbers, type NumberedEvents } from './event-numbers.ts'
-import { claimOf, keptLinesMax, kindOfLine, parseEvidence } from './evidence-lines.ts'
-import type { EdgeLine, EvidenceLine, LastLine, LeafLine, ReceiptLine, WriterLine } from './evidence-lines.ts'
+import {
+  claimOf,
+  keptLinesMax,
+  kindOfLine,
+  parseEvidence,
+  type EdgeLine,
+  type EvidenceLine,
+  type LastLine,
+  type LeafLine,
+  type ReceiptLine,
+  type WriterLine,
+} from './evidence-lines.ts'
 import type { EventDemands, Line } from './export-file.ts'
 import { GroupEnds } from './group-ends.ts'
 import { RecordLines, type ProvenWrite, type SeenRecord, type ShownRecords } from './record-lines.ts'

@@ -1,9 +1,9 @@
-import { beforeAll, describe, expect, test } from 'vitest'
+import type { Cipherlog } from '@cipherlog/client'
+import { storedDisclosure, storedSecret } from '@cipherlog/client/test-files'
+import { testWorld } from '@cipherlog/client/test-world'
 import { concatBytes, toHex, utf8 } from '@cipherlog/core'
 import { encodeTrustPolicy, formatSplitView } from '@cipherlog/registry'
-import type { Cipherlog } from '../../cipherlog.ts'
-import { storedDisclosure, storedSecret } from '../../fixtures/older-files.fixture.ts'
-import { testWorld } from '../../fixtures/test-world.fixture.ts'
+import { beforeAll, describe, expect, test } from 'vitest'
 import { findBackups, findTrails, identifyFile, knownFrom, pairBundles } from './index.ts'
 
 let log: Cipherlog
