@@ -34,7 +34,7 @@ export const fastPathList: readonly FastPath[] = [
     inNodes: ['api/src/index.ts', './twins/general-streams.ts'],
   },
   { name: 'plain-values', inClient: ['value/src/content.ts', './twins/plain-values.ts'] },
-  { name: 'recent-keys', inClient: ['client/src/verify/recent-keys.ts', './twins/recent-keys.ts'] },
+  { name: 'recent-keys', inClient: ['client/src/trust/recent-keys.ts', './twins/recent-keys.ts'] },
   { name: 'transient-map', ...inBoth('core/src/transient-map.ts', './twins/transient-map.ts') },
 ]
 

@@ -1,9 +1,9 @@
 /** The positions of keys, under strings in a `BoundedCache`. */
 import { BoundedCache, toHex } from '@cipherlog/core'
-import { isBefore, type KeyPosition, type Position } from '../../../packages/client/src/verify/recent-keys.ts'
-import type * as fast from '../../../packages/client/src/verify/recent-keys.ts'
+import { isBefore, type KeyPosition, type Position } from '../../../packages/client/src/trust/recent-keys.ts'
+import type * as fast from '../../../packages/client/src/trust/recent-keys.ts'
 
-export * from '../../../packages/client/src/verify/recent-keys.ts'
+export * from '../../../packages/client/src/trust/recent-keys.ts'
 
 export class RecentKeys implements Pick<fast.RecentKeys, 'size' | 'get' | 'record'> {
   readonly #keys: BoundedCache<string, KeyPosition>

@@ -10,10 +10,10 @@ import type { TlsTrust } from './node/http2-session.ts'
 import type { AmountProver } from './sums/prover.ts'
 import type { ConnectionEvent } from './transport/connection-events.ts'
 import type { Dial } from './transport/connection.ts'
-import { checkEarly } from './verify/early/early-reads.ts'
-import type { KeyAge } from './verify/key-ages.ts'
-import type { BundleStore } from './verify/stored-leaves.ts'
-import type { ClientMemory } from './verify/trusted-state.ts'
+import { checkEarly } from './trust/early/early-reads.ts'
+import type { KeyAge } from './trust/key-ages.ts'
+import type { BundleStore } from './trust/stored-leaves.ts'
+import type { ClientMemory } from './trust/trusted-state.ts'
 
 /** Options of {@link Cipherlog.connect}. */
 export interface ConnectOptions {

@@ -4,7 +4,7 @@ import { errorCode, type TimedClock } from '@cipherlog/core'
 import { withDeadline, type CallOptions } from './model/deadline.ts'
 import type { ReplicaStatus } from './transport/connection.ts'
 import type { Replicas } from './transport/replicas.ts'
-import type { RegistryView } from './verify/registry-view.ts'
+import type { RegistryView } from './trust/registry-view.ts'
 
 /** The state of the log as the client knows it. */
 export interface LogStatus {

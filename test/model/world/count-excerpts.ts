@@ -1,5 +1,5 @@
 /** Shows that runs with small caches reach the reads by excerpts. */
-import { BundleRoots } from '../../../packages/client/src/verify/excerpts/bundle-roots.ts'
+import { BundleRoots } from '../../../packages/client/src/trust/excerpts/bundle-roots.ts'
 
 /** @returns a function that gives the number of excerpts that the clients of this process have accepted since. */
 export function countExcerpts(): () => number {

@@ -8,7 +8,7 @@ import { rejectedBodiesSince, routingKeyOf } from '@cipherlog/registry'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { openBundle } from '../../../packages/client/src/verify/stored-command.ts'
+import { openBundle } from '../../../packages/client/src/trust/stored-command.ts'
 
 interface Card {
   readonly mail: string

@@ -7,7 +7,7 @@ import { CipherlogError, equalBytes, systemRandom, toHex } from '@cipherlog/core
 import type { TrustPolicy } from '@cipherlog/format'
 import { checkArgument } from '@cipherlog/value/arguments'
 import { Keyring, readerOf } from '../keys/keyring.ts'
-import type { ClientMemory } from '../verify/trusted-state.ts'
+import type { ClientMemory } from '../trust/trusted-state.ts'
 
 const table = 'records'
 const keyringKey = 'keyring'

@@ -25,7 +25,7 @@ import { quorumRead } from '../transport/quorum-read.ts'
 import { faultOf } from '../transport/faults.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { SharedRequests } from '../transport/shared-requests.ts'
-import type { OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../trust/logs.ts'
 
 /** 64 wraps of 1.2 KB. */
 const wrapsBytesMax = 131_072

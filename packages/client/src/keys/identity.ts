@@ -8,7 +8,7 @@ import { equalBytes, PolicyError, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { ClientEntry } from '@cipherlog/registry'
 import { identityMissing } from '../model/errors.ts'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 import type { Keyring } from './keyring.ts'
 
 /** A client that can sign: its id on the log and its signing key. */

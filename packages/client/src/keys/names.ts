@@ -14,7 +14,7 @@ import type { Content, Tags } from '@cipherlog/value/content'
 import { keyMissing } from '../model/errors.ts'
 import { checkNotRevoked } from './identity.ts'
 import type { Entry, Keyring } from './keyring.ts'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 import { checkOfNameKey } from './name-keys.ts'
 
 export interface NamesOptions {

@@ -11,7 +11,7 @@ import { readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
 import { logEnded } from '../model/errors.ts'
 import type { SignRead } from '../transport/connection.ts'
 import { BehindError } from '../transport/replicas.ts'
-import type { RegistryView } from '../verify/registry-view.ts'
+import type { RegistryView } from '../trust/registry-view.ts'
 import { canSignAs, findPresentKey, findsKeyOf, type Identity } from './identity.ts'
 
 /** The fields of a read request that depend on the call. */

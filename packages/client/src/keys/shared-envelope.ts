@@ -9,9 +9,9 @@ import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { keyEnvelope, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
-import { LeafVerifier } from '../verify/leaf-verifier.ts'
-import type { OpenLog } from '../verify/logs.ts'
-import { signedBundleBytesMax } from '../verify/stored-command.ts'
+import { LeafVerifier } from '../trust/leaf-verifier.ts'
+import type { OpenLog } from '../trust/logs.ts'
+import { signedBundleBytesMax } from '../trust/stored-command.ts'
 import { envelopeIdOf } from './envelope-fetcher.ts'
 
 /** @returns the id of the envelope; undefined if the replica names none that counts. */

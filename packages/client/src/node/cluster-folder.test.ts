@@ -7,7 +7,7 @@ import { encodeTrustPolicy } from '@cipherlog/registry'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { Cipherlog, createKeyringFile, fileMemory, verifyReceipt } from '../index.ts'
 import { Operator } from '../operator/index.ts'
-import { positionsSuffix } from '../verify/trusted-state.ts'
+import { positionsSuffix } from '../trust/trusted-state.ts'
 import { openFolder } from './cluster-folder.ts'
 import { formatProfile } from './profile.ts'
 

@@ -7,7 +7,7 @@ import { dirname } from 'node:path'
 import { array, bytes, decode, encode, Semaphore, text, toHex, tuple } from '@cipherlog/core'
 import { followLinks, replaceFile, unlessMissing } from '@cipherlog/core/files'
 import { group0 } from '@cipherlog/format'
-import { positionsSuffix, trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
+import { positionsSuffix, trustedStateBytesMax, type ClientMemory } from '../trust/trusted-state.ts'
 
 const originsMax = 64
 /** Several clients of this process may save to the same file, so saves are serialised. */

@@ -7,7 +7,7 @@ import type { ReplicaStatus } from '../transport/connection.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { circuits, prover } from '../fixtures/test-prover.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { keyAges } from '../verify/key-ages.ts'
+import { keyAges } from '../trust/key-ages.ts'
 import { Operator } from './operator.ts'
 
 const day = 86_400_000

@@ -18,7 +18,7 @@ import {
 } from '@cipherlog/registry'
 import { isMarkedAsKit, nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../cipherlog.ts'
-import { isWorn, keyAges, type KeyAge } from '../verify/key-ages.ts'
+import { isWorn, keyAges, type KeyAge } from '../trust/key-ages.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { isSecretOf } from '../keys/version-secret.ts'
 import { rotationWithheld, summedUnder } from '../sums/slice-warnings.ts'

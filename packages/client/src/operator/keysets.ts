@@ -44,7 +44,7 @@ import {
   signingKeyOf,
   type LocalReader,
 } from './reader-keys.ts'
-import { requireRulesForWrites } from '../verify/namespaces.ts'
+import { requireRulesForWrites } from '../trust/namespaces.ts'
 
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64

@@ -5,7 +5,7 @@ import { pollOptionsMax } from '@cipherlog/format/poll'
 import { pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
 import { checkArgument } from '@cipherlog/value/arguments'
 import type { Cipherlog } from '../cipherlog.ts'
-import { requireRulesForWrites } from '../verify/namespaces.ts'
+import { requireRulesForWrites } from '../trust/namespaces.ts'
 import { millisecondsOf } from '../watch/log-time.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 

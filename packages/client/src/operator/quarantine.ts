@@ -5,8 +5,8 @@
 import { CipherlogError, RefusedError, toHex } from '@cipherlog/core'
 import { buildQuarantine } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
-import type { OpenLog } from '../verify/logs.ts'
-import { newestBatchRecord } from '../verify/stored-command.ts'
+import type { OpenLog } from '../trust/logs.ts'
+import { newestBatchRecord } from '../trust/stored-command.ts'
 
 /** An entry at which replicas have paused, as their status and the finding `applying-paused` report it. */
 export interface PausedEntry {

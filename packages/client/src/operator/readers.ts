@@ -40,7 +40,7 @@ import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { isKit, namespacesOf } from './kit/coverage.ts'
 import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
-import { requireRules, requireRulesForWrites } from '../verify/namespaces.ts'
+import { requireRules, requireRulesForWrites } from '../trust/namespaces.ts'
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]

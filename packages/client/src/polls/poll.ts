@@ -10,7 +10,7 @@ import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
-import { findNamespace } from '../verify/namespaces.ts'
+import { findNamespace } from '../trust/namespaces.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'

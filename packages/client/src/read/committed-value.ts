@@ -11,7 +11,7 @@ import { composed } from '@cipherlog/value/unicode-forms'
 import type { Names } from '../keys/names.ts'
 import { wrongName } from '../model/value-problems.ts'
 import { BehindError } from '../transport/replicas.ts'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 
 /**
  * @param opened - the plaintext of an applied put that names a circuit.

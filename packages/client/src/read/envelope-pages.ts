@@ -6,7 +6,7 @@ import type { EnvelopesQuery, ListedEnvelope } from '@cipherlog/api'
 import { decode, equalBytes, VerificationError } from '@cipherlog/core'
 import { commandsPerBundleMax, keyEnvelope, wraps as wrapsCodec } from '@cipherlog/format'
 import { envelopeIdOf } from '../keys/envelope-fetcher.ts'
-import type { OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../trust/logs.ts'
 import { quorumPage } from './quorum-page.ts'
 
 /** One member's answer. */

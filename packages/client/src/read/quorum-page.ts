@@ -5,7 +5,7 @@
 import { compareBytes, toHex } from '@cipherlog/core'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
-import type { OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../trust/logs.ts'
 import { outOfOrder } from './listing.ts'
 
 export interface KeyedPage<T> {

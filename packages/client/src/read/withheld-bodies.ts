@@ -4,7 +4,7 @@
  * Invariant: a body counts as gone only if the client had the grant before the body came, and still had it at most a second ago.
  */
 import { readPolicies } from '@cipherlog/format'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 
 /** For so long, a registry that was fetched for this purpose shows which grants the client has. */
 export const grantsMsMax = 1000

@@ -2,7 +2,7 @@
 import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
 import { kindOf } from '@cipherlog/value/realm'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
-import { parsePosition } from '../verify/positions.ts'
+import { parsePosition } from '../trust/positions.ts'
 
 /** The facts about a command that are the same in every instance. */
 export interface CommandFacts {

@@ -6,7 +6,7 @@
  */
 import { withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
-import { parsePosition } from '../verify/positions.ts'
+import { parsePosition } from '../trust/positions.ts'
 import { positionsOf } from '../watch/cursor.ts'
 import { Follower } from '../watch/proven/follower.ts'
 import type { Beginning, Instance, InstanceContext } from './instance.ts'

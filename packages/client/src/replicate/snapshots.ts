@@ -9,7 +9,7 @@ import { appendOperation } from '@cipherlog/format'
 import { decodeKeyEvent, findGrant } from '@cipherlog/registry'
 import type { UnreadableValue } from '@cipherlog/value/content'
 import type { Files, StoredFile } from '../files/files.ts'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 import { noSubjectOrExpiry } from '../write/update-options.ts'
 import { isCount } from './definition.ts'
 

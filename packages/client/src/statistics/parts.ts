@@ -10,7 +10,7 @@ import { checkedCellName } from '@cipherlog/value/content'
 import { listCells } from '../sums/cell-listing.ts'
 import { readCell } from '../sums/cell-proof.ts'
 import type { CellsContext } from '../sums/counter.ts'
-import { refreshByQuorum } from '../verify/namespaces.ts'
+import { refreshByQuorum } from '../trust/namespaces.ts'
 
 /** The name of a part has at most 1,024 bytes. */
 const cellBytesMax = 1000

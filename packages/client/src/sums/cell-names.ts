@@ -13,7 +13,7 @@ import {
 } from '@cipherlog/crypto/seal'
 import { suites, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
 import { secretOfVersion } from '../keys/key-shares.ts'
-import { RecentKeys } from '../verify/recent-keys.ts'
+import { RecentKeys } from '../trust/recent-keys.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
 import type { SealedCommand } from '../write/session.ts'

@@ -23,9 +23,9 @@ import type { Keyring } from '../keys/keyring.ts'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
 import { olderState, publishingMs } from '../transport/replicas.ts'
-import type { LogView } from '../verify/log-view.ts'
-import type { OpenLog } from '../verify/logs.ts'
-import { proveLeaf } from '../verify/stored-command.ts'
+import type { LogView } from '../trust/log-view.ts'
+import type { OpenLog } from '../trust/logs.ts'
+import { proveLeaf } from '../trust/stored-command.ts'
 
 /** 256 slices of BFV sums would exceed this, but a cell has few. The transport bounds an answer too. */
 const cellProofBytesMax = 67_108_864

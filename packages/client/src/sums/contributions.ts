@@ -16,7 +16,7 @@ import { checkLimit, search, upTo, type FoundCommand, type KeySearch } from '../
 import type { ProvenPut } from '../read/proven-put.ts'
 import { factsOf } from '../read/reader.ts'
 import { olderState } from '../transport/replicas.ts'
-import { findNamespace } from '../verify/namespaces.ts'
+import { findNamespace } from '../trust/namespaces.ts'
 import { readCell, type CellState, type WantedCell } from './cell-proof.ts'
 import type { CellsContext, CounterReading } from './counter.ts'
 import { openSlice, rangeBits } from './open-slice.ts'

@@ -6,8 +6,8 @@ import { counted, equalBytes, type TimedClock, type Warning } from '@cipherlog/c
 import { accumulatesSlices, activeVersionOf, slicesPerCellMax, type Registry } from '@cipherlog/registry'
 import { withDeadline } from '../model/deadline.ts'
 import { noResult, RejectedError } from '../model/errors.ts'
-import { keyUses } from '../verify/key-ages.ts'
-import type { RegistryView } from '../verify/registry-view.ts'
+import { keyUses } from '../trust/key-ages.ts'
+import type { RegistryView } from '../trust/registry-view.ts'
 import type { CellsContext } from './counter.ts'
 
 /** Warnings begin when a cell has this many slices left. */

@@ -22,7 +22,7 @@ import { expiryOf } from '../values/expiry.ts'
 import { Kv } from '../values/kv.ts'
 import type { GetOptions } from '../values/kv-options.ts'
 import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from '../values/subject.ts'
-import type { EarlyReads } from '../verify/early/early-reads.ts'
+import type { EarlyReads } from '../trust/early/early-reads.ts'
 import {
   givesExpiry,
   givesSubject,

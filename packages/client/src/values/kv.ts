@@ -36,8 +36,8 @@ import {
   readWithDeadline,
   retryTransient,
 } from '../transport/read-retries.ts'
-import { findNamespace, refreshByQuorum } from '../verify/namespaces.ts'
-import { parsePosition } from '../verify/positions.ts'
+import { findNamespace, refreshByQuorum } from '../trust/namespaces.ts'
+import { parsePosition } from '../trust/positions.ts'
 import { changesOf, type Change, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import { exportHistory, type RecordExportOptions } from '../watch/export/export-options.ts'
 import type { ResponseBody } from '../model/response-body.ts'

@@ -32,7 +32,7 @@ import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { areDamaged, holdsKey } from '../read/damaged-envelopes.ts'
 import { envelopePages, type StoredEnvelope } from '../read/envelope-pages.ts'
-import type { OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../trust/logs.ts'
 import { Bundler, type CommandOutcome } from '../write/bundler.ts'
 import type { SealedCommand } from '../write/session.ts'
 

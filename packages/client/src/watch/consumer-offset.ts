@@ -9,7 +9,7 @@ import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from 
 import type { Read } from '../read/reader.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import type { Kv } from '../values/kv.ts'
-import { parsePosition } from '../verify/positions.ts'
+import { parsePosition } from '../trust/positions.ts'
 import { noSubjectOrExpiry, subjectAndExpiryAfter } from '../write/update-options.ts'
 import { everything, type Consumer } from './consumer-entries.ts'
 import { joinPositions } from './cursor.ts'

@@ -28,8 +28,8 @@ import { contextOf, withBodies } from '../keys/seal-command.ts'
 import type { RejectedError } from '../model/errors.ts'
 import type { ProvenPut } from '../read/proven-put.ts'
 import { Reader } from '../read/reader.ts'
-import { EarlyReads } from '../verify/early/early-reads.ts'
-import { commandAt } from '../verify/receipt.ts'
+import { EarlyReads } from '../trust/early/early-reads.ts'
+import { commandAt } from '../trust/receipt.ts'
 
 let world: TestWorld
 let log: Cipherlog

@@ -12,11 +12,12 @@ import { proveKeyOfBundle } from '@cipherlog/registry/client-key-proof'
 import { disclosableOperation, notDisclosable, verifyDisclosure } from '@cipherlog/verify/disclosure/verify-disclosure'
 import type { Reader } from '../read/reader.ts'
 import { BehindError } from '../transport/replicas.ts'
-import type { OpenLog } from '../verify/logs.ts'
-import { locate } from '../verify/positions.ts'
-import { commandAt, type CommandWithReceipt } from '../verify/receipt.ts'
-import type { RegistryView } from '../verify/registry-view.ts'
-import { bodyOf } from '../verify/stored-command.ts'
+import type { LogView } from '../trust/log-view.ts'
+import type { OpenLog } from '../trust/logs.ts'
+import { locate } from '../trust/positions.ts'
+import { commandAt, type CommandWithReceipt } from '../trust/receipt.ts'
+import type { RegistryView } from '../trust/registry-view.ts'
+import { bodyOf } from '../trust/stored-command.ts'
 
 interface DiscloseContext {
   readonly view: RegistryView

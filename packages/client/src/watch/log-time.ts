@@ -3,8 +3,8 @@
  * compared is proven, so a replica cannot mislead the search.
  */
 import { isDate } from '@cipherlog/value/realm'
-import type { OpenLog } from '../verify/logs.ts'
-import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
+import type { OpenLog } from '../trust/logs.ts'
+import { fetchRecord, logTimeOf } from '../trust/stored-command.ts'
 
 /** A date, or milliseconds since 1970. */
 export type Moment = Date | number

@@ -14,7 +14,7 @@ import {
   signedCommandBundle,
   type CommandHead,
 } from '@cipherlog/format'
-import { signedBundleBytesMax } from '../verify/stored-command.ts'
+import { signedBundleBytesMax } from '../trust/stored-command.ts'
 import { headsToOpen, type SelectingContext } from './log-entry.ts'
 
 /** Reading ahead stops at either limit. The bytes also bound the envelopes, because each head takes about 180. */

@@ -1,7 +1,7 @@
 import type { PolicyError } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import { GroupLineage, RootLineage, type GroupOfLineage, type RootGenerations } from '../verify/lineage.ts'
-import type { Logs } from '../verify/logs.ts'
+import { GroupLineage, RootLineage, type GroupOfLineage, type RootGenerations } from '../trust/lineage.ts'
+import type { Logs } from '../trust/logs.ts'
 import { requireKept } from './restored-cursor.ts'
 
 const restoredAt = 500

@@ -1,7 +1,7 @@
 /** Tells a reader where to continue when a restore has removed its position in one or more groups. */
 import { PolicyError } from '@cipherlog/core'
-import type { Lineage } from '../verify/lineage.ts'
-import type { Logs } from '../verify/logs.ts'
+import type { Lineage } from '../trust/lineage.ts'
+import type { Logs } from '../trust/logs.ts'
 import { joinPositions } from './cursor.ts'
 import {
   backupPointBefore,
@@ -10,7 +10,7 @@ import {
   parsePosition,
   restored,
   type BackupPoint,
-} from '../verify/positions.ts'
+} from '../trust/positions.ts'
 
 /** Its `details.goOnAfter` is a whole cursor that this client has computed. A replica can send the same code, but not this class. */
 export class LostCursorError extends PolicyError {}

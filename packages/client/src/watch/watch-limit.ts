@@ -1,7 +1,7 @@
 /** Limits the watches of one handle (docs/reference/limits.md "Watches"). A watch counts once for each log that it reads. */
 import { CipherlogError } from '@cipherlog/core'
 import { watchesMax } from '#runtime'
-import type { Logs } from '../verify/logs.ts'
+import type { Logs } from '../trust/logs.ts'
 
 const counts = new WeakMap<Logs, number>()
 

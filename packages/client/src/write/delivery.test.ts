@@ -2,7 +2,7 @@ import { CipherlogError, NotLeaderError, systemRandom, utf8 } from '@cipherlog/c
 import { expect, test } from 'vitest'
 import type { Connection } from '../transport/connection.ts'
 import { deliver } from './delivery.ts'
-import type { RegistryView } from '../verify/registry-view.ts'
+import type { RegistryView } from '../trust/registry-view.ts'
 import { Replicas } from '../transport/replicas.ts'
 import { JumpingClock } from '../fixtures/test-log.fixture.ts'
 

@@ -29,8 +29,8 @@ import { leafHash, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { logEnded, noResult } from '../model/errors.ts'
 import { noteLoneClaim } from '../transport/faults.ts'
 import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
-import type { LogView } from '../verify/log-view.ts'
-import type { OpenLog } from '../verify/logs.ts'
+import type { LogView } from '../trust/log-view.ts'
+import type { OpenLog } from '../trust/logs.ts'
 
 export interface Delivered extends Applied {
   /** CBOR [applied, signature]: the answer that the replica signed, to be kept as evidence. */

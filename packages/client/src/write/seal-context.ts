@@ -22,7 +22,7 @@ import { sealContent, startHead, newValueFormat as valueFormat, withBodies } fro
 import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { Replicas } from '../transport/replicas.ts'
-import { groupsSynced } from '../verify/following.ts'
+import { groupsSynced } from '../trust/following.ts'
 import {
   activeVersion,
   checkGrant,
@@ -32,8 +32,8 @@ import {
   usableEpoch,
   versionForErasure,
   type ActiveVersion,
-} from '../verify/namespaces.ts'
-import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
+} from '../trust/namespaces.ts'
+import type { ProvenView, RegistryView } from '../trust/registry-view.ts'
 import { needsGuard } from './erasure-guard.ts'
 import { HeadTemplate } from './head-template.ts'
 import { requireStated } from './log-declarations.ts'

@@ -15,7 +15,7 @@ import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from
 import { checkOptions } from '@cipherlog/value/arguments'
 import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing } from '../model/errors.ts'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 import type { BundleOutcomeUnknownError } from './bundler.ts'
 import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
 import { settled, type Done, type DoneContext } from './done.ts'

@@ -25,7 +25,7 @@ import {
 import { findPresentKey } from '../keys/identity.ts'
 import { logEnded, noResult } from '../model/errors.ts'
 import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
-import type { LogView } from '../verify/log-view.ts'
+import type { LogView } from '../trust/log-view.ts'
 import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
 import type { SessionOptions } from './session.ts'
 

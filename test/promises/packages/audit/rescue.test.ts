@@ -51,9 +51,9 @@ import {
 import { keyEvent, Writer, type FixtureCluster } from '@cipherlog/testkit/paper-cluster'
 import { idOf, seedOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
-import { RootLineage } from '../../../../packages/client/src/verify/lineage.ts'
-import { locate } from '../../../../packages/client/src/verify/positions.ts'
-import { checkNothingLost } from '../../../../packages/client/src/verify/restore-losses.ts'
+import { RootLineage } from '../../../../packages/client/src/trust/lineage.ts'
+import { locate } from '../../../../packages/client/src/trust/positions.ts'
+import { checkNothingLost } from '../../../../packages/client/src/trust/restore-losses.ts'
 import {
   noteOf,
   opening,

@@ -19,7 +19,7 @@ import { dialManyValues } from '../../../../packages/client/src/fixtures/many-va
 import { testGenesis, type TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import type { Connection } from '../../../../packages/client/src/transport/connection.ts'
-import { EarlyReads } from '../../../../packages/client/src/verify/early/early-reads.ts'
+import { EarlyReads } from '../../../../packages/client/src/trust/early/early-reads.ts'
 
 const early = { early: 'quorum' } as const
 const fork = { code: 'ERR_VERIFY_SPLIT_VIEW' }

@@ -8,8 +8,8 @@ import type { ConnectOptions } from '../../../../packages/client/src/connect-opt
 import { allOf, dialManyValues } from '../../../../packages/client/src/fixtures/many-values.fixture.ts'
 import { testGenesis, type TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
-import { Directory } from '../../../../packages/client/src/verify/directory.ts'
-import { groupsSynced } from '../../../../packages/client/src/verify/following.ts'
+import { Directory } from '../../../../packages/client/src/trust/directory.ts'
+import { groupsSynced } from '../../../../packages/client/src/trust/following.ts'
 
 const nameOf = (number: number): string => `n${String(number).padStart(2, '0')}`
 const keyOf = (name: string): Uint8Array => routingKeyOf('jobs', utf8(name))

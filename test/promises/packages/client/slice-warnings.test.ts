@@ -5,7 +5,7 @@ import { expect, test, vi } from 'vitest'
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
-import { keyAges, keyUses } from '../../../../packages/client/src/verify/key-ages.ts'
+import { keyAges, keyUses } from '../../../../packages/client/src/trust/key-ages.ts'
 
 async function scene(maxCount: number, name = 'latency') {
   const { operator, keyring, testLog, connect } = await testWorld(await testGenesis({ replicas: 1 }))

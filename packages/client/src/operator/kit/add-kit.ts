@@ -29,7 +29,7 @@ import {
   type KitEntry,
   type KitGap,
 } from './coverage.ts'
-import { requireRulesForWrites } from '../../verify/namespaces.ts'
+import { requireRulesForWrites } from '../../trust/namespaces.ts'
 
 /** The result of {@link Operator.addRecoveryKit}. */
 export interface AddedKit {

@@ -16,7 +16,7 @@ import {
 import { checkDefinition, shownName } from '@cipherlog/registry'
 import type { Cipherlog } from '../../cipherlog.ts'
 import type { StatisticsDeclaration } from '../../statistics/declaration.ts'
-import { defaultCircuit } from '../../verify/namespaces.ts'
+import { defaultCircuit } from '../../trust/namespaces.ts'
 import { logTimeOf, type EventSender } from '../event-sender.ts'
 import type { Operator } from '../operator.ts'
 import { isAmong, localReaders, readersMax } from '../reader-keys.ts'

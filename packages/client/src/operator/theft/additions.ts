@@ -3,7 +3,7 @@ import { toHex } from '@cipherlog/core'
 import type { Grant, KeyOperation, KeysetMember } from '@cipherlog/format'
 import { decodeKeyEvent, readersOf, type Registry } from '@cipherlog/registry'
 import { isMarkedAsKit, nameOfClient } from '@cipherlog/registry/access'
-import { latestTimeOf, type KeyLog } from '../../verify/key-ages.ts'
+import { latestTimeOf, type KeyLog } from '../../trust/key-ages.ts'
 import { isAmong } from '../reader-keys.ts'
 import { joinGrants } from '../readers.ts'
 

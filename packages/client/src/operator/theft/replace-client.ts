@@ -10,7 +10,7 @@ import { readersOf, successorsSince, type ClientEntry, type Registry } from '@ci
 import { isMarkedAsKit, nameOfClient, operatorKeysInKit } from '@cipherlog/registry/access'
 import type { Keyring } from '../../keys/keyring.ts'
 import type { CallOptions } from '../../model/deadline.ts'
-import { requireRules } from '../../verify/namespaces.ts'
+import { requireRules } from '../../trust/namespaces.ts'
 import { logTimeOf, type EventSender } from '../event-sender.ts'
 import { findClient } from '../access/held-keys.ts'
 import type { IndexWorkOptions } from '../indexes.ts'

@@ -12,7 +12,7 @@ import {
   type CosignerMember,
 } from '@cipherlog/format'
 import { BehindError, olderState } from '../../transport/replicas.ts'
-import type { LogView } from '../../verify/log-view.ts'
+import type { LogView } from '../../trust/log-view.ts'
 import { Vote } from './tally.ts'
 
 export interface Question {

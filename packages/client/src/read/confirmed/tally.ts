@@ -5,7 +5,7 @@
  */
 import { compareBytes, toHex } from '@cipherlog/core'
 import type { Confirmation, ConfirmedKey } from '@cipherlog/format'
-import type { LogView } from '../../verify/log-view.ts'
+import type { LogView } from '../../trust/log-view.ts'
 import type { ProvenPut } from '../proven-put.ts'
 
 /** A stored key, and the same in hex. */

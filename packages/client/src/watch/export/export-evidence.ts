@@ -31,8 +31,8 @@ import {
   type Totals,
 } from '@cipherlog/verify/export/evidence-lines'
 import { checkMayWrite, type Identity } from '../../keys/identity.ts'
-import { commandAt, type Receipt } from '../../verify/receipt.ts'
-import { proofIn } from '../../verify/stored-command.ts'
+import { commandAt, type Receipt } from '../../trust/receipt.ts'
+import { proofIn } from '../../trust/stored-command.ts'
 import type { LogContext } from '../log-entry.ts'
 import type { Stamp } from './log-stamps.ts'
 import type { Edges } from './numbered-events.ts'

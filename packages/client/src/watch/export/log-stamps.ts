@@ -2,7 +2,7 @@
 import { CipherlogError, sleep } from '@cipherlog/core'
 import type { Keyring } from '../../keys/keyring.ts'
 import type { Connection } from '../../transport/connection.ts'
-import { awaitPublished, fetchRecord, logTimeOf } from '../../verify/stored-command.ts'
+import { awaitPublished, fetchRecord, logTimeOf } from '../../trust/stored-command.ts'
 import { ClientSession, type SessionOptions } from '../../write/session.ts'
 import type { LogContext } from '../log-entry.ts'
 import { leafAt } from '../log-time.ts'

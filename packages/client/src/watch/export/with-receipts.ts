@@ -1,6 +1,6 @@
 /** Gives the entries of an export the receipts of their leaves. Each receipt is a request, so several are under way at once. */
-import { parsePosition } from '../../verify/positions.ts'
-import type { Receipt } from '../../verify/receipt.ts'
+import { parsePosition } from '../../trust/positions.ts'
+import type { Receipt } from '../../trust/receipt.ts'
 import type { StoredEntry } from '../log-entry.ts'
 
 export interface ExportedEntry extends StoredEntry {

@@ -10,7 +10,7 @@ import { equalBytes, VerificationError } from '@cipherlog/core'
 import { leafKinds } from '@cipherlog/format'
 import type { ReadContext, Reader } from '../../read/reader.ts'
 import type { Connection, RangeQuery } from '../../transport/connection.ts'
-import { openBundle, type StoredBundle } from '../../verify/stored-command.ts'
+import { openBundle, type StoredBundle } from '../../trust/stored-command.ts'
 import type { CheckedLeaf } from '../log-entry.ts'
 
 /** A bundle with its decoded heads takes about this many times its signed bytes. */

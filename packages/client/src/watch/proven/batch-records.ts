@@ -1,8 +1,8 @@
 /** Proven batch records, for searches in a log. Their log times and the numbers of their newest key events never decrease. */
 import { decode, VerificationError } from '@cipherlog/core'
 import { batchRecord, leafKinds, leafRecordBytesMax, type BatchRecord } from '@cipherlog/format'
-import type { OpenLog } from '../../verify/logs.ts'
-import { fetchRecord } from '../../verify/stored-command.ts'
+import type { OpenLog } from '../../trust/logs.ts'
+import { fetchRecord } from '../../trust/stored-command.ts'
 import { kindOf } from './proven-leaves.ts'
 
 const batchLeavesMax = 256

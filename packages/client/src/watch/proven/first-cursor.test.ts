@@ -5,7 +5,7 @@ import type { Cipherlog } from '../../cipherlog.ts'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
 import { Operator } from '../../operator/operator.ts'
 import type { Dial } from '../../transport/connection.ts'
-import { parsePosition } from '../../verify/positions.ts'
+import { parsePosition } from '../../trust/positions.ts'
 import type { LogContext } from '../log-entry.ts'
 import { firstCursorOf } from './first-cursor.ts'
 

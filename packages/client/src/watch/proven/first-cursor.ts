@@ -7,7 +7,7 @@
  */
 import type { BatchRecord } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
-import { backupPointOf } from '../../verify/positions.ts'
+import { backupPointOf } from '../../trust/positions.ts'
 import { joinPositions } from '../cursor.ts'
 import type { LogContext } from '../log-entry.ts'
 import { batchOf } from './batch-records.ts'

@@ -7,7 +7,7 @@
 import { CipherlogError, Semaphore } from '@cipherlog/core'
 import { retryTransient } from '../../transport/read-retries.ts'
 import { publishingMs } from '../../transport/replicas.ts'
-import { parsePosition } from '../../verify/positions.ts'
+import { parsePosition } from '../../trust/positions.ts'
 import { joinPositions, positionsOf } from '../cursor.ts'
 import { requireSize, verifiedSize } from '../follow-log.ts'
 import type { LogContext } from '../log-entry.ts'

@@ -6,7 +6,7 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { quorumRead } from '../../transport/quorum-read.ts'
-import { backupPointOf } from '../../verify/positions.ts'
+import { backupPointOf } from '../../trust/positions.ts'
 import { joinPositions } from '../cursor.ts'
 import type { LogContext } from '../log-entry.ts'
 import type { FollowedScope } from './leaf-reading.ts'

@@ -1,6 +1,6 @@
 /** Finds the commands that have erased something since a time. It reads only proven heads, so a replica can neither hide nor invent one. */
 import { erasuresOf, verifyLeaf, type LeafErasures } from '@cipherlog/format'
-import { logTimeOf } from '../../verify/stored-command.ts'
+import { logTimeOf } from '../../trust/stored-command.ts'
 import { contextsFor, type LogContext } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { untilPresent } from './past-heads.ts'

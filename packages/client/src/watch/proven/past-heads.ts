@@ -15,7 +15,7 @@ import {
 } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { retryTransient } from '../../transport/read-retries.ts'
-import { logTimeOf, openBundle } from '../../verify/stored-command.ts'
+import { logTimeOf, openBundle } from '../../trust/stored-command.ts'
 import { contextsFor, type LeafOfLog, type LogContext } from '../log-entry.ts'
 import type { Reading, Step } from '../reading.ts'
 import { followWith } from '../watch.ts'

@@ -12,7 +12,7 @@ import type { NameScope } from '../../keys/names.ts'
 import type { CallOptions } from '../../model/deadline.ts'
 import { wrongName } from '../../model/value-problems.ts'
 import { readWithDeadline, retryTransient } from '../../transport/read-retries.ts'
-import { findNamespace } from '../../verify/namespaces.ts'
+import { findNamespace } from '../../trust/namespaces.ts'
 import {
   erased,
   notGranted,

@@ -2,7 +2,7 @@
 import { decode, toHex } from '@cipherlog/core'
 import { successorStart, type ListedErasures } from '@cipherlog/format'
 import { decodeKeyEvent, RetentionPeriods, type Lifetime } from '@cipherlog/registry'
-import type { RegistryView } from '../../verify/registry-view.ts'
+import type { RegistryView } from '../../trust/registry-view.ts'
 import { timeOfEvent } from './batch-records.ts'
 
 interface Period {
