@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { warnings as ofQueries } from '../../packages/client/src/sql/parameters/draft.ts'
+import { warnings as ofQueries } from '../../packages/sql/src/parameters/draft.ts'
 import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')

@@ -6,8 +6,8 @@ import { getEventListeners } from 'node:events'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { bindSchema } from '../../../packages/app/src/handle.ts'
 import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'
-import { Database } from '../../../packages/client/src/sql/database.ts'
-import { Feed } from '../../../packages/client/src/sql/feed.ts'
+import { Database } from '../../../packages/sql/src/database.ts'
+import { Feed } from '../../../packages/client/src/views/feed.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 let world: World

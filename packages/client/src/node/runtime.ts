@@ -22,7 +22,7 @@ export const isDisturbed = (stream: object): boolean => Readable.isDisturbed(str
 
 // These are loaded on first use, because most programs need none of them.
 export const importClusterFolder = () => import('./cluster-folder.ts')
-export const importSql = () => import('../sql/local-view.ts')
+export const importSql = () => import('../views/local-view.ts')
 export const importCeremonyTransfer = () => import('./ceremony-transfer.ts')
 export const importProvingThreads = () => import('./proving-threads.ts')
 

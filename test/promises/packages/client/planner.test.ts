@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { checkQuery } from '../../../../packages/client/src/sql/query.ts'
-import type { SqlParameter, SqlValue } from '../../../../packages/client/src/sql/types.ts'
-import { dayMs, hourMs, openTrips, spell } from '../../../../packages/client/src/sql/parameters/view.fixture.ts'
+import { checkQuery } from '../../../../packages/sql/src/query.ts'
+import type { SqlParameter, SqlValue } from '../../../../packages/sql/src/types.ts'
+import { dayMs, hourMs, openTrips, spell } from '../../../../packages/sql/src/parameters/view.fixture.ts'
 
 const start = Date.UTC(2033, 2, 9)
 const mixed = (ms: number, i: number): string => [spell.go, spell.tokyo, spell.postgres][i % 3]!(ms)

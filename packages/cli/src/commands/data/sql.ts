@@ -41,7 +41,7 @@ interface SqlFlags {
   readonly shared?: readonly string[]
 }
 
-const importQueries = () => import('@cipherlog/client/sql/query')
+const importQueries = () => import('@cipherlog/sql/query')
 
 export function addSql(program: CliCommand): void {
   program

@@ -10,6 +10,8 @@
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { erasureEndsBatchSince } from '@cipherlog/registry'
+import type { Store, ViewState } from '@cipherlog/sql/store'
+import { howToSkip, type Row } from '@cipherlog/sql/table'
 import { writerOf } from '@cipherlog/value/attribution'
 import type { UnreadableValue } from '@cipherlog/value/content'
 import { ListedNames } from '../read/list-cursor.ts'
@@ -31,8 +33,6 @@ import {
   requireNamespaces,
   type Source,
 } from './source.ts'
-import type { Store, ViewState } from './store.ts'
-import { howToSkip, type Row } from './table.ts'
 
 /** The listed values of one SQLite transaction. */
 const [batchRowsMax, batchBytesMax] = [1024, 4 * 2 ** 20]

@@ -4,16 +4,9 @@
  * Invariant: a query runs only on the tables of a feed that is ready and has not failed. Otherwise it waits or throws.
  */
 import { CipherlogError, emitWarning, sleep } from '@cipherlog/core'
-import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
-import { callOptionKinds, withDeadline } from '../model/deadline.ts'
-import { checkedLimit } from '../read/listing.ts'
-import type { LogContext } from '../watch/log-entry.ts'
-import { AcceptedLosses, lossOptionKinds } from '../watch/proven/accepted-losses.ts'
-import { declaredColumns, foldCase, type Column } from './columns.ts'
-import { Database, type Reading, type RowVisitor } from './database.ts'
-import { Feed, Interrupted, Outdated } from './feed.ts'
-import { LiveQuery } from './live-query.ts'
-import type { Reads } from './parameters/planner.ts'
+import { declaredColumns, foldCase, type Column } from '@cipherlog/sql/columns'
+import { Database, type Reading, type RowVisitor } from '@cipherlog/sql/database'
+import type { Reads } from '@cipherlog/sql/parameters/planner'
 import {
   cacheOfQueries,
   checkQuery,
@@ -22,11 +15,18 @@ import {
   spellingsOf,
   type CheckedQuery,
   type CheckedText,
-} from './query.ts'
+} from '@cipherlog/sql/query'
+import { Store } from '@cipherlog/sql/store'
+import type { SqlParameter, SqlTable, SqlValue } from '@cipherlog/sql/types'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
+import { callOptionKinds, withDeadline } from '../model/deadline.ts'
+import { checkedLimit } from '../read/listing.ts'
+import type { LogContext } from '../watch/log-entry.ts'
+import { AcceptedLosses, lossOptionKinds } from '../watch/proven/accepted-losses.ts'
+import { Feed, Interrupted, Outdated } from './feed.ts'
+import { LiveQuery } from './live-query.ts'
 import { misfitHandlerOf, type Source } from './source.ts'
-import type { SqlParameter, SqlTable, SqlValue } from './types.ts'
 import type { QueryOptions, SearchOptions, SqlOptions, SqlView } from './sql-view.ts'
-import { Store } from './store.ts'
 
 const tickMs = 1000
 /** A view that nobody queries must still follow erasures, so it replaces a failed feed at most this long after the last one. */

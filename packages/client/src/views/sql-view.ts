@@ -1,7 +1,7 @@
 /** The public types of `log.sql` (docs/coding/sql.md). They name no module of Node, so programs for browsers compile too. */
 import type { Warning } from '@cipherlog/core'
+import type { SqlColumn, SqlParameter, SqlTable, SqlValue } from '@cipherlog/sql/types'
 import type { UnreadableValue } from '@cipherlog/value/content'
-import type { SqlColumn, SqlParameter, SqlTable, SqlValue } from './types.ts'
 import type { CallOptions } from '../model/deadline.ts'
 
 /** `timeoutMs` and `signal` limit the first load. By default it fails only when it makes no progress. */

@@ -4,11 +4,11 @@
  * Invariant: no result waits in a queue, so a slow reader gets only the newest one, and costs nothing meanwhile.
  */
 import { equalBytes, errorCode, type TimedClock } from '@cipherlog/core'
+import { objectsOf } from '@cipherlog/sql/query'
+import type { Change, SqlTable, SqlValue } from '@cipherlog/sql/types'
 import { isBytes } from '@cipherlog/value/realm'
 import { interruptible } from '../model/deadline.ts'
 import { isTransient } from '../transport/read-retries.ts'
-import { objectsOf } from './query.ts'
-import type { Change, SqlTable, SqlValue } from './types.ts'
 
 /** The pause after a run that has failed in an outage. */
 const retryMs = 1000

@@ -1,4 +1,5 @@
 import { DatabaseSync } from 'node:sqlite'
+import type { SqlOptions } from '@cipherlog/client'
 import { systemClock, toHex, utf8 } from '@cipherlog/core'
 import { byForm } from '@cipherlog/testkit/long-form'
 import type { Value } from '@cipherlog/value/content'
@@ -10,7 +11,6 @@ import { cellsOf, declaredColumns } from './columns.ts'
 import { Database } from './database.ts'
 import { checkQuery, realParameter, searchQueryOf } from './query.ts'
 import type { ColumnType, SqlParameter, SqlValue } from './types.ts'
-import type { SqlOptions } from './sql-view.ts'
 import { Store } from './store.ts'
 import { furtherForm } from './words.ts'
 

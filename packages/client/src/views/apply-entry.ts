@@ -5,6 +5,7 @@
  */
 import { CipherlogError, decode, equalBytes } from '@cipherlog/core'
 import { commandArguments, erasesPartition, expiryTime } from '@cipherlog/format'
+import type { Table } from '@cipherlog/sql/table'
 import type { UnreadableValue } from '@cipherlog/value/content'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { wrongName } from '../model/value-problems.ts'
@@ -14,7 +15,6 @@ import type { FollowedLeaf } from '../watch/proven/follower.ts'
 import { originsUpTo } from '../watch/restored-cursor.ts'
 import { describeRecord } from '../watch/unreadable.ts'
 import { definitionsOf, notGranted, type Source } from './source.ts'
-import type { Table } from './table.ts'
 
 const argumentsOf = ({ stored: { head } }: StoredEntry) => head.args && decode(commandArguments, head.args)
 

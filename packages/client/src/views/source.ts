@@ -3,13 +3,13 @@ import { PolicyError, toHex } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { decodeKeyEvent, erasureEndsBatchSince } from '@cipherlog/registry'
-import type { Change } from './types.ts'
+import type { DeclaredColumns } from '@cipherlog/sql/columns'
+import type { TableLayout } from '@cipherlog/sql/table'
+import type { Change } from '@cipherlog/sql/types'
 import { findNamespace } from '../trust/namespaces.ts'
 import type { ProvenView, RegistryView } from '../trust/registry-view.ts'
 import type { LogContext } from '../watch/log-entry.ts'
-import type { DeclaredColumns } from './columns.ts'
 import type { SqlOptions } from './sql-view.ts'
-import type { TableLayout } from './table.ts'
 
 /** Raise it when the tables change. A file of another version is loaded again. */
 const layoutVersion = 6
