@@ -44,7 +44,7 @@ import { ReadSigner } from './keys/read-signer.ts'
 import { statusOf, type LogStatus } from './log-status.ts'
 import { LowLevel } from './low-level.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from './model/deadline.ts'
-import type { AppliedEvent } from './operator/calls/call-types.ts'
+import type { AppliedEvent } from './events/event-options.ts'
 import type { PartitionCount, PartitionScope } from './partitions/erase-partition.ts'
 import { Poll } from './polls/poll.ts'
 import { Reader } from './read/reader.ts'
@@ -694,7 +694,7 @@ export class Cipherlog {
     options: CallOptions & { readonly onWarning?: ((warning: Warning) => void) | undefined } = {},
   ): Promise<AppliedEvent | undefined> {
     checkOptions('changeKey', options, { ...callOptionKinds, onWarning: ['function'] })
-    const { changeClientKey } = await import('./operator/client-key.ts')
+    const { changeClientKey } = await import('./events/client-key.ts')
     return changeClientKey(this, options, options.onWarning)
   }
 

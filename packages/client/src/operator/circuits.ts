@@ -14,7 +14,7 @@ import {
   type Contributions,
 } from '@cipherlog/format/own-circuit'
 import { importCeremonyTransfer, importProver } from '#runtime'
-import type { EventSender } from './event-sender.ts'
+import type { EventSender } from '../events/event-sender.ts'
 import type { AppliedEvent } from './operator.ts'
 
 export interface RegisterCircuitOptions {

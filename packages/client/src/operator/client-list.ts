@@ -15,10 +15,10 @@ import type { Identity } from '../keys/identity.ts'
 import { requireRulesForWrites } from '../trust/namespaces.ts'
 import { grantWarnings, requireOperations, unknownNamespaces } from './access/grant-warnings.ts'
 import { checkRequest } from './check-request.ts'
-import type { EventSender } from './event-sender.ts'
+import type { EventSender } from '../events/event-sender.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import { invitationContentOf } from './readers.ts'
-import { inTurn } from './event-turns.ts'
+import { inTurn } from '../events/event-turns.ts'
 
 /** A client for {@link Operator.addClients}: the line of its join request, or an id and key that the caller has stored. */
 export type ListedClient = ({ readonly request: string } | Identity) & {

@@ -3,8 +3,8 @@ import { errorCode } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import type { Registry } from '@cipherlog/registry'
-import type { AppliedEvent, WaitOptions } from './calls/call-types.ts'
-import type { EventSender } from './event-sender.ts'
+import type { AppliedEvent, WaitOptions } from '../events/event-options.ts'
+import type { EventSender } from '../events/event-sender.ts'
 
 type Revocation = Extract<KeyOperation, { type: 'revokeClient' | 'compromiseKeyVersion' }>
 

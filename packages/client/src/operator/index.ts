@@ -1,15 +1,15 @@
 /** For key operators and readers: creates clusters, clients, keysets and namespaces. */
 export { keyAges, keyUses, type KeyAge, type KeyUse } from '../trust/key-ages.ts'
 export type { ReplacedKey } from './key-life.ts'
-export { nextClientKey } from './client-key.ts'
+export { nextClientKey } from '../events/client-key.ts'
 export type { AddClientsOptions, ListedClient, RegisteredClient } from './client-list.ts'
 export { encodeSecret, type SecretParts } from '../keys/client-secret.ts'
-export { EventOutcomeUnknownError } from './event-outcome.ts'
+export { EventOutcomeUnknownError } from '../events/event-outcome.ts'
 export { createGenesis, defaultLimits, type CreatedGenesis, type GenesisOptions } from './genesis.ts'
 export type { FollowingGroup } from '../trust/following.ts'
 export { listGroups, type GroupInfo, type GroupsOptions } from './groups.ts'
 export { listNodes, type NewNode, type NodeInfo } from './nodes.ts'
-export type { PausedEntry } from './quarantine.ts'
+export type { PausedEntry } from '../events/quarantine.ts'
 export { acceptInvitation, isInvitation, requestToJoin } from './invitation.ts'
 export {
   keysetsOf,

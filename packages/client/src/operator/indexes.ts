@@ -18,7 +18,7 @@ import { isProblemOfValue } from '../model/value-problems.ts'
 import { groupsSynced } from '../trust/following.ts'
 import { findNamespace, requireRulesForWrites } from '../trust/namespaces.ts'
 import { lockedOutByIndex } from './access/held-keys.ts'
-import type { EventSender } from './event-sender.ts'
+import type { EventSender } from '../events/event-sender.ts'
 import { checkedFields, shapeOf } from './schema/index-shape.ts'
 
 /** An interrupted scan repeats the work of at most this time. */

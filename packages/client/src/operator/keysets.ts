@@ -24,7 +24,7 @@ import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
 import { warningOfRotation } from '../sums/slice-warnings.ts'
-import { logTimeOf, type EventSender } from './event-sender.ts'
+import { logTimeOf, type EventSender } from '../events/event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
 import {
   isDestroyable,

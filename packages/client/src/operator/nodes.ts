@@ -3,7 +3,7 @@ import { CipherlogError, equalBytes, majorityOf, toHex } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import type { Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
-import type { EventSender } from './event-sender.ts'
+import type { EventSender } from '../events/event-sender.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 
 export interface NodeInfo {

@@ -8,7 +8,7 @@ import { signingRequest, type SigningRequest } from '@cipherlog/format/signing-r
 import { assembleKeyEvent, operatorSignature, signersOf, type SigningRole } from '@cipherlog/registry'
 import { keyMissing } from '../model/errors.ts'
 import type { Keyring } from '../keys/keyring.ts'
-import { formatRequest, invalidRequest, requestPrefix } from './event-draft.ts'
+import { formatRequest, invalidRequest, requestPrefix } from '../events/event-draft.ts'
 import { decodeLine } from './invitation.ts'
 
 /** A request as its signers see it. */

@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
-import { nextClientKey } from '../../../../packages/client/src/operator/client-key.ts'
+import { nextClientKey } from '../../../../packages/client/src/events/client-key.ts'
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 
 let world: TestWorld

@@ -1,7 +1,7 @@
 /** The checks of an operator's calls, for the command line, which shows them before a call, or asks when one refuses. */
-export { logTimeOf } from '../event-sender.ts'
+export { logTimeOf } from '../../events/event-sender.ts'
 export { checkAccess, judgeCircuits, judgeIndexes, judgeReplacements } from './findings.ts'
-export { widenedByRules } from '../widened-grants.ts'
+export { widenedByRules } from '../../events/widened-grants.ts'
 export { grantWarnings, KeyOpensMoreError, requireOperations, resettableBy } from './grant-warnings.ts'
 export { lockedOutByIndex, openedBy } from './held-keys.ts'
 export { KeyChange } from './key-change.ts'

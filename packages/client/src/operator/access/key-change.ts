@@ -20,7 +20,7 @@ import {
 import { nameOfClient } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { hasEnvelopesOnlyUnder } from '../../values/rewrap.ts'
-import { logTimeOf, type EventSender } from '../event-sender.ts'
+import { logTimeOf, type EventSender } from '../../events/event-sender.ts'
 import { namespacesOf } from '../kit/coverage.ts'
 import type { Operator } from '../operator.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'

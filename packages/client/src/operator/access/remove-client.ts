@@ -2,7 +2,7 @@
 import { toHex } from '@cipherlog/core'
 import { trusteesOf, type Registry } from '@cipherlog/registry'
 import { nameOfClient } from '@cipherlog/registry/access'
-import type { EventSender } from '../event-sender.ts'
+import type { EventSender } from '../../events/event-sender.ts'
 import { submitOnce } from '../final-events.ts'
 import { isKit, namespacesOf } from '../kit/coverage.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'

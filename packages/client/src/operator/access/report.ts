@@ -7,7 +7,7 @@ import { emitWarning, type Warning } from '@cipherlog/core'
 import type { KeyOperation } from '@cipherlog/format'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { onlyCopyWarnings, type OnlyCopy } from '../kit/only-copies.ts'
-import { logTimeOf, type CallReport, type EventSender } from '../event-sender.ts'
+import { logTimeOf, type CallReport, type EventSender } from '../../events/event-sender.ts'
 import { checkAccess } from './findings.ts'
 
 /** The part of a result that says what is left to decide or to do. */

@@ -6,7 +6,7 @@
  */
 import type { Grant } from '@cipherlog/format'
 import type { CallOptions } from '../../model/deadline.ts'
-import type { EventSender } from '../event-sender.ts'
+import type { EventSender } from '../../events/event-sender.ts'
 import type { AppliedEvent, Operator, WaitOptions } from '../operator.ts'
 import type { RemovedReader } from '../readers.ts'
 import { grantWarnings, requireConsent, requireOperations } from './grant-warnings.ts'

@@ -4,9 +4,9 @@ import type { KeyOperation } from '@cipherlog/format'
 import type { OperatorSigner } from '@cipherlog/registry'
 import { hasLimits, type CallOptions } from '../../model/deadline.ts'
 import { Report, type Warned } from '../access/report.ts'
-import type { AppliedEvent, SubmitOptions } from './call-types.ts'
+import type { AppliedEvent, SubmitOptions } from '../../events/event-options.ts'
 import { fieldsOf } from './definition-fields.ts'
-import type { EventSender } from '../event-sender.ts'
+import type { EventSender } from '../../events/event-sender.ts'
 import type { Operator } from '../operator.ts'
 
 export interface OperatorOptions {

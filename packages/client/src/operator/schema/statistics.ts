@@ -4,7 +4,7 @@ import type { NamespaceDefinition } from '@cipherlog/format'
 import { declaredNameOf, statisticsNamed, type Registry } from '@cipherlog/registry'
 import { checkOptions } from '@cipherlog/value/arguments'
 import { statisticsNamespace } from '../../statistics/layout.ts'
-import type { EventSender } from '../event-sender.ts'
+import type { EventSender } from '../../events/event-sender.ts'
 import type { WantedNamespace } from './namespaces.ts'
 
 /** The definition as the log stores it. @throws TypeError, RangeError on a wrong declaration, or on one that does not fit. */

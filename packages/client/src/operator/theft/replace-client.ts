@@ -11,7 +11,7 @@ import { isMarkedAsKit, nameOfClient, operatorKeysInKit } from '@cipherlog/regis
 import type { Keyring } from '../../keys/keyring.ts'
 import type { CallOptions } from '../../model/deadline.ts'
 import { requireRules } from '../../trust/namespaces.ts'
-import { logTimeOf, type EventSender } from '../event-sender.ts'
+import { logTimeOf, type EventSender } from '../../events/event-sender.ts'
 import { findClient } from '../access/held-keys.ts'
 import type { IndexWorkOptions } from '../indexes.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'

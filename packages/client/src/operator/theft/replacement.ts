@@ -2,7 +2,7 @@
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { successorsSince, type ClientEntry, type Registry } from '@cipherlog/registry'
 import { exposedIndexCount, nameOfClient } from '@cipherlog/registry/access'
-import type { EventSender } from '../event-sender.ts'
+import type { EventSender } from '../../events/event-sender.ts'
 import type { IndexWorkOptions } from '../indexes.ts'
 import type { Operator } from '../operator.ts'
 import type { RotatedKeyset } from '../readers.ts'

@@ -37,7 +37,7 @@ import type { OpenLog } from '../trust/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { inTurn } from './event-turns.ts'
-import type { AppliedEvent, SubmitOptions, WaitOptions } from './calls/call-types.ts'
+import type { AppliedEvent, SubmitOptions, WaitOptions } from './event-options.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
 import { EventDraft } from './event-draft.ts'
 

@@ -13,7 +13,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'
-import type { AppliedEvent } from './calls/call-types.ts'
+import type { AppliedEvent } from './event-options.ts'
 import { EventSender } from './event-sender.ts'
 import { inTurn } from './event-turns.ts'
 

@@ -1,6 +1,6 @@
 /** The options and the result of the calls that send a key event. */
-import type { CallOptions } from '../../model/deadline.ts'
-import type { FollowingGroup } from '../../trust/following.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { FollowingGroup } from '../trust/following.ts'
 
 /** An applied key event. */
 export interface AppliedEvent {
