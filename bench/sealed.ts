@@ -12,7 +12,7 @@ import {
   type Profile,
 } from '@cipherlog/cluster'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { suites, type TrustPolicy } from '@cipherlog/format'
 import type { BenchContext } from './bench.ts'
 import { checkout, type Software } from './size/software.ts'

@@ -12,7 +12,7 @@ import {
 } from '@opentelemetry/sdk-trace-node'
 import { systemRandom } from '@cipherlog/core'
 import { Cipherlog, Keyring } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { suites } from '@cipherlog/format'
 import { startTestCluster } from '@cipherlog/testkit/cluster'
 import type { ClientWindow } from './client.ts'

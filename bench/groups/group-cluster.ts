@@ -1,6 +1,6 @@
 /** A sealed cluster that has many logs, each with an equal part of the names. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { GroupInfo } from '@cipherlog/client/operator'
+import type { GroupInfo } from '@cipherlog/operator'
 import { compareBytes, equalBytes, fromHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { namespace, type SealedCluster } from '../sealed.ts'

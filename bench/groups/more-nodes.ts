@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { addLocal, listNodes, openAdmin, stopRunning } from '@cipherlog/cluster'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { fromHex } from '@cipherlog/core'
 import { inTurns, type BenchContext } from '../bench.ts'
 import { measured, ratio, type Measured, type Table } from '../report.ts'

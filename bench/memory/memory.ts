@@ -15,7 +15,7 @@ import {
   stopNodes,
 } from '@cipherlog/cluster'
 import { inMemory, type Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { pollUntil, systemClock } from '@cipherlog/core'
 import { alone, SkippedError, type Bench, type BenchContext } from '../bench.ts'
 import { measured, ratio } from '../report.ts'

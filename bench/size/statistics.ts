@@ -1,7 +1,7 @@
 /** The client's CPU for a contribution to statistics against one encryption with bare node-seal, and for reading a part as it fills. */
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { bfvSuites } from '@cipherlog/crypto/evaluate/bfv'
 import { suites } from '@cipherlog/format'
 import initializeSeal from 'node-seal'

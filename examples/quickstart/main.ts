@@ -31,7 +31,7 @@ import {
 import { runTamperDemo } from '@cipherlog/cli/demo'
 import { progressBar } from '@cipherlog/cli/progress-bar'
 import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'

@@ -32,7 +32,7 @@ export const publicEntries: readonly Entry[] = [
   { name: './verify', source: 'packages/verify/src/index.ts', inBrowsers: true },
   { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },
-  { name: './operator', source: 'packages/client/src/operator/index.ts', inBrowsers: true },
+  { name: './operator', source: 'packages/operator/src/index.ts', inBrowsers: true },
   { name: './audit', source: 'packages/cli/src/export/audit-entry.ts' },
   { name: './server', source: 'packages/server/src/index.ts' },
   { name: './cluster', source: 'packages/cluster/src/index.ts' },

@@ -17,7 +17,7 @@ import {
   type Profile,
 } from '@cipherlog/cluster'
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { suites } from '@cipherlog/format'
 import { createLogger, freePorts, loadConfig, startNode } from '@cipherlog/server'
 

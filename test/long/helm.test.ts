@@ -5,7 +5,7 @@
 import { nodeVersion } from '@cipherlog/server'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { NodeInfo } from '@cipherlog/client/operator'
+import type { NodeInfo } from '@cipherlog/operator'
 import { describeUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Kubernetes, noKubernetes, root } from '../support/kubernetes/kubernetes.ts'

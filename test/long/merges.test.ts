@@ -1,6 +1,6 @@
 /** Two groups become one by the command of docs/concepts/many-logs.md, while a program writes and a node is killed. Real processes. */
 import { run } from '@cipherlog/cli'
-import { listGroups } from '@cipherlog/client/operator'
+import { listGroups } from '@cipherlog/operator'
 import { afterEach, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'

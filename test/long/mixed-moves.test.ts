@@ -1,5 +1,5 @@
 /** The commands for placement work while some nodes still run the newest release. */
-import { listGroups } from '@cipherlog/client/operator'
+import { listGroups } from '@cipherlog/operator'
 import { seed } from '@cipherlog/testkit/seed'
 import { expect, onTestFinished, test } from 'vitest'
 import { MixedCluster } from '../support/mixed-cluster.ts'

@@ -1,7 +1,7 @@
 /** The log, the namespaces, the charts and the map of the page, in Chromium, against what a real cluster was sent. */
 import { run } from '@cipherlog/cli'
 import { Keyring } from '@cipherlog/client'
-import { listGroups } from '@cipherlog/client/operator'
+import { listGroups } from '@cipherlog/operator'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { expect, onTestFinished } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { connectAs, nodeFiles, openAdmin, peerIdOf, readProfile, replaceLocal, stopRunning } from '@cipherlog/cluster'
 import { inMemory } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
+import type { GroupInfo } from '@cipherlog/operator'
 import { afterEach, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 

@@ -1,6 +1,6 @@
 /** The public methods of the SDK and the operator, and the reasons why some of them have no operation in the model. */
 import { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { AppendLog } from '../../packages/client/src/values/append-log.ts'
 import { Counter } from '../../packages/client/src/sums/counter.ts'
 import { Files } from '../../packages/client/src/files/files.ts'

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import type { Cipherlog, Done, Keyring, WatchEntry } from '@cipherlog/client'
 import type { MergingSet } from '@cipherlog/client/merging'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { commandEntrance, libraryEntrance, type Entrance } from './entrances.ts'
 import { Model, type Backup, type Command } from './model.ts'
 import { Copies } from './operations/copies.ts'

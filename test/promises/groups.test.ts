@@ -1,7 +1,7 @@
 /** A cluster gets many logs, and then a group is split, while a program writes and nodes crash. It goes on unchanged. */
 import { setTimeout } from 'node:timers/promises'
 import { concatBytes, fromHex, utf8 } from '@cipherlog/core'
-import { listGroups } from '@cipherlog/client/operator'
+import { listGroups } from '@cipherlog/operator'
 import { connectCluster, readNodeKeys } from '@cipherlog/server'
 import { afterEach, expect, test } from 'vitest'
 import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'

@@ -12,7 +12,7 @@ import { pathToFileURL } from 'node:url'
 import type * as app from '@cipherlog/app'
 import type * as cluster from '@cipherlog/cluster'
 import type * as client from '@cipherlog/client'
-import type * as operator from '@cipherlog/client/operator'
+import type * as operator from '@cipherlog/operator'
 import { obtainPackage } from './packages.ts'
 import type { Release } from './releases.ts'
 

@@ -11,8 +11,8 @@ import type * as Logs from '../../packages/client/src/fixtures/test-log.fixture.
 import type * as Provers from '../../packages/client/src/fixtures/test-prover.fixture.ts'
 import type * as Worlds from '../../packages/client/src/fixtures/test-world.fixture.ts'
 import type * as Keyrings from '../../packages/client/src/keys/keyring.ts'
-import type * as Operators from '../../packages/client/src/operator/index.ts'
-import type * as Invitations from '../../packages/client/src/operator/invitation.ts'
+import type * as Operators from '../../packages/operator/src/index.ts'
+import type * as Invitations from '../../packages/operator/src/invitation.ts'
 import type * as Processes from '../integration/processes.ts'
 
 const repository = resolve(import.meta.dirname, '../..')

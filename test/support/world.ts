@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url'
 import { fromHex, systemRandom } from '@cipherlog/core'
 import { suites, type Circuit, type Grant } from '@cipherlog/format'
 import { Cipherlog, Keyring, type ConnectOptions, type Identity } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { manifestCircuit, readArtifact, readCircuitManifest } from '@cipherlog/proof/artifacts'
 import { startTestCluster, type TestCluster, type TestClusterOptions } from '@cipherlog/testkit/cluster'
 

@@ -1,8 +1,8 @@
 /** `open`: chooses between a secret, a folder and a temporary cluster. With a secret it loads no code of local nodes. */
 import { Cipherlog, type OpenOptions, type Warning } from '@cipherlog/client'
 import { chooseCluster } from '@cipherlog/client/choose-cluster'
-import { checkMayWrite, checkOptions, openOptionKinds, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError } from '@cipherlog/core'
+import { checkMayWrite, checkOptions, openOptionKinds, type OptionKinds } from '@cipherlog/operator/schema'
 import { bindSchema, type App } from './handle.ts'
 import { emitUnlessInfo } from './plan/apply.ts'
 import { requireNeeds } from './plan/needs.ts'

@@ -1,6 +1,6 @@
 /** `app.sql`: a view with the tables and columns of a schema. */
 import { Cipherlog, type SqlOptions, type SqlView } from '@cipherlog/client'
-import { checkArgument, declaredColumns } from '@cipherlog/client/schema'
+import { checkArgument, declaredColumns } from '@cipherlog/operator/schema'
 import type { Binding } from './handle.ts'
 import { allows } from './schema/rights.ts'
 

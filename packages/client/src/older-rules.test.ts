@@ -1,12 +1,11 @@
 /** On stored logs of rules 2 to 4, the SDK reads, erases and revokes. It writes once the rules are raised. */
 import { suites } from '@cipherlog/format'
+import { acceptInvitation, createGenesis, requestToJoin, type GenesisOptions } from '@cipherlog/operator'
 import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, test } from 'vitest'
 import { allOf } from './fixtures/many-values.fixture.ts'
 import { olderWorld } from './fixtures/older-rules.fixture.ts'
 import { Keyring } from './keys/keyring.ts'
-import { createGenesis, type GenesisOptions } from './operator/genesis.ts'
-import { acceptInvitation, requestToJoin } from './operator/invitation.ts'
 
 const refusal = { code: 'ERR_POLICY_RULES', message: expect.stringMatching(/cipherlog cluster rules 5$/) as string }
 const raise = { type: 'setRules', rulesVersion: 5 } as const

@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { systemRandom } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { verifyReceipt } from '@cipherlog/registry'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { Cipherlog, Keyring } from './index.ts'
-import { Operator } from './operator/index.ts'
 
 let cluster: TestCluster
 const keyring = new Keyring()

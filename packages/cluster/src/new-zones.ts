@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Operator } from '@cipherlog/client/operator'
 import { readText } from '@cipherlog/common/files'
 import { fromHex } from '@cipherlog/core'
+import type { Operator } from '@cipherlog/operator'
 import { clusterFiles } from './layout.ts'
 
 const zonesFile = (directory: string): string => join(directory, clusterFiles.zones)

@@ -1,9 +1,9 @@
 /** Registers the operator's own client, at the first `up` or `open`. */
 import type { Cipherlog } from '@cipherlog/client'
-import { memberOf, Operator } from '@cipherlog/client/operator'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles } from '@cipherlog/format'
 import { everything } from '@cipherlog/format/grant-operations'
+import { memberOf, Operator } from '@cipherlog/operator'
 import { possessionOf } from '@cipherlog/registry'
 
 /** Adds the log's own identity as a client, unless it is one already. @returns whether it was added now. */

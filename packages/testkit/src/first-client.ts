@@ -1,7 +1,7 @@
 /** Sets up a test cluster as the `cipherlog` command sets up a real one. */
 import { Cipherlog, Keyring } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
 import { suites, type TrustPolicy } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import type { OperatorSigner } from '@cipherlog/registry'
 
 /**

@@ -1,7 +1,7 @@
 /** What the page proves about groups and the newest records, against logs in memory and nodes that change an answer. */
 import { DecodeError } from '@cipherlog/core'
 import { formatEntryBundle, parseTilePath } from '@cipherlog/merkle/verify'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { openPolicyChain } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { type TestLog, testGenesis } from '../../../packages/client/src/fixtures/test-log.fixture.ts'

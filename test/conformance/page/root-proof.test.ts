@@ -1,7 +1,7 @@
 /** What the page proves about a cluster, against logs in memory that tell the truth, and others. */
 import { CipherlogError, concatBytes, decode, encode } from '@cipherlog/core'
 import { Keyring } from '@cipherlog/client'
-import { Operator, signRequest } from '@cipherlog/client/operator'
+import { Operator, signRequest } from '@cipherlog/operator'
 import { batchRecord, type KeyOperation } from '@cipherlog/format'
 import { parseTilePath } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'

@@ -1,6 +1,6 @@
 /** Operations on the cluster: groups, restarts, time and calls that fail. */
 import { peerIdOf } from '@cipherlog/cluster'
-import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
+import { listGroups, type GroupInfo } from '@cipherlog/operator'
 import { toHex } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import type { Scene } from '../scene.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { Cipherlog, Value } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { fromHex, toHex } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { loadMachine } from '@cipherlog/server'
 import type Tickets from '../machines/tickets.ts'
 import type { Scene } from '../scene.ts'

@@ -1,7 +1,7 @@
 /** Under a schema, each record has the subject of its owner and keeps its lifetime, also during copies and erasures. */
 import assert from 'node:assert/strict'
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { declarationsSince, omissionsSince, partitionErasuresSince, unerasedConditionsSince } from '@cipherlog/registry'
 import { bindSchema } from '../../../packages/app/src/handle.ts'
 import { checkSchema } from '../../../packages/app/src/schema/define-schema.ts'

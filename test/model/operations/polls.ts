@@ -1,7 +1,7 @@
 /** Polls. Three people vote, and any two of them open a poll. `me` is the client of the handles. */
 import assert from 'node:assert/strict'
 import { Cipherlog, Keyring } from '@cipherlog/client'
-import { beginTrusteesKey, contributeToTrusteesKey, Operator, requestToJoin } from '@cipherlog/client/operator'
+import { beginTrusteesKey, contributeToTrusteesKey, Operator, requestToJoin } from '@cipherlog/operator'
 import { pollsSince } from '@cipherlog/registry'
 import { ballotsMin, pollOptions, threshold } from '../poll-model.ts'
 import type { Handle, Scene } from '../scene.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { toHex } from '@cipherlog/core'
 import { ownCircuitsSince } from '@cipherlog/registry'
 import { riseMax, ruledNamespace as namespace, targetOf, type Write } from '../model.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
 import { readPolicies } from '@cipherlog/format'
 import { z } from 'zod'

@@ -1,7 +1,7 @@
 /** Appends with partitions and tags, and the reads that select by them. */
 import assert from 'node:assert/strict'
 import type { AppendLog, Cipherlog, Done, Value, WatchEntry } from '@cipherlog/client'
-import { listGroups } from '@cipherlog/client/operator'
+import { listGroups } from '@cipherlog/operator'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import type { Write } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'

@@ -7,12 +7,12 @@ import {
   requestToJoin,
   requestToOperate,
   secretOfVersion,
-} from '@cipherlog/client/operator'
+} from '@cipherlog/operator'
 import { errorCode, toHex } from '@cipherlog/core'
 import { suites, type Grant } from '@cipherlog/format'
 import { accessOf, describeReason, differencesOf } from '@cipherlog/registry/access'
 import { expect, onTestFinished, test } from 'vitest'
-import { newOperators } from '../../../packages/client/src/operator/operators.ts'
+import { newOperators } from '../../../packages/operator/src/operators.ts'
 import { testWorld } from '../../../packages/client/src/fixtures/test-world.fixture.ts'
 
 const dayMs = 86_400_000

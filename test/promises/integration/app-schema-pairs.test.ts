@@ -1,6 +1,6 @@
 /** Applies generated pairs of schemas. The clients' own reads and writes show their rights, and no result of the planner does. */
 import { Cipherlog, Keyring } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { errorCode } from '@cipherlog/core'
 import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'

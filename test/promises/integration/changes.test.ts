@@ -1,6 +1,6 @@
 /** `changes()` yields every applied value of its handle, or stops before the one that it cannot open. */
 import { Keyring, type ChangeOptions, type Cipherlog, type UnreadableValue, type Warning } from '@cipherlog/client'
-import { acceptInvitation, Operator, requestToJoin } from '@cipherlog/client/operator'
+import { acceptInvitation, Operator, requestToJoin } from '@cipherlog/operator'
 import { errorCode } from '@cipherlog/core'
 import { readPolicies, suites, type Grant } from '@cipherlog/format'
 import { eventually } from '@cipherlog/testkit/eventually'

@@ -1,10 +1,10 @@
 /** A client that may only write sends whatever its grants allow to a namespace with indexes. */
 import { Cipherlog, Keyring, type Value } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { errorCode, systemRandom, toHex } from '@cipherlog/core'
 import { connectToNewCluster, startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { judgeIndexes } from '@cipherlog/client/access'
+import { judgeIndexes } from '@cipherlog/operator/access'
 import { kvAt } from '../../../packages/client/src/indexes/entries.ts'
 import { Kv } from '../../../packages/client/src/values/kv.ts'
 import { confirmedGuesses, encodedDefinitions, ownIndex, placeOfDefinitions } from '../../support/dishonest/writer.ts'

@@ -14,7 +14,7 @@ import {
   inMemory,
   RejectedError,
 } from '@cipherlog/client'
-import { listGroups, Operator } from '@cipherlog/client/operator'
+import { listGroups, Operator } from '@cipherlog/operator'
 import { matchExportedEvents, verifyDisclosure, verifyReceipt } from '@cipherlog/verify'
 import { decode, encode, errorCode, toHex } from '@cipherlog/core'
 import { disclosure as disclosureV2, disclosureV1 } from '@cipherlog/format/disclosure'

@@ -1,7 +1,7 @@
 /** A client whose cache is full receives single heads instead of bundles, and a range receives nothing beyond its end. */
 import type { ListedValues, ListQuery, ProvenCommand } from '@cipherlog/api'
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { errorCode } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'

@@ -1,4 +1,4 @@
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { connectToNewCluster, startTestCluster } from '@cipherlog/testkit/cluster'
 import { expect, onTestFinished, test } from 'vitest'
 

@@ -2,7 +2,7 @@
 import type { ListedValues } from '@cipherlog/api'
 import { Cipherlog, type ConnectOptions, type Dial } from '@cipherlog/client'
 import { nodeDial } from '@cipherlog/client/dial'
-import { listGroups } from '@cipherlog/client/operator'
+import { listGroups } from '@cipherlog/operator'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { withBundleStore } from '../../../packages/cli/src/export/bundle-store.ts'
 import { cipherlog } from '../../released/command.ts'

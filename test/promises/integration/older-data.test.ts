@@ -1,6 +1,6 @@
 /** A deployed client gains the right to read namespaces that already have data. */
 import { Keyring } from '@cipherlog/client'
-import { encodeSecret } from '@cipherlog/client/operator'
+import { encodeSecret } from '@cipherlog/operator'
 import { connectToNewCluster, startTestCluster } from '@cipherlog/testkit/cluster'
 import { expect, onTestFinished, test } from 'vitest'
 import { applySchema, open, type Schema } from '../../../packages/app/src/index.ts'

@@ -1,6 +1,6 @@
 /** A conditional write overlaps an erasure on a real node. A new connection then tries to decrypt every body that is served. */
 import { Cipherlog, Keyring, type Kv } from '@cipherlog/client'
-import { listGroups, Operator } from '@cipherlog/client/operator'
+import { listGroups, Operator } from '@cipherlog/operator'
 import { errorCode, fromHex } from '@cipherlog/core'
 import { readPolicies, splitSentBodies } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'

@@ -5,8 +5,8 @@ import { suites } from '@cipherlog/format'
 import { accessOf } from '@cipherlog/registry/access'
 import { expect, test } from 'vitest'
 import { membersWithout } from '../../../packages/cli/src/arguments/keysets.ts'
-import { requestToJoin } from '../../../packages/client/src/operator/invitation.ts'
-import { memberOf } from '../../../packages/client/src/operator/reader-keys.ts'
+import { requestToJoin } from '../../../packages/operator/src/invitation.ts'
+import { memberOf } from '../../../packages/operator/src/reader-keys.ts'
 import { testWorld } from '../../../packages/client/src/fixtures/test-world.fixture.ts'
 
 test('a reader without a client is listed, and leaves a keyset together with revoked clients', async () => {

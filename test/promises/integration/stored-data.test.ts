@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, Keyring, type Value, type Warning } from '@cipherlog/client'
-import { encodeSecret } from '@cipherlog/client/operator'
+import { encodeSecret } from '@cipherlog/operator'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { z } from 'zod'
 import {

@@ -2,7 +2,7 @@
 import { context, SpanKind, trace } from '@opentelemetry/api'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
 import { Cipherlog, Keyring } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { suites } from '@cipherlog/format'
 import { createLogger } from '@cipherlog/server'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'

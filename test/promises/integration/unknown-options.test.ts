@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { afterAll, describe, expect, test } from 'vitest'
 import { testWorld } from '../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { routes } from '../../../packages/services/src/agent/openapi.ts'

@@ -1,6 +1,6 @@
 /** The erasure of a subject names one namespace of a keyset, and reaches the readers of all of them. */
 import type { WatchEntry } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { suites } from '@cipherlog/format'
 import { expect, onTestFinished, test } from 'vitest'
 import { createWorld } from '../../support/world.ts'

@@ -1,6 +1,6 @@
 /** Three nodes whose records lie in an ended log and in two groups, and a recording of their answers from before the last writes. */
 import { Cipherlog, Keyring, type Dial } from '@cipherlog/client'
-import { listGroups, Operator } from '@cipherlog/client/operator'
+import { listGroups, Operator } from '@cipherlog/operator'
 import { fromHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { connectCluster, cosignerMemberOf, readNodeKeys } from '@cipherlog/server'

@@ -5,9 +5,9 @@
  * erased record back. No progress is stored, because the records show what is left.
  */
 import type { Attribution, Cipherlog, Listed, Value } from '@cipherlog/client'
-import { checkArgument, checkOptions } from '@cipherlog/client/schema'
-import { encodedAlone, isProblemOfValue, Kv, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
+import { checkArgument, checkOptions } from '@cipherlog/operator/schema'
+import { encodedAlone, isProblemOfValue, Kv, withDeadline } from '@cipherlog/operator/stored-data'
 import { plainKv } from '../handle.ts'
 import { declarationsOf } from '../schema/declarations.ts'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'

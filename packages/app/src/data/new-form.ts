@@ -1,6 +1,6 @@
 /** Runs the function `backfill` of a namespace on one value. */
 import type { Value } from '@cipherlog/client'
-import { isSameValue } from '@cipherlog/client/schema'
+import { isSameValue } from '@cipherlog/operator/schema'
 import { isFields } from '@cipherlog/value/fields'
 
 /** The function is at fault. The message completes "the backfill …", and has nothing of the value. */

@@ -5,10 +5,10 @@
  * namespace to a client whose grant the schema takes away.
  */
 import type { Cipherlog, Warning } from '@cipherlog/client'
-import type { Operator, OperatorOptions } from '@cipherlog/client/operator'
-import { checkOptions, requireRulesForWrites, type OptionKinds } from '@cipherlog/client/schema'
 import { CipherlogError, emitWarning } from '@cipherlog/core'
 import { requestedEventsMax } from '@cipherlog/format/signing-request'
+import type { Operator, OperatorOptions } from '@cipherlog/operator'
+import { checkOptions, requireRulesForWrites, type OptionKinds } from '@cipherlog/operator/schema'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
 import { dataError, obstaclesOf } from './phases.ts'
@@ -79,7 +79,7 @@ export async function applySchema(log: Cipherlog, schema: Schema, options: Apply
   }
   for (const { kind, message } of ofPhase.data?.warnings ?? [])
     if (kind !== 'expiry-missing' || options.expireExisting !== true) warn({ code: kind, severity: 'warning', message })
-  const { Operator } = await import('@cipherlog/client/operator')
+  const { Operator } = await import('@cipherlog/operator')
   const operator = new Operator(log, { signers, onWarning: warn })
   const take = (tasks: readonly Task[], outer: Operator) =>
     Operator.asOneCall(outer, 'The keyring', async (each) => {

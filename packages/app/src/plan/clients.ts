@@ -1,11 +1,11 @@
 /** Plans the declared clients. `KeyChange` says which keys follow from their grants, and the operator's calls change them. */
 import type { Cipherlog, Keyring } from '@cipherlog/client'
-import { KeyChange, logTimeOf } from '@cipherlog/client/access'
-import { findSecret } from '@cipherlog/client/schema'
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { formatGrant } from '@cipherlog/format/grant-operations'
 import { keyEnds } from '@cipherlog/format/key-rules'
+import { KeyChange, logTimeOf } from '@cipherlog/operator/access'
+import { findSecret } from '@cipherlog/operator/schema'
 import { allowsKey, covers, resolveGrants, shownName, successorsSince, type ClientEntry } from '@cipherlog/registry'
 import { isMarkedAsKit } from '@cipherlog/registry/access'
 import { allows } from '../schema/rights.ts'
@@ -241,7 +241,7 @@ function inviting(
   replaces?: Uint8Array,
 ): Task['run'] {
   return async (operator, { signal }) => {
-    const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
+    const { acceptInvitation, requestToJoin } = await import('@cipherlog/operator')
     const request = await requestToJoin(keyring, cluster, random)
     await keyring.save()
     const { invitation, lacking } = await operator.invite(request, { label, grants, force, replaces, signal })

@@ -1,6 +1,6 @@
 /** Plans the key event by which the log learns that a namespace has subjects, partitions or expiry. */
 import type { CallOptions, Cipherlog } from '@cipherlog/client'
-import type { Operator } from '@cipherlog/client/operator'
+import type { Operator } from '@cipherlog/operator'
 import { declarationsSince, type DeclaredFlags } from '@cipherlog/registry'
 import type { CheckedNamespace } from '../schema/define-schema.ts'
 import type { Task } from './step.ts'

@@ -1,16 +1,16 @@
 /** Plans namespaces, their retention, their term and their indexes. A cluster that has them all loads no code of the operator. */
 import type { Cipherlog } from '@cipherlog/client'
-import type { IndexReport } from '@cipherlog/client/operator'
-import { requireSame, shapeOf } from '@cipherlog/client/schema'
 import { minutesOrMonths } from '@cipherlog/common/units'
 import { CipherlogError, spellDuration, toHex } from '@cipherlog/core'
+import type { IndexReport } from '@cipherlog/operator'
+import { requireSame, shapeOf } from '@cipherlog/operator/schema'
 import { attributionsSince, describeTerm, shownName } from '@cipherlog/registry'
 import type { CheckedNamespace, CheckedSchema } from '../schema/define-schema.ts'
 import { allows } from '../schema/rights.ts'
 import { planDeclaration } from './declarations.ts'
 import { impossible, type Task, type Tasks } from './step.ts'
 
-const importAccess = () => import('@cipherlog/client/access')
+const importAccess = () => import('@cipherlog/operator/access')
 
 export async function planNamespace(log: Cipherlog, declared: CheckedNamespace, plan: Tasks): Promise<void> {
   const { wanted, keep } = declared

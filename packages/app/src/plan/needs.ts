@@ -1,9 +1,9 @@
 /** Checks that a cluster and the client of a secret have what a schema needs. It changes nothing. */
 import type { Cipherlog } from '@cipherlog/client'
-import { findSecret } from '@cipherlog/client/schema'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { suites, type Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
+import { findSecret } from '@cipherlog/operator/schema'
 import { shownName } from '@cipherlog/registry'
 import type { Binding } from '../handle.ts'
 import type { CheckedSchema } from '../schema/define-schema.ts'
@@ -59,7 +59,7 @@ async function lacksOlderValues(log: Cipherlog, namespace: string): Promise<bool
       if ((await findSecret(log.keyring, log.cluster, keyset, version)) === undefined) lacking.push(version.keyEpoch)
   }
   if (lacking.length === 0) return false
-  const { hasEnvelopesOnlyUnder, withDeadline } = await import('@cipherlog/client/stored-data')
+  const { hasEnvelopesOnlyUnder, withDeadline } = await import('@cipherlog/operator/stored-data')
   try {
     return await withDeadline(log.clock, { timeoutMs: sampleMsMax }, () =>
       hasEnvelopesOnlyUnder(log, keyset.id, lacking, 1),

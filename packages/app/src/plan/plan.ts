@@ -4,8 +4,8 @@
  * Invariant: a plan follows from the log and the given keyrings alone, so the plan after an interruption has what is left.
  */
 import type { Cipherlog, Keyring } from '@cipherlog/client'
-import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/client/schema'
 import { toHex } from '@cipherlog/core'
+import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/operator/schema'
 import type { DataOptions, DataReport } from '../data/check-data.ts'
 import { checkSchema, grantsOfClient, type CheckedSchema } from '../schema/define-schema.ts'
 import { findBlindIndexes } from '../schema/index-fields.ts'

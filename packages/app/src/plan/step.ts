@@ -1,8 +1,8 @@
 /** The steps that bring a cluster in line with a schema. */
 import type { CallOptions, Warning } from '@cipherlog/client'
-import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, RefusedError } from '@cipherlog/core'
 import type { Circuit } from '@cipherlog/format'
+import type { Operator } from '@cipherlog/operator'
 import { shownName } from '@cipherlog/registry'
 import type { DataReport } from '../data/check-data.ts'
 

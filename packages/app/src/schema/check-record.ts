@@ -5,8 +5,8 @@
  * would transform a value twice, or drop the fields of a newer schema.
  */
 import type { Value } from '@cipherlog/client'
-import { cellsOf, columnTypes } from '@cipherlog/client/schema'
 import { CipherlogError, recognizeCopies } from '@cipherlog/core'
+import { cellsOf, columnTypes } from '@cipherlog/operator/schema'
 import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import type { CheckedNamespace } from './define-schema.ts'
 import { fieldNamesOf } from './field-names.ts'

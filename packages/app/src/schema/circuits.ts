@@ -1,6 +1,6 @@
 /** Checks the circuits that a schema declares, without a cluster (docs/reference/schema.md "Circuits"). */
-import { checkArgument, checkOptions } from '@cipherlog/client/schema'
 import { decodeCircuitFile, type CircuitFile } from '@cipherlog/format/own-circuit'
+import { checkArgument, checkOptions } from '@cipherlog/operator/schema'
 import type { CircuitSchema } from './types.ts'
 
 export interface CheckedCircuit extends CircuitSchema {

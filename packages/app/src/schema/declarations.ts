@@ -1,6 +1,6 @@
 /** Turns a schema into the rules that a connection applies to each of its writes. */
 import type { Warning } from '@cipherlog/client'
-import type { Declaration, Declarations } from '@cipherlog/client/schema'
+import type { Declaration, Declarations } from '@cipherlog/operator/schema'
 import { checkRecord, requireStored, strippedOf } from './check-record.ts'
 import type { CheckedNamespace, CheckedSchema } from './define-schema.ts'
 import { isRecord, isSame, without } from './stripped-fields.ts'

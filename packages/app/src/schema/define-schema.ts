@@ -1,6 +1,10 @@
 /** Checks a schema without a cluster. A schema has only plain data and functions, so one copy of the package can apply that of another. */
 import type { StatisticsDeclaration, Value } from '@cipherlog/client'
-import type { WantedNamespace } from '@cipherlog/client/operator'
+import { minutesOrMonths } from '@cipherlog/common/units'
+import { durationMs, encode, refuseUnknownOptions } from '@cipherlog/core'
+import { grant, namespaceName, readPolicies, type Grant } from '@cipherlog/format'
+import { indexesMax } from '@cipherlog/format/indexes'
+import type { WantedNamespace } from '@cipherlog/operator'
 import {
   checkArgument,
   checkedFields,
@@ -13,12 +17,8 @@ import {
   statisticsNamespace,
   type Column,
   type OptionKinds,
-} from '@cipherlog/client/schema'
-import { durationMs, encode, refuseUnknownOptions } from '@cipherlog/core'
-import { grant, namespaceName, readPolicies, type Grant } from '@cipherlog/format'
-import { indexesMax } from '@cipherlog/format/indexes'
+} from '@cipherlog/operator/schema'
 import { permanentMsMax } from '@cipherlog/registry'
-import { minutesOrMonths } from '@cipherlog/common/units'
 import { checkCircuit, type CheckedCircuit } from './circuits.ts'
 import { allows, grantsOf } from './rights.ts'
 import { withStoredName } from './statistics.ts'

@@ -1,7 +1,7 @@
 /** Statistics in a schema. `npm run typecheck` judges their types. */
 import type { Cipherlog, Statistics, StatisticsReading } from '@cipherlog/client'
-import { statisticsNamespace } from '@cipherlog/client/schema'
 import { testWorld } from '@cipherlog/client/test-world'
+import { statisticsNamespace } from '@cipherlog/operator/schema'
 import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
 import { bindSchema, type App } from '../handle.ts'
 import { checkSchema, defineSchema } from './define-schema.ts'

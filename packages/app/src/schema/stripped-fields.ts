@@ -4,7 +4,7 @@
  * Invariant: a field that the stored value has may be written again unchanged, because a newer deployment may have declared it.
  */
 import type { Value } from '@cipherlog/client'
-import { isPlain, isSameValue } from '@cipherlog/client/schema'
+import { isPlain, isSameValue } from '@cipherlog/operator/schema'
 import { fieldNamesOf } from './field-names.ts'
 import type { StandardSchema } from './types.ts'
 

@@ -1,6 +1,6 @@
 /** The types of a schema (docs/reference/schema.md). */
 import type { SqlColumn, StatisticsDeclaration } from '@cipherlog/client'
-import type { Grant, NewIndex, RegisterCircuitOptions } from '@cipherlog/client/operator'
+import type { Grant, NewIndex, RegisterCircuitOptions } from '@cipherlog/operator'
 
 /** A validator of any library that follows [Standard Schema](https://standardschema.dev), such as zod or Valibot. */
 export interface StandardSchema<Input = unknown> {

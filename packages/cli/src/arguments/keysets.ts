@@ -1,10 +1,10 @@
 /** Finds a keyset, or one of its readers, by what a person types. */
 import type { Cipherlog } from '@cipherlog/client'
-import { kitsOf, namespacesOf } from '@cipherlog/client/recovery-kit'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, namedLike, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
+import { kitsOf, namespacesOf } from '@cipherlog/operator/kit'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { resolveName } from '@cipherlog/registry/statistics-names'
 

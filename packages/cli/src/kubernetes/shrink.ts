@@ -5,13 +5,13 @@
  * every remaining node knows of the removal.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import { listNodes, Operator, type NodeInfo } from '@cipherlog/client/operator'
 import { ordinalAt, podOf } from '@cipherlog/cluster/helm/release'
 import type { ClusterAdmin, PeerStatus } from '@cipherlog/cluster/members/admin'
 import { heldAt, type Held } from '@cipherlog/cluster/members/group-survey'
 import { removeReplica } from '@cipherlog/cluster/members/local-members'
 import { readStatus, type ReplicaRow } from '@cipherlog/cluster/members/replica-rows'
 import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { listNodes, Operator, type NodeInfo } from '@cipherlog/operator'
 import { changeCluster } from '../session/admin-session.ts'
 import type { Context } from '../session/context.ts'
 import { table } from '../terminal/table.ts'

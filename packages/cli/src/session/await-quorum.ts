@@ -66,7 +66,7 @@ export async function registerIfNew(context: Context): Promise<void> {
   const { client } = await readProfile(context.directory)
   const [{ registerOwnClient }, { Operator }] = await Promise.all([
     import('@cipherlog/cluster/register'),
-    import('@cipherlog/client/operator'),
+    import('@cipherlog/operator'),
   ])
   if ((await isKnown(context, client)) && !hasNewZones(context.directory)) return
   try {

@@ -11,7 +11,7 @@ export async function withConsent<T>(
   yes: boolean | undefined,
   call: (force: boolean) => Promise<T>,
 ): Promise<T> {
-  const { KeyOpensMoreError } = await import('@cipherlog/client/access')
+  const { KeyOpensMoreError } = await import('@cipherlog/operator/access')
   try {
     return await call(yes === true)
   } catch (error) {

@@ -1,10 +1,10 @@
 /** Finds clients, namespaces, nodes and groups by what a person types: an id, a label or a node number. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { HistoryTarget } from '@cipherlog/client/has-history'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { nodeNumbered, type NodeFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
+import type { GroupInfo } from '@cipherlog/operator'
 import { resolveName, shownMachine, shownName } from '@cipherlog/registry/statistics-names'
 import { id, integer } from '../arguments/arguments.ts'
 import type { Context } from './context.ts'
@@ -91,7 +91,7 @@ export async function peerIdNamed(context: Context, name: string): Promise<strin
 
 /** All groups, also those that have ended. The operator's part of the SDK is loaded only now. */
 export async function listGroups(log: Cipherlog): Promise<GroupInfo[]> {
-  return (await import('@cipherlog/client/operator')).listGroups(log)
+  return (await import('@cipherlog/operator')).listGroups(log)
 }
 
 /** Whether none of the targets ever had data. It is false for a client that may not look. */

@@ -5,13 +5,13 @@
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
 import { chooseCluster } from '@cipherlog/client/choose-cluster'
-import type { Operator, Warning } from '@cipherlog/client/operator'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import type { ConnectAsOptions, GuestOptions } from '@cipherlog/cluster/connect'
 import { anyRegistryAge } from '@cipherlog/cluster/registry-age'
 import { asUsageError } from '@cipherlog/common/exit-codes'
 import { writeNew } from '@cipherlog/common/files'
 import { withLock } from '@cipherlog/core/lock'
+import type { Operator, Warning } from '@cipherlog/operator'
 import { warnOnce } from '../terminal/output.ts'
 import { CommandEnded, type Context } from './context.ts'
 
@@ -72,7 +72,7 @@ export function withOperator<T>(
 ): Promise<T> {
   const { requestFile, output } = context
   return withLog(context, async (log) => {
-    const { Operator } = await import('@cipherlog/client/operator')
+    const { Operator } = await import('@cipherlog/operator')
     const warn = warnOnce(output)
     const onWarning = ({ code, message }: Warning): void => {
       // `namespaces keep` names replicated machines in its question.
@@ -103,7 +103,7 @@ export function changeAccess<T>(context: Context, use: OperatorWork<T>, signer?:
     const result = await use(operator, log, warn)
     // A request has changed nothing yet, and `operators submit` warns.
     if (context.requestFile !== undefined) return result
-    const { logTimeOf } = await import('@cipherlog/client/access')
+    const { logTimeOf } = await import('@cipherlog/operator/access')
     const { accessWarnings } = await import('@cipherlog/cluster/doctor/access-findings')
     for (const warning of accessWarnings(log.view.current.registry, logTimeOf(log))) context.output.warn(warning)
     return result

@@ -1,11 +1,10 @@
 import { inspect } from 'node:util'
 import { toHex } from '@cipherlog/core'
+import { acceptInvitation, Operator, requestToJoin } from '@cipherlog/operator'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Cipherlog } from '../cipherlog.ts'
 import { storedSecret } from '../fixtures/older-files.fixture.ts'
-import { acceptInvitation, requestToJoin } from '../operator/invitation.ts'
-import { Operator } from '../operator/operator.ts'
 import { decodeSecret, encodeSecret } from './client-secret.ts'
 import { Keyring } from './keyring.ts'
 

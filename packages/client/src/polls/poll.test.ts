@@ -1,12 +1,12 @@
 import { decode, encode } from '@cipherlog/core'
 import { commandBundle, entryKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
 import { builtInMachines } from '@cipherlog/machine'
+import type { NewPoll } from '@cipherlog/operator'
 import { afterEach, expect, test, vi } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { TestLog } from '../fixtures/test-log.fixture.ts'
 import { contributed, testTrustees } from '../fixtures/test-trustees.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
-import type { NewPoll } from '../operator/polls.ts'
 
 const world = await testTrustees()
 const { testLog, guest, operator, people } = world

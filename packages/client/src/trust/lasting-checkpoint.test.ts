@@ -1,7 +1,6 @@
+import { openSigningRequest, Operator } from '@cipherlog/operator'
 import { expect, test } from 'vitest'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { Operator } from '../operator/operator.ts'
-import { openSigningRequest } from '../operator/signing-requests.ts'
 
 test('a signing request names the first checkpoint of its hour, which the log remembers for 30 days', async () => {
   const { testLog, identity, connect } = await testWorld()

@@ -1,12 +1,11 @@
 /** Permanent logs in the SDK. The ledger's own tests have the bounds of each rule. */
 import { fromHex } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
+import { acceptInvitation, Operator, requestToJoin } from '@cipherlog/operator'
 import { expect, onTestFinished, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
-import { acceptInvitation, requestToJoin } from '../operator/invitation.ts'
-import { Operator } from '../operator/operator.ts'
 
 const definition = { name: 'minutes', machine: 'log', permanentMs: 3_600_000 }
 const grants = [everything, { namespaces: '*', operations: ['read'] }]

@@ -1,8 +1,8 @@
 /** Writes from connections that have not read the value, or do not know the schema. */
+import { Operator } from '@cipherlog/operator'
 import { expect, onTestFinished, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { Operator } from '../operator/operator.ts'
 
 const omitted = { code: 'ERR_REJECTED_OMITTED' }
 const lacks = (...missing: string[]) => ({ code: 'ERR_POLICY_DECLARED', details: { missing } })

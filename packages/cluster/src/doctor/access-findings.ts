@@ -1,6 +1,6 @@
 /** Reports where the keys of a cluster differ from its grants, for `doctor` and for the commands that change either. */
 import type { Cipherlog } from '@cipherlog/client'
-import { checkAccess, judgeReplacements, logTimeOf } from '@cipherlog/client/access'
+import { checkAccess, judgeReplacements, logTimeOf } from '@cipherlog/operator/access'
 import type { Registry } from '@cipherlog/registry'
 import { differencesOf } from '@cipherlog/registry/access'
 import type { Finding } from './finding.ts'

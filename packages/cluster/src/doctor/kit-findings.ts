@@ -1,6 +1,6 @@
 /** Judges whether the keys of a cluster would survive a loss, for `doctor` and `backup test`. */
-import { describeKeyset, gapsOfKits, kitsOf } from '@cipherlog/client/recovery-kit'
 import { equalBytes, toHex } from '@cipherlog/core'
+import { describeKeyset, gapsOfKits, kitsOf } from '@cipherlog/operator/kit'
 import type { Registry } from '@cipherlog/registry'
 import type { Finding } from './finding.ts'
 

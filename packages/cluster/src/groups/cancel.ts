@@ -5,10 +5,10 @@
  * decides by the state of the cluster. A second call continues an interrupted one.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { CipherlogError, fromHex, pollUntil, RefusedError, systemClock, toHex, type TimedClock } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
+import type { GroupInfo } from '@cipherlog/operator'
 import type { ClusterAdmin, MoveReports } from '../members/admin.ts'
 import { isCarriedOut, type Exchange } from './move.ts'
 

@@ -1,6 +1,6 @@
 /** Finds a group by the beginning of its id. */
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import type { GroupInfo } from '@cipherlog/operator'
 
 /** The serving group whose id begins with `name`. */
 export function groupNamed(name: string, groups: readonly GroupInfo[]): GroupInfo {

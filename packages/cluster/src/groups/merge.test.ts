@@ -1,6 +1,6 @@
 import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { fromHex, utf8 } from '@cipherlog/core'
+import type { GroupInfo } from '@cipherlog/operator'
 import { expect, test, vi } from 'vitest'
 import { merge, neighbours } from './merge.ts'
 

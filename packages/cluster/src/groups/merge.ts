@@ -1,10 +1,10 @@
 /** Makes one group of two neighbours, and waits until it serves. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
+import type { GroupInfo } from '@cipherlog/operator'
 import type { ClusterAdmin } from '../members/admin.ts'
 
 const mergeMsMax = 60_000

@@ -1,11 +1,11 @@
 /** Exchanges a node of a group, and waits until the new members have its state and history. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { formatDuration, formatSize } from '@cipherlog/common/units'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
+import type { GroupInfo } from '@cipherlog/operator'
 import type { ClusterAdmin, MoveReports } from '../members/admin.ts'
 import { forcedWarning, requireMovable, settleGroups, type GroupSession } from '../members/group-safety.ts'
 import { listedMembers } from '../members/local-members.ts'

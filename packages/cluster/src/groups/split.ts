@@ -1,8 +1,8 @@
 /** Splits a group in two, and waits until both halves have a leader. */
 import type { Cipherlog } from '@cipherlog/client'
-import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
 import type { Reporter } from '@cipherlog/common/reporter'
 import { CipherlogError, fromHex, pollUntil, systemClock } from '@cipherlog/core'
+import { listGroups, type GroupInfo } from '@cipherlog/operator'
 import { resolveName, routingKeyOf } from '@cipherlog/registry'
 import type { ClusterAdmin } from '../members/admin.ts'
 import { groupNamed } from './group-named.ts'

@@ -1,6 +1,6 @@
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator, type AppliedEvent } from '@cipherlog/client/operator'
 import { CipherlogError, errorCode, fromHex, toHex } from '@cipherlog/core'
+import { Operator, type AppliedEvent } from '@cipherlog/operator'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, test, vi } from 'vitest'
 import type { ClusterAdmin } from './admin.ts'
 import {

@@ -11,7 +11,6 @@
  * as learners.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import { listNodes, Operator } from '@cipherlog/client/operator'
 import {
   CipherlogError,
   equalBytes,
@@ -26,6 +25,7 @@ import {
 } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import type { NodeEntry } from '@cipherlog/registry'
+import { listNodes, Operator } from '@cipherlog/operator'
 import type { NodeAddress } from '../node-files.ts'
 import type { ClusterAdmin, ClusterStatus } from './admin.ts'
 import { ensureSnapshot } from './restored-log.ts'

@@ -3,9 +3,9 @@
  * stay as they are. The same command continues an interrupted change.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
 import { cosignersMax } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import type { ClusterAdmin } from './admin.ts'
 import {
   listCosigner,

@@ -6,10 +6,10 @@
  */
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import { decodeSecret } from '@cipherlog/client/client-secret'
-import type { Operator, ReplaceClientOptions, ReplacedClient } from '@cipherlog/client/operator'
 import { readBytes, replaceContent, requireWritable, textOf } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { exists } from '@cipherlog/core/files'
+import type { Operator, ReplaceClientOptions, ReplacedClient } from '@cipherlog/operator'
 import type { ClientEntry } from '@cipherlog/registry'
 import { ClientKeyrings, labelsIn } from '../client-keyrings.ts'
 

@@ -7,9 +7,9 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import type { Operator } from '@cipherlog/client/operator'
 import { CipherlogError, decode, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { batchRecord, type GroupEntry, type NodeKeys } from '@cipherlog/format'
+import type { Operator } from '@cipherlog/operator'
 import { announcedBackupsSince, backupAnnouncedMsMax, signAsNode } from '@cipherlog/registry'
 
 /** Time for a group to answer its order, and for all groups to follow the event. */

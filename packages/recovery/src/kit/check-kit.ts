@@ -1,9 +1,9 @@
 /** Tries a recovery kit against the log. */
 import { Keyring, type Cipherlog } from '@cipherlog/client'
-import { checkRecoveryKit, type KitGap } from '@cipherlog/client/recovery-kit'
 import { equalBytes } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { RecoveryKit } from '@cipherlog/format/recovery-kit'
+import { checkRecoveryKit, type KitGap } from '@cipherlog/operator/kit'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 
 /** @param trustPolicy - that of the cluster directory. @returns the client of the kit, and all that the kit lacks. */

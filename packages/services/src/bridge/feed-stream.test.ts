@@ -1,8 +1,8 @@
 import { Keyring } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
 import { testWorld } from '@cipherlog/client/test-world'
 import { utf8ToString } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { feedStream } from './feed-stream.ts'
 

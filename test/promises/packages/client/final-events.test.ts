@@ -8,7 +8,7 @@ import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.f
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
 import { nextClientKey } from '../../../../packages/client/src/events/client-key.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
 
 let world: TestWorld
 let keyset: Uint8Array

@@ -12,7 +12,7 @@ import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import type { Kv } from '../../../../packages/client/src/values/kv.ts'
 import { dialManyValues } from '../../../../packages/client/src/fixtures/many-values.fixture.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
 import { testGenesis, TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 

@@ -5,8 +5,8 @@ import { describe, expect, test } from 'vitest'
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { secretOfVersion } from '../../../../packages/client/src/keys/key-shares.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
-import { acceptInvitation, requestToJoin } from '../../../../packages/client/src/operator/invitation.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import { acceptInvitation, requestToJoin } from '../../../../packages/operator/src/invitation.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
 
 const reading = (...names: string[]): Grant[] => names.map((namespaces) => ({ namespaces, operations: ['read'] }))
 

@@ -6,10 +6,9 @@ import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import { secretOfVersion } from '../../../../packages/client/src/keys/key-shares.ts'
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything, testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
-import { acceptInvitation, requestToJoin } from '../../../../packages/client/src/operator/invitation.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
-import { memberOf } from '../../../../packages/client/src/operator/reader-keys.ts'
-import { readersMax } from '../../../../packages/client/src/operator/reader-keys.ts'
+import { acceptInvitation, requestToJoin } from '../../../../packages/operator/src/invitation.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
+import { memberOf, readersMax } from '../../../../packages/operator/src/reader-keys.ts'
 
 /** No proof is made here. */
 const circuits = [{ id: 'sealed-amount-32', r1cs: new Uint8Array(32), verificationKey: new Uint8Array(288) }]

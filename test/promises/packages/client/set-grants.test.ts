@@ -6,12 +6,12 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { secretOfVersion } from '../../../../packages/client/src/keys/key-shares.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
-import { acceptInvitation, requestToJoin } from '../../../../packages/client/src/operator/invitation.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
-import { requestToOperate } from '../../../../packages/client/src/operator/operators.ts'
-import { memberOf } from '../../../../packages/client/src/operator/reader-keys.ts'
-import { openSigningRequest, signRequest } from '../../../../packages/client/src/operator/signing-requests.ts'
-import type { Warned } from '../../../../packages/client/src/operator/access/report.ts'
+import { acceptInvitation, requestToJoin } from '../../../../packages/operator/src/invitation.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
+import { requestToOperate } from '../../../../packages/operator/src/operators.ts'
+import { memberOf } from '../../../../packages/operator/src/reader-keys.ts'
+import { openSigningRequest, signRequest } from '../../../../packages/operator/src/signing-requests.ts'
+import type { Warned } from '../../../../packages/operator/src/access/report.ts'
 
 const reading = (...names: string[]): Grant[] => names.map((namespaces) => ({ namespaces, operations: ['read'] }))
 const codesOf = ({ warnings }: Warned): string[] => warnings.map(({ code }) => code)

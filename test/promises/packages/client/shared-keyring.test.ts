@@ -14,9 +14,9 @@ import {
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import { secretOfVersion } from '../../../../packages/client/src/keys/key-shares.ts'
-import { requestToOperate } from '../../../../packages/client/src/operator/operators.ts'
-import { signRequest } from '../../../../packages/client/src/operator/signing-requests.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import { requestToOperate } from '../../../../packages/operator/src/operators.ts'
+import { signRequest } from '../../../../packages/operator/src/signing-requests.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
 
 /** The keyset is destroyable, so that no share on the log replaces a secret that the file has lost. */
 async function sharedFile() {

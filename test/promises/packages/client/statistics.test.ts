@@ -15,8 +15,8 @@ import {
 } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
-import { requestToJoin } from '../../../../packages/client/src/operator/invitation.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import { requestToJoin } from '../../../../packages/operator/src/invitation.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
 import { statisticsNamespace } from '../../../../packages/client/src/statistics/layout.ts'
 import type { StatisticsAddOptions } from '../../../../packages/client/src/statistics/statistics.ts'
 

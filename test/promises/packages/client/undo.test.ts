@@ -7,7 +7,7 @@ import { endLocksBeforeReads } from '../../../../packages/client/src/fixtures/te
 import { everything, testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
 import type { Value } from '../../../../packages/value/src/content.ts'
-import { Operator } from '../../../../packages/client/src/operator/operator.ts'
+import { Operator } from '../../../../packages/operator/src/operator.ts'
 import type { UndoOptions } from '../../../../packages/client/src/undo/options.ts'
 
 async function started({ isUnique = false } = {}) {

@@ -1,7 +1,7 @@
 /** The SDK against one real node with two groups, in this process. */
 import type { Worker } from 'node:worker_threads'
 import { Cipherlog, Keyring, type Kv } from '@cipherlog/client'
-import { listGroups, Operator } from '@cipherlog/client/operator'
+import { listGroups, Operator } from '@cipherlog/operator'
 import { fromHex, sleep, systemClock, toHex } from '@cipherlog/core'
 import { entryKinds, verdicts } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'

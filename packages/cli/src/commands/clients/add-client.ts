@@ -5,7 +5,6 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
-import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
 import { formatProfile, tlsOf } from '@cipherlog/client/profile'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
@@ -15,6 +14,7 @@ import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError, toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { everything } from '@cipherlog/format/grant-operations'
+import type { Invited, LackingKeyset, Operator } from '@cipherlog/operator'
 import { resolveGrants } from '@cipherlog/registry/statistics-names'
 import { hexBytes } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
@@ -171,7 +171,7 @@ async function addClient(
   }
   const { reads: _, force: __, ...registered } = registration
   return changeAccess(context, async (operator, log, warn) => {
-    const { grantWarnings, requireOperations } = await import('@cipherlog/client/access')
+    const { grantWarnings, requireOperations } = await import('@cipherlog/operator/access')
     requireOperations(log.view.current.registry, registered.grants)
     grantWarnings(log.view.current.registry, registered.grants).forEach(warn)
     const client = log.random.bytes(16)
@@ -253,7 +253,7 @@ async function addClientWithSecret(context: Context, registration: Registration)
   const tls = await tlsOf(profile)
   return changeAccess(context, async (operator, log) => {
     const { Keyring } = await import('@cipherlog/client')
-    const { encodeSecret } = await import('@cipherlog/client/operator')
+    const { encodeSecret } = await import('@cipherlog/operator')
     const keyring = new Keyring()
     const added = await inviteHere(context, operator, log, keyring, registration)
     return {
@@ -271,7 +271,7 @@ async function inviteHere(
   keyring: Keyring,
   registration: Registration,
 ): Promise<AddedClient> {
-  const { acceptInvitation, requestToJoin } = await import('@cipherlog/client/operator')
+  const { acceptInvitation, requestToJoin } = await import('@cipherlog/operator')
   const request = await requestToJoin(keyring, log.cluster, log.random)
   await keyring.save()
   const { invitation, ...added } = await invite(context, operator, request, registration)

@@ -44,7 +44,7 @@ function addChangeKey(clients: CliCommand): void {
     .handle(async (context) => {
       if (context.requestFile !== undefined) {
         await withOperator(context, async (operator, log) => {
-          const { nextClientKey } = await import('@cipherlog/client/operator')
+          const { nextClientKey } = await import('@cipherlog/operator')
           const operation = await nextClientKey(log)
           if (operation !== undefined) await operator.submit(operation)
         })

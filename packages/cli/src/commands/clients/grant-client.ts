@@ -57,7 +57,7 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
   }
   const client = await clientNamed(context, name)
   const { done, left } = await changeAccess(context, async (operator, log) => {
-    const { namespacesOf } = await import('@cipherlog/client/recovery-kit')
+    const { namespacesOf } = await import('@cipherlog/operator/kit')
     const takeKeys = keepKeys ? false : yes
     const changed = await withWorkLeft(
       withConsent(context, yes, (force) => operator.setGrants(client, named, { add, read, takeKeys, force })),

@@ -1,4 +1,4 @@
-import { requireOperations, resettableBy } from '@cipherlog/client/access'
+import { requireOperations, resettableBy } from '@cipherlog/operator/access'
 import { describe, expect, test } from 'vitest'
 import { parseGrant } from './grants.ts'
 

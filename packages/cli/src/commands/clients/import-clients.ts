@@ -60,7 +60,7 @@ async function importClients(context: Context, source: string, options: ImportOp
   const add = requestField === undefined ? addWithSecrets : addByRequests
   const results = await changeAccess(context, async (operator, log, warn) => {
     // A person can still interrupt the command while it makes the keys of a long list.
-    const { grantWarnings, requireOperations } = await import('@cipherlog/client/access')
+    const { grantWarnings, requireOperations } = await import('@cipherlog/operator/access')
     requireOperations(log.view.current.registry, grants)
     grantWarnings(log.view.current.registry, grants).forEach(warn)
     return add({ operator, log, directory: context.directory, out, output }, list, {

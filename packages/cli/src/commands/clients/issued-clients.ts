@@ -5,13 +5,13 @@
  */
 import { Keyring, type Cipherlog, type Identity } from '@cipherlog/client'
 import { decodeSecret, encodeSecret } from '@cipherlog/client/client-secret'
-import type { AddClientsOptions, Operator, RegisteredClient } from '@cipherlog/client/operator'
 import { readProfile, tlsOf } from '@cipherlog/client/profile'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, replaceContent } from '@cipherlog/common/files'
 import { counted, equalBytes, foldLabel, toHex } from '@cipherlog/core'
 import { exists } from '@cipherlog/core/files'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
+import type { AddClientsOptions, Operator, RegisteredClient } from '@cipherlog/operator'
 import { z } from 'zod'
 import type { Output } from '../../terminal/output.ts'
 

@@ -37,7 +37,7 @@ export function addJoin(program: CliCommand): void {
     .argument('[line...]', 'the address of a replica (https://host:port), or the invitation, or a file that holds it')
     .addHelpText('after', aboutJoining)
     .handle(async (context, words: readonly string[]) => {
-      const { isInvitation } = await import('@cipherlog/client/operator')
+      const { isInvitation } = await import('@cipherlog/operator')
       const text = words.join('')
       const address = addressIn(text)
       if (text.includes('cipherlog-request:')) {
@@ -58,7 +58,7 @@ function addressIn(text: string): string | undefined {
 async function request(context: Context, address: string | undefined): Promise<void> {
   const { directory, output } = context
   const { cluster, name } = await clusterToJoin(context, address)
-  const { requestToJoin } = await import('@cipherlog/client/operator')
+  const { requestToJoin } = await import('@cipherlog/operator')
   await makeSecretFolder(directory)
   const line = await withLock(lockFile(context), async () => {
     const keyring = await ownKeyring(context)
@@ -112,7 +112,7 @@ async function accept(context: Context, line: string): Promise<void> {
       `${shown(directory)} has made no request; run \`cipherlog join https://host:port\` first, or name the folder that did with --dir.`,
     )
   }
-  const { acceptInvitation } = await import('@cipherlog/client/operator')
+  const { acceptInvitation } = await import('@cipherlog/operator')
   const { encodeTrustPolicy } = await import('@cipherlog/registry')
   const { client, name, keysets } = await withLock(lockFile(context), async () => {
     const keyring = await ownKeyring(context)

@@ -1,8 +1,8 @@
 /** `cipherlog clients list`: the clients with their grants, and who can open new values. */
-import { logTimeOf } from '@cipherlog/client/access'
 import { accessWarnings } from '@cipherlog/cluster/doctor/access-findings'
 import { toHex } from '@cipherlog/core'
 import { formatGrant } from '@cipherlog/format/grant-operations'
+import { logTimeOf } from '@cipherlog/operator/access'
 import { accessOf, describeReason, differencesOf, type Opener } from '@cipherlog/registry/access'
 import { shownGrant, shownNames } from '@cipherlog/registry/statistics-names'
 import type { Context } from '../../session/context.ts'

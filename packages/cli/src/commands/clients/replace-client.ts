@@ -1,11 +1,11 @@
 /** `cipherlog clients replace`: a new secret for a client, as a routine or after the theft of a secret or keyring. */
-import type { IndexProgress, ReplacedClient } from '@cipherlog/client/operator'
 import { listNodes } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseMoment } from '@cipherlog/common/units'
 import { counted, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { withLock } from '@cipherlog/core/lock'
+import type { IndexProgress, ReplacedClient } from '@cipherlog/operator'
 import { collect, noteTimes } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
@@ -94,7 +94,7 @@ async function replaceRoutinely(context: Context, client: Uint8Array, { out, rea
 
 /** Whether this directory is from a kit, and the client is that of the keyring whose operator key the kit has copied. */
 async function hasMadeKit(context: Context, client: Uint8Array, { since, out }: ReplaceOptions): Promise<boolean> {
-  const { isFromKit } = await import('@cipherlog/client/theft')
+  const { isFromKit } = await import('@cipherlog/operator/theft')
   const own = (await liveProfile(context)).client
   const registry = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry))
   const named = registry.client(client)
@@ -148,8 +148,8 @@ async function replaceKeyring(outer: Context, client: Uint8Array, options: Repla
   if (options.out !== undefined) output.warn('--out has no effect, because your own keyring is renewed in place.')
   const { context, theft } = await renewed(outer, client, options)
   const { describeAddition, describeKeyset, isFromKit, replaceOwnKeyring, Replacement } =
-    await import('@cipherlog/client/theft')
-  const { Operator } = await import('@cipherlog/client/operator')
+    await import('@cipherlog/operator/theft')
+  const { Operator } = await import('@cipherlog/operator')
   const { keyEventInWords } = await import('@cipherlog/audit/key-event-words')
   await changeAccess(context, async (outside, { view }) => {
     const labels = () =>

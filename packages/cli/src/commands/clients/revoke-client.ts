@@ -1,6 +1,6 @@
 /** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
-import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
 import { counted } from '@cipherlog/core'
+import type { AppliedEvent, FollowingGroup } from '@cipherlog/operator'
 import { shownNames } from '@cipherlog/registry/statistics-names'
 import { clientNamed } from '../../session/lookups.ts'
 import type { CliCommand } from '../../session/context.ts'
@@ -30,7 +30,7 @@ export function addRevokeClient(clients: CliCommand): void {
       const client = await clientNamed(context, name, true)
       const groups: FollowingGroup[] = []
       const { done, left, opens, shares } = await changeAccess(context, async (operator, log) => {
-        const { openedBy, sharesOf } = await import('@cipherlog/client/access')
+        const { openedBy, sharesOf } = await import('@cipherlog/operator/access')
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
           output.note(groupText(group, log.view.current.registry.groups?.registryAgeMsMax ?? 0))

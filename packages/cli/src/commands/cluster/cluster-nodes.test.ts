@@ -1,4 +1,4 @@
-import type { NodeInfo } from '@cipherlog/client/operator'
+import type { NodeInfo } from '@cipherlog/operator'
 import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'

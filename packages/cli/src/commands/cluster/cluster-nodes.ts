@@ -1,8 +1,8 @@
 /** `cipherlog cluster nodes`: the nodes of a cluster with their zones, and those that retire. */
-import type { NodeInfo } from '@cipherlog/client/operator'
 import { zoneArgument } from '@cipherlog/cluster/hosts'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { fromHex } from '@cipherlog/core'
+import type { NodeInfo } from '@cipherlog/operator'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand } from '../../session/context.ts'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'
@@ -16,7 +16,7 @@ export function addClusterNodes(cluster: CliCommand): void {
     .description('list the nodes with their zones and groups, or change them')
     .onClosedPipe('stop')
     .handle(async (context) => {
-      const { listNodes } = await import('@cipherlog/client/operator')
+      const { listNodes } = await import('@cipherlog/operator')
       const found = await withReadOnlyLog(context, listNodes)
       context.output.result(found, nodeRows(found))
     })

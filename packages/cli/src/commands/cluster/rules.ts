@@ -38,7 +38,7 @@ export function addClusterRules(cluster: CliCommand): void {
       if (version === undefined) return showRules(context)
       const raised = await withOperator(context, async (operator, log, warn) => {
         if (log.view.current.registry.rulesVersion >= version) return undefined
-        const { logTimeOf, widenedByRules } = await import('@cipherlog/client/access')
+        const { logTimeOf, widenedByRules } = await import('@cipherlog/operator/access')
         for (const warning of widenedByRules(log.view.current.registry, version, logTimeOf(log))) warn(warning)
         await confirmRaise(context, log, version, yes)
         return operator.submit({ type: 'setRules', rulesVersion: version })

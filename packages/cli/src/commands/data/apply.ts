@@ -115,7 +115,7 @@ async function apply(context: Context, log: Cipherlog, schema: Schema, flags: Ap
         ...(isStopped && phase ? ['This phase would be refused.'] : []),
       ].join('\n'),
     )
-    const { requireRulesForWrites } = await import('@cipherlog/client/access')
+    const { requireRulesForWrites } = await import('@cipherlog/operator/access')
     if (plan.steps.length > 0) await requireRulesForWrites(log.view, 'changes of a schema')
     throw new CommandEnded(isStopped ? exitCodes.refused : exitCodes.done)
   }

@@ -1,7 +1,7 @@
 /** `cipherlog indexes`: creates and checks the indexes by which records are found. */
-import type { Duplicate, IndexReport, IndexWorkOptions, Operator } from '@cipherlog/client/operator'
 import { exitCodes } from '@cipherlog/common/exit-codes'
 import { CipherlogError, counted, errorCode, toHex } from '@cipherlog/core'
+import type { Duplicate, IndexReport, IndexWorkOptions, Operator } from '@cipherlog/operator'
 import { collect } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../session/context.ts'
 import { withOperator, withReadOnlyLog } from '../../session/session.ts'

@@ -1,6 +1,5 @@
 /** `cipherlog namespaces`: creates and lists namespaces, and sets their retention and their term. */
 import type { Cipherlog } from '@cipherlog/client'
-import type { Operator, WantedNamespace } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { formatDuration, parseYears } from '@cipherlog/common/units'
 import { CipherlogError, encode, errorCode, spellDuration, toHex, unitMs } from '@cipherlog/core'
@@ -14,6 +13,7 @@ import {
   type Retention,
   type Suite,
 } from '@cipherlog/format'
+import type { Operator, WantedNamespace } from '@cipherlog/operator'
 import { declaredNameOf, shownMachine, shownName } from '@cipherlog/registry/statistics-names'
 import type { LoadedMachine } from '@cipherlog/server'
 import { id, integer, oneOf } from '../../arguments/arguments.ts'
@@ -258,7 +258,7 @@ async function create(context: Context, name: string, options: CreateOptions): P
     ...parts,
   }
   const created = await changeAccess(context, async (operator, log) => {
-    const access = await import('@cipherlog/client/access')
+    const access = await import('@cipherlog/operator/access')
     const { checkNewNamespace, requireFreeName, requireRulesForNamespace, takeBackKey } = access
     requireFreeName(log.view.current.registry, wanted)
     if (options.ifNotExists) await endIfExists(context, log, operator, wanted)
@@ -475,7 +475,7 @@ async function chooseKeyset(
     const { checkVector } = await import('@cipherlog/registry')
     // The log would refuse the namespace but keep the keyset.
     checkVector(suite, vector)
-    const members = (await import('@cipherlog/client/access')).otherReadersFor(log, name, suite)
+    const members = (await import('@cipherlog/operator/access')).otherReadersFor(log, name, suite)
     return { keyset: (await operator.createKeyset({ suite, readers: [log.keyring], members })).keyset, suite, members }
   }
   const entry = log.view.current.registry.keyset(keyset)

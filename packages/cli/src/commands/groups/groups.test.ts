@@ -1,5 +1,5 @@
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { groupNamed } from '@cipherlog/cluster/groups/group-named'
+import type { GroupInfo } from '@cipherlog/operator'
 import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'

@@ -1,10 +1,10 @@
 /** `cipherlog cluster groups`: lists the logs of a cluster, lets it have many, splits and moves them. */
 import type { GetPlacementResponse } from '@cipherlog/api'
 import type { Cipherlog } from '@cipherlog/client'
-import type { GroupInfo } from '@cipherlog/client/operator'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { parseDuration } from '@cipherlog/common/units'
 import { CipherlogError, toHex } from '@cipherlog/core'
+import type { GroupInfo } from '@cipherlog/operator'
 import { integer } from '../../arguments/arguments.ts'
 import { withAdmin, withAnonymousAdmin } from '../../session/admin-session.ts'
 import { confirm } from '../../session/confirm.ts'

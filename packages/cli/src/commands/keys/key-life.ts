@@ -135,7 +135,7 @@ export function addKeyLife(keys: CliCommand): void {
 }
 
 async function rotateDue(context: Context, graceMs: number | undefined): Promise<{ readonly left: number }> {
-  const { canReplace, describeKeyset } = await import('@cipherlog/client/recovery-kit')
+  const { canReplace, describeKeyset } = await import('@cipherlog/operator/kit')
   const { registry, keyring, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
     ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
     registry: view.current.registry,
@@ -158,7 +158,7 @@ async function rotateDue(context: Context, graceMs: number | undefined): Promise
 /** Checks without locking the directory, so that other commands can run meanwhile. */
 function rotateWhenDue(context: Context, graceMs: number | undefined, signal: AbortSignal): Promise<void> {
   return withReadOnlyLog(context, async (log) => {
-    const { keyAges } = await import('@cipherlog/client/operator')
+    const { keyAges } = await import('@cipherlog/operator')
     /** Versions that were rotated, or that this keyring cannot rotate. A rekey that frees slices allows another attempt. */
     const done = new Set<string>()
     const check = async (): Promise<void> => {
@@ -170,7 +170,7 @@ function rotateWhenDue(context: Context, graceMs: number | undefined, signal: Ab
       await rotateDue(context, graceMs)
       for (const key of found) done.add(key)
     }
-    const { scheduleWarnings } = await import('@cipherlog/client/recovery-kit')
+    const { scheduleWarnings } = await import('@cipherlog/operator/kit')
     const { registry } = log.view.current
     const scheduled = registry.keysets().filter(({ rules }) => rules !== undefined)
     for (const warning of new Set(

@@ -1,11 +1,11 @@
 /** `cipherlog keys`: creates, lists and rotates keysets, and moves data to their active versions. */
 import type { Rewrapped } from '@cipherlog/client'
-import type { KeyUse } from '@cipherlog/client/operator'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, writeNew } from '@cipherlog/common/files'
 import { formatDuration, formatSize, parseDuration } from '@cipherlog/common/units'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, suites, type Suite } from '@cipherlog/format'
+import type { KeyUse } from '@cipherlog/operator'
 import { shownName, shownNames } from '@cipherlog/registry/statistics-names'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand } from '../../session/context.ts'
@@ -87,12 +87,12 @@ export function addKeys(program: CliCommand): void {
         name,
         async (operator, keyset, { view }) => {
           const entry = view.current.registry.keyset(keyset)!
-          const { Operator } = await import('@cipherlog/client/operator')
+          const { Operator } = await import('@cipherlog/operator')
           const operation = { type: 'compromiseKeyVersion', keyset, keyEpoch: epoch, reason } as const
           const event = await Operator.submitOnce(operator, operation).catch((error: unknown) => {
             throw asUnknownVersion(error, entry, name, epoch)
           })
-          const { nextOpeners } = await import('@cipherlog/client/recovery-kit')
+          const { nextOpeners } = await import('@cipherlog/operator/kit')
           return { event, entry, openers: nextOpeners(view.current.registry, entry) }
         },
       )
@@ -121,8 +121,8 @@ export function addKeys(program: CliCommand): void {
       const list = await withAnonymousClient(context, async (log) => {
         const { registry, batchRecord } = log.view.current
         const { activeVersionOf, provenStateOf } = await import('@cipherlog/registry')
-        const { namespacesOf } = await import('@cipherlog/client/recovery-kit')
-        const { keyAges, keyUses } = await import('@cipherlog/client/operator')
+        const { namespacesOf } = await import('@cipherlog/operator/kit')
+        const { keyAges, keyUses } = await import('@cipherlog/operator')
         const [useOf, ages] = [await keyUses(log), await keyAges(log)]
         const writtenUnder = (keyset: Uint8Array, keyEpoch: number): KeyUse => {
           const use = useOf(keyset, keyEpoch)

@@ -1,6 +1,6 @@
 /** Sessions for commands about one keyset, which the user names as `keysetNamed` describes. */
 import type { Cipherlog } from '@cipherlog/client'
-import type { Operator } from '@cipherlog/client/operator'
+import type { Operator } from '@cipherlog/operator'
 import type { Context } from '../../session/context.ts'
 import { changeAccess, withLog, withSidecarLog } from '../../session/session.ts'
 

@@ -1,6 +1,5 @@
 /** `cipherlog operators`: changes who may sign key events, and collects signatures from several machines. */
 import type { Keyring } from '@cipherlog/client'
-import type { NewOperatorsOptions } from '@cipherlog/client/operator'
 import { readProfile } from '@cipherlog/client/profile'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readText, replaceContent, readTrustPolicy } from '@cipherlog/common/files'
@@ -8,6 +7,7 @@ import { toJson } from '@cipherlog/common/printable-json'
 import { formatDuration, parseLongDuration } from '@cipherlog/common/units'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { withLock } from '@cipherlog/core/lock'
+import type { NewOperatorsOptions } from '@cipherlog/operator'
 import { collect, hexBytes, integer } from '../../arguments/arguments.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
@@ -55,7 +55,7 @@ export function addOperators(program: CliCommand): void {
     .command('key')
     .description('create a key for becoming an operator or a recovery key holder')
     .handle(async (context) => {
-      const { requestToOperate } = await import('@cipherlog/client/operator')
+      const { requestToOperate } = await import('@cipherlog/operator')
       const line = await withKeyring(context, async (keyring, cluster) => {
         const made = requestToOperate(keyring, cluster)
         await keyring.save()
@@ -184,7 +184,7 @@ async function list(context: Context): Promise<void> {
 }
 
 async function sign(context: Context, file: string, yes: boolean): Promise<void> {
-  const { openSigningRequest, signRequest } = await import('@cipherlog/client/operator')
+  const { openSigningRequest, signRequest } = await import('@cipherlog/operator')
   const text = await readText(file)
   const { name, events } = openSigningRequest(text)
   const until = new Date(Math.min(...events.map(({ notAfter }) => notAfter))).toISOString()

@@ -1,7 +1,7 @@
 /** `cipherlog trustees`: several people make a key for polls, which none of them holds. */
-import type { TrusteesProgress } from '@cipherlog/client/operator'
 import { readText, replaceContent, requireAbsent, writeNew } from '@cipherlog/common/files'
 import { RefusedError, toHex } from '@cipherlog/core'
+import type { TrusteesProgress } from '@cipherlog/operator'
 import { integer } from '../../arguments/arguments.ts'
 import { clientNamed } from '../../session/lookups.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
@@ -38,7 +38,7 @@ export function addTrustees(program: CliCommand): void {
       await requireAbsent(file)
       const ids: Uint8Array[] = []
       for (const name of of.split(',')) ids.push(await clientNamed(context, name.trim()))
-      const { beginTrusteesKey } = await import('@cipherlog/client/operator')
+      const { beginTrusteesKey } = await import('@cipherlog/operator')
       const progress = await withAnonymousClient(context, (log) =>
         beginTrusteesKey(log, { trustees: ids, threshold, label }),
       )
@@ -52,7 +52,7 @@ export function addTrustees(program: CliCommand): void {
     .argument('<file>', 'the file, which is changed in place')
     .handle(async (context, file: string) => {
       const text = await readText(file)
-      const { contributeToTrusteesKey } = await import('@cipherlog/client/operator')
+      const { contributeToTrusteesKey } = await import('@cipherlog/operator')
       const progress = await withLog(context, async (log) => {
         const shares = () => log.keyring.of('trusteeShare', log.cluster).length
         const before = shares()

@@ -1,9 +1,8 @@
 /** Many instances of one client secret, against three nodes. */
+import { acceptInvitation, Operator, requestToJoin } from '@cipherlog/operator'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Cipherlog } from '../../cipherlog.ts'
-import { acceptInvitation, requestToJoin } from '../../operator/invitation.ts'
-import { Operator } from '../../operator/operator.ts'
 import { encodeSecret } from '../client-secret.ts'
 import { Keyring } from '../keyring.ts'
 

@@ -1,11 +1,11 @@
 /** A rekey in a cluster with groups. */
-import { beforeEach, describe, expect, test } from 'vitest'
 import { fromHex, systemRandom } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { routingKeyOf } from '@cipherlog/registry'
+import { beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { Keyring } from '../../keys/keyring.ts'
-import { Operator } from '../../operator/operator.ts'
 import { testGenesis, TestLog } from '../../fixtures/test-log.fixture.ts'
 import { circuits, prover } from '../../fixtures/test-prover.fixture.ts'
 import { everything } from '../../fixtures/test-world.fixture.ts'

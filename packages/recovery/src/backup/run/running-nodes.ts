@@ -1,8 +1,8 @@
 /** Connects a backup to the running replicas, and sets the moment at which many logs are copied. */
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
 import { openAdmin } from '@cipherlog/cluster/members/local-members'
 import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
+import { Operator } from '@cipherlog/operator'
 import type { ClusterClient } from '@cipherlog/server'
 import type { FetchOptions } from '../fetch-backup.ts'
 import { submitBackupBarrier, type BackupPoint } from '../backup-barrier.ts'

@@ -1,9 +1,9 @@
 /** The input and the result of a backup. */
 import type { Cipherlog } from '@cipherlog/client'
-import type { Operator } from '@cipherlog/client/operator'
 import { readProfile } from '@cipherlog/client/profile'
 import type { NodeFiles } from '@cipherlog/cluster/layout'
 import { readTrustPolicy } from '@cipherlog/common/files'
+import type { Operator } from '@cipherlog/operator'
 import type { BackupContents } from '@cipherlog/server'
 import type { Completed } from '../checked-backup.ts'
 import type { FetchedBackup } from '../fetch-backup.ts'

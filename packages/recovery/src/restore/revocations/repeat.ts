@@ -5,8 +5,6 @@
  * Invariant: until every log has the events, the nodes listen only on loopback ports that no client knows.
  */
 import { Cipherlog, inMemory, type Keyring } from '@cipherlog/client'
-import { logTimeOf } from '@cipherlog/client/access'
-import { Operator, secretOfVersion } from '@cipherlog/client/operator'
 import { accessWarnings } from '@cipherlog/cluster/doctor/access-findings'
 import type { NodeFiles } from '@cipherlog/cluster/layout'
 import { setUnlessSet } from '@cipherlog/cluster/node-files'
@@ -14,6 +12,8 @@ import { startNodes, stopNodes } from '@cipherlog/cluster/processes/run-nodes'
 import { CipherlogError, equalBytes, errorCode, pollUntil, RefusedError, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
+import { Operator, secretOfVersion } from '@cipherlog/operator'
+import { logTimeOf } from '@cipherlog/operator/access'
 import { activeVersionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import { policyOf } from '../../backup/rebuild-backup.ts'
 import type { LostEvent } from './lost-events.ts'

@@ -4,8 +4,8 @@
  * again. It repeats each step until it succeeds.
  */
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { Operator } from '@cipherlog/client/operator'
 import { roles } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { confStateOf } from '@cipherlog/raft'
 import { cosignerMemberOf, possessionOf } from '@cipherlog/registry'
 import type { Configuration, GroupMember, MembershipChange } from '@cipherlog/server/pipeline'

@@ -3,8 +3,8 @@
  * reject exactly the puts that omit one. Each round has a name of its own, so a write without an answer cannot disturb a later round.
  */
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
 import { errorCode, invariant } from '@cipherlog/core'
+import { Operator } from '@cipherlog/operator'
 import { omissionsSince } from '@cipherlog/registry'
 import { namespaces } from '../world/blueprint.ts'
 import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'

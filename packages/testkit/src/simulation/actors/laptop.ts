@@ -3,10 +3,10 @@
  * It sleeps while that group is split, merged and moved. When it wakes it must learn that the command was applied,
  * because it would write it again otherwise.
  */
-import { errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { CommandOutcomeUnknownError, RejectedError, type Cipherlog, type Done, type Identity } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { errorCode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { namespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
 import type { Fleet } from '../world/fleet.ts'

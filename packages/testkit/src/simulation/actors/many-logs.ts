@@ -6,8 +6,8 @@
  * survived.
  */
 import { equalBytes, errorCode, invariant, RefusedError, toHex } from '@cipherlog/core'
-import { Operator } from '@cipherlog/client/operator'
 import type { GroupEntry, KeyOperation } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import type { NodeGroups } from '@cipherlog/server/pipeline'
 import { nameIn } from '../checkers/service-check.ts'

@@ -3,9 +3,9 @@
  * three times and pauses, while the log continues.
  */
 import { decode, errorCode, fromHex, toHex } from '@cipherlog/core'
-import { Operator } from '@cipherlog/client/operator'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, group0, logEntry } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import type { CommittedEntry, GroupMember } from '@cipherlog/server/pipeline'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import type { SimulatedClient, WorkloadWorld } from './workload.ts'

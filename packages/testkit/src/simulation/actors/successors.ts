@@ -2,9 +2,9 @@
  * A service with three secrets, each the successor of the one before. Two instances get each job at once, and the third repeats an
  * earlier job. Exactly one write may be applied under each idempotency key.
  */
-import { errorCode, invariant } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { errorCode, invariant } from '@cipherlog/core'
+import { Operator } from '@cipherlog/operator'
 import { successorsSince } from '@cipherlog/registry'
 import { namespaces } from '../world/blueprint.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload.ts'

@@ -4,7 +4,7 @@
  * stop before it applies anything, and continues once it is upgraded.
  */
 import { errorCode } from '@cipherlog/core'
-import { Operator } from '@cipherlog/client/operator'
+import { Operator } from '@cipherlog/operator'
 import { presentSoftware, type Software } from '../world/software.ts'
 import type { SimulatedClient, OperatorWorld } from './workload.ts'
 

@@ -6,7 +6,6 @@
  * Clients meet errors as applications do. This file lists the errors that an honest cluster may give under faults.
  * Anything else fails the run.
  */
-import { errorCode, invariant, InvariantViolation, RefusedError, sleep, type TimedClock } from '@cipherlog/core'
 import {
   Cipherlog,
   CommandOutcomeUnknownError,
@@ -18,8 +17,9 @@ import {
   type Keyring,
   type Read,
 } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { errorCode, invariant, InvariantViolation, RefusedError, sleep, type TimedClock } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { idempotencyKeysSince } from '@cipherlog/registry'
 import type { Prng } from '../../prng.ts'
 import { foreignProof, namespaces, randomOf, trapdoorProver, type Blueprint } from '../world/blueprint.ts'

@@ -3,8 +3,8 @@
  * of equal ranges on neighbouring nodes. A group is moved before it is split, so that its successors need few moves.
  */
 import { equalBytes, invariant } from '@cipherlog/core'
-import { Operator } from '@cipherlog/client/operator'
 import { roles, type GroupEntry, type KeyOperation } from '@cipherlog/format'
+import { Operator } from '@cipherlog/operator'
 import { cosignerMemberOf, possessionOf, routingKeyOf } from '@cipherlog/registry'
 import type { SimulatedClient, WorkloadWorld } from '../actors/workload.ts'
 import { namespaces } from '../world/blueprint.ts'

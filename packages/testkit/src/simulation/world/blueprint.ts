@@ -2,9 +2,8 @@
  * The beginning of a simulated cluster: replicas' keys, a genesis, and the key events that set up clients, keysets and
  * namespaces. It depends only on the number of replicas and the rules, so it is made once for many seeds.
  */
-import { concatBytes, utf8, type Clock, type Random } from '@cipherlog/core'
 import { Keyring, type AmountProver, type Identity } from '@cipherlog/client'
-import { createGenesis, makeKeyVersion, memberOf, readerOf } from '@cipherlog/client/operator'
+import { concatBytes, utf8, type Clock, type Random } from '@cipherlog/core'
 import { encryptElgamal, generateElgamalKey, openElgamal } from '@cipherlog/crypto/seal'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import {
@@ -20,6 +19,7 @@ import {
 } from '@cipherlog/format'
 import { createMemoryState, Ledger, type LedgerOptions, type Proposal } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
+import { createGenesis, makeKeyVersion, memberOf, readerOf } from '@cipherlog/operator'
 import { sealedAmountStatement } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import {

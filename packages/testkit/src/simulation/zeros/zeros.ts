@@ -2,11 +2,11 @@
  * A cluster whose disks lose bodies, while erasures and retention leave the same zeros on purpose. Its groups split, merge and move,
  * and its nodes are replaced (test/simulation/README.md).
  */
-import { CipherlogError, errorCode, fromHex, invariant, toHex } from '@cipherlog/core'
 import { inMemory, type Cipherlog, type Dial } from '@cipherlog/client'
-import { Operator } from '@cipherlog/client/operator'
+import { CipherlogError, errorCode, fromHex, invariant, toHex } from '@cipherlog/core'
 import { group0, splitOrigin } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
+import { Operator } from '@cipherlog/operator'
 import { diskSource } from '@cipherlog/storage'
 import { Administrator } from '../actors/administrator.ts'
 import { ManyLogs } from '../actors/many-logs.ts'

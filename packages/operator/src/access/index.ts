@@ -1,0 +1,13 @@
+/** The checks of an operator's calls, for the command line, which shows them before a call, or asks when one refuses. */
+export { logTimeOf } from '@cipherlog/client/internal'
+export { checkAccess, judgeCircuits, judgeIndexes, judgeReplacements } from './findings.ts'
+export { widenedByRules } from '@cipherlog/client/internal'
+export { grantWarnings, KeyOpensMoreError, requireOperations, resettableBy } from './grant-warnings.ts'
+export { lockedOutByIndex, openedBy } from './held-keys.ts'
+export { KeyChange } from './key-change.ts'
+export { sharesOf } from './remove-client.ts'
+export { checkNewNamespace, otherReadersFor, takeBackKey } from '../schema/namespaces.ts'
+export { requireRulesForNamespace } from '../schema/definitions.ts'
+export { requireFreeName } from '../schema/statistics.ts'
+export { requireRulesForWrites } from '@cipherlog/client/internal'
+export { checkFirstRules } from '../genesis.ts'

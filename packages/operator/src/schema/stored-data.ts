@@ -1,0 +1,10 @@
+/** The parts of the SDK with which `cipherlog/app` checks and rewrites stored records. */
+export { indexedRowsOf } from '@cipherlog/client/internal'
+export { isIdOfSubject } from '@cipherlog/client/internal'
+export { encodedAlone } from '@cipherlog/value/content'
+export { callOptionKinds, withDeadline } from '@cipherlog/client/internal'
+export { isProblemOfValue } from '@cipherlog/client/internal'
+export { isReport, isRequest, unpackProposal } from '@cipherlog/client/internal'
+export { Kv } from '@cipherlog/client/internal'
+export { hasEnvelopesOnlyUnder } from '@cipherlog/client/internal'
+export { declaredSubjectOf, forRestoring } from '@cipherlog/client/internal'
