@@ -33,7 +33,7 @@ export const publicEntries: readonly Entry[] = [
   { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },
   { name: './operator', source: 'packages/operator/src/index.ts', inBrowsers: true },
-  { name: './audit', source: 'packages/cli/src/export/audit-entry.ts' },
+  { name: './audit', source: 'packages/auditor/src/index.ts' },
   { name: './server', source: 'packages/server/src/index.ts' },
   { name: './cluster', source: 'packages/cluster/src/index.ts' },
   { name: './testing', source: 'packages/testkit/src/cluster.ts' },

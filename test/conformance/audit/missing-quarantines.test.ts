@@ -16,7 +16,7 @@ import { merge, opening, split } from '../../../packages/machine/src/fixtures/gr
 import type { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { transacting } from '../../../packages/machine/src/fixtures/transactions.fixture.ts'
 import { UnusableBackupError } from '../../../packages/recovery/src/backup/rebuild-backup.ts'
-import { withReplayStore } from '../../../packages/recovery/src/replay/kept-store.ts'
+import { withReplayStore } from '../../../packages/auditor/src/kept-store.ts'
 import { all, backup, copyOf, policyOf, rescue, verifier } from './rescued-logs.ts'
 
 async function withGroup() {

@@ -12,7 +12,7 @@ import { Refusal } from '../../../examples/verifier/primitives.ts'
 import { verifyReceipt } from '../../../examples/verifier/receipt.ts'
 import { Trails } from '../../../examples/verifier/trail.ts'
 import { toJson, type Value } from '../../../examples/verifier/value.ts'
-import { auditExport } from '../../../packages/cli/src/export/audit-entry.ts'
+import { auditExport } from '../../../packages/auditor/src/index.ts'
 import {
   bytesOf,
   exportInputOf,

@@ -27,7 +27,7 @@ import {
   checkpointsIn,
   trailDirectory,
   type AuditReport,
-} from '../../../packages/cli/src/export/audit-entry.ts'
+} from '../../../packages/auditor/src/index.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { Auditor } from '../../../packages/web/src/audit/auditor.ts'

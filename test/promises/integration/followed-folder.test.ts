@@ -18,7 +18,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { readManifest } from '@cipherlog/storage/backup-folder'
 import { followCluster, type FollowOptions } from '../../../packages/recovery/src/follow/follow-cluster.ts'
 import type { FollowedNode } from '../../../packages/recovery/src/follow/nodes.ts'
-import { openTrails } from '../../../packages/recovery/src/replay/trails.ts'
+import { openTrails } from '../../../packages/auditor/src/trails.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 /** Returns other bytes, or a status. */

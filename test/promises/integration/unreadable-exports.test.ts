@@ -8,7 +8,7 @@ import { encode, fromHex, systemRandom as random, toHex, utf8 } from '@cipherlog
 import { readerKeyId } from '@cipherlog/crypto/seal'
 import { keyEnvelope, wraps as wrapsCodec } from '@cipherlog/format'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { auditExport } from '../../../packages/cli/src/export/audit-export.ts'
+import { auditExport } from '../../../packages/auditor/src/audit-export.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { envelopeIdOf } from '../../../packages/client/src/keys/envelope-fetcher.ts'
 import { envelopeCommand, sealContent } from '../../../packages/client/src/keys/seal-command.ts'

@@ -9,7 +9,7 @@ import type { State, StateMachine } from '@cipherlog/machine'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { clusterOfSigned } from '@cipherlog/registry'
 import type { Backup } from '@cipherlog/server'
-import { indexWraps } from '../replay/wraps-index.ts'
+import { indexWraps } from './wraps-index.ts'
 import { machinesOf } from './named-files.ts'
 import { ownMachines } from './own-machines.ts'
 

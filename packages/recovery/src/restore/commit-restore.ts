@@ -30,7 +30,7 @@ import {
 } from '@cipherlog/server'
 import type { TomlTable } from 'smol-toml'
 import { recordGeneration } from './generation.ts'
-import { ledgerOptions } from '../replay/ledger-options.ts'
+import { ledgerOptions } from '../ledger-options.ts'
 import { carrySettings, type CarriedSettings } from './node-settings.ts'
 import type { PreparedRestore } from './prepare-restore.ts'
 import { recordRepeated } from './repeated-erasures.ts'

@@ -23,7 +23,7 @@ import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { UnusableBackupError, type RebuiltBackup } from '../backup/rebuild-backup.ts'
 import { endsTogether, type SourceFolder } from '../rescue/sources.ts'
 import { writeRescued } from '../rescue/write-rescued.ts'
-import { ledgerOptions } from '../replay/ledger-options.ts'
+import { ledgerOptions } from '../ledger-options.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 import { RestoreProgress } from './restore-progress.ts'
 

@@ -1,9 +1,9 @@
 /** `cipherlog audit export`: verifies that an export with proofs is complete, or checks only its events, offline. */
+import { readEarlier } from '@cipherlog/auditor/earlier-checkpoints'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { shortPosition } from '@cipherlog/common/positions'
 import { parseMoment } from '@cipherlog/common/units'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
-import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
 import type { MatchOptions } from '@cipherlog/verify/export/match-events'
 import { collect, hexBytes, noteTimes } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../session/context.ts'
@@ -103,7 +103,7 @@ const factLines = (facts: readonly (readonly [string, string])[]): string[] =>
 
 /** Neither the text nor the JSON says "valid", so that no script can mistake this step for the other. */
 async function showEvents(output: Output, file: string, demands: Demands, acceptsPart: boolean): Promise<void> {
-  const { matchExportAt } = await import('../../export/audit-export.ts')
+  const { matchExportAt } = await import('@cipherlog/auditor/audit-export')
   const { eventsText, notComplete } = await import('@cipherlog/verify/export/export-text')
   const matched = await matchExportAt(file, demands, showSteps(output))
   if (!matched.isComplete && !acceptsPart) throw notComplete(matched)
@@ -128,7 +128,7 @@ async function showVerdict(
   demands: Demands,
   options: ExportOptions,
 ): Promise<void> {
-  const { auditExportAt } = await import('../../export/audit-export.ts')
+  const { auditExportAt } = await import('@cipherlog/auditor/audit-export')
   const { exportText } = await import('@cipherlog/verify/export/export-text')
   const { older, group, archived, verifyCertificate, acceptUnreadable } = options
   const { received = [] } = options

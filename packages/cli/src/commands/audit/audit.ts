@@ -4,12 +4,12 @@ import { join, resolve } from 'node:path'
 import type { AcceptedGaps, AuditReport } from '@cipherlog/audit'
 import { checkpointAge, formatAge, servedAgeMsMax } from '@cipherlog/audit/checkpoint-age'
 import { timelineLines } from '@cipherlog/audit/timeline-entries'
+import { readEarlier } from '@cipherlog/auditor/earlier-checkpoints'
 import { nodeFiles } from '@cipherlog/cluster/layout'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseDuration } from '@cipherlog/common/units'
 import { CipherlogError } from '@cipherlog/core'
 import { ownMachines } from '@cipherlog/recovery/backup/own-machines'
-import { readEarlier } from '@cipherlog/recovery/replay/earlier-checkpoints'
 import type { CliCommand } from '../../session/context.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { collect, acceptLossHelp } from '../../arguments/arguments.ts'
@@ -89,8 +89,8 @@ export function addAudit(program: CliCommand): void {
     .onClosedPipe('finish')
     .handle(async ({ output, directory, readPolicy }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
-        import('@cipherlog/recovery/replay/trails'),
-        import('@cipherlog/recovery/replay/kept-store'),
+        import('@cipherlog/auditor/trails'),
+        import('@cipherlog/auditor/kept-store'),
         import('@cipherlog/storage'),
       ])
       const trustPolicy = await readPolicy(options.policy)

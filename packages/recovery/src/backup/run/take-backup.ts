@@ -1,6 +1,7 @@
 /** Takes a backup: of the running cluster, of one stopped node, or of all that several stopped nodes hold. */
 import { existsSync } from 'node:fs'
 import { resolve, sep } from 'node:path'
+import { claimStore, type StoreOptions } from '@cipherlog/auditor/kept-store'
 import { replicaSource } from '@cipherlog/cluster/named-files'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { requireWritable } from '@cipherlog/common/files'
@@ -12,7 +13,6 @@ import { fetchBackup, type FetchedBackup, type FetchOptions } from '../fetch-bac
 import { acceptedByQuorum } from '../losses/accepted-losses.ts'
 import { addBackupTo, isFullCheckDue, makeBackup } from '../kept-backups.ts'
 import { requireNamedFiles } from '../named-files.ts'
-import { claimStore, type StoreOptions } from '../../replay/kept-store.ts'
 import { encrypterTo } from '../age-keys.ts'
 import { Nodes } from '../../follow/nodes.ts'
 import { clusterOf, type BackupSession, type ChosenNode, type TakeOptions, type TakenBackup } from './session.ts'

@@ -6,7 +6,7 @@ import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { openStream } from '@cipherlog/common/files'
 import { CipherlogError, refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
-import { auditTrails, openTrails, type TrailPlaces } from '@cipherlog/recovery/replay/trails'
+import { auditTrails, openTrails, type TrailPlaces } from './trails.ts'
 import { matchExportedEvents, type MatchOptions } from '@cipherlog/verify/export/match-events'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/verify/export/verify-export'
 

@@ -11,7 +11,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import type { TrustPolicy } from '@cipherlog/format'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
-import { requireOrdinary } from '../backup/require-ordinary.ts'
+import { requireOrdinary } from './require-ordinary.ts'
 import { TrailUrls, type Trails } from './trail-urls.ts'
 
 export { notValid } from '@cipherlog/audit/store'
