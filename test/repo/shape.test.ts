@@ -14,9 +14,8 @@ const functionLinesMax = 150
 /** A folder of the SDK imports values only from the folders before it. */
 const sdkFolders = [
   'model',
-  'fields',
   'transport',
-  'verify',
+  'trust',
   'keys',
   'write',
   'read',
@@ -28,10 +27,11 @@ const sdkFolders = [
   'partitions',
   'undo',
   'replicate',
-  'sql',
+  'views',
   'sums',
   'statistics',
   'polls',
+  'events',
 ]
 
 /** A folder of the command imports only from the folders before it. The files beside them come last. */
@@ -47,7 +47,7 @@ const commandFolders = [
   'help',
 ]
 const commandLinesMax = 19_000
-const belowCommand = /^packages\/(?:common|cluster|recovery|services|app)\//
+const belowCommand = /^packages\/(?:common|auditor|cluster|recovery|services|app)\//
 
 const parse = (path: string, text: string) => ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true)
 const lineOf = (source: ts.SourceFile, at: number) => source.getLineAndCharacterOfPosition(at).line + 1

@@ -1,7 +1,7 @@
 /**
  * The repository reads itself: imports flow one way, and files look the way this project writes them.
  *
- * "The server cannot decrypt" rests on the import table below. All violations are reported at once; each rule is
+ * "The server cannot decrypt" rests on the table in arrows.ts. All violations are reported at once; each rule is
  * shown to find what it forbids, so that a green run means something.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -10,186 +10,13 @@ import { isDeepStrictEqual } from 'node:util'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { manifestEntries, publicEntries } from '../../scripts/pack/entries.ts'
+import { arrows, type Arrow } from './arrows.ts'
 import { brokenReferences, type References } from './references.ts'
 import { mutants } from '../simulation/mutants.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
 import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
-
-/** A package, or a subpath and everything below it; only its types (`import type`), or only by `import()`. */
-type Arrow = string | { readonly types: string } | { readonly dynamic: string }
-
-/**
- * Which package's sources may import which. Tests may import anything. A package may name only those above it. The table
- * in docs/internals/architecture.md "Packages" says the same.
- */
-const arrows: Readonly<Record<string, readonly Arrow[]>> = {
-  core: [],
-  crypto: ['core'],
-  raft: ['core'],
-  placement: ['core'],
-  api: ['core'],
-  format: ['core', 'crypto/hash', { types: 'raft' }],
-  merkle: ['core', 'crypto/hash', 'crypto/signature', 'format'],
-  registry: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'crypto/evaluate/elgamal',
-    'crypto/zk',
-    'format',
-    'merkle/verify',
-  ],
-  proof: ['core', 'crypto/hash', 'crypto/evaluate/elgamal', 'crypto/zk', 'format'],
-  prover: ['core', 'crypto/hash', 'crypto/seal', 'proof', 'format'],
-  machine: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'crypto/evaluate',
-    'format',
-    'proof',
-    'merkle/verify',
-    'merkle/tree',
-    'registry',
-  ],
-  storage: ['core', 'format', 'merkle/verify', 'merkle/tree', { types: 'raft' }],
-  audit: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'crypto/evaluate',
-    'format',
-    'merkle',
-    'registry',
-    'proof',
-    'machine',
-  ],
-  client: [
-    // Tiles, for consistency proofs from a checkpoint seen to the next.
-    'core',
-    'crypto',
-    'format',
-    'merkle/verify',
-    'merkle/tree',
-    'registry',
-    'api',
-    { types: 'proof' },
-    { dynamic: 'prover' },
-  ],
-  server: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'crypto/evaluate',
-    'format',
-    'merkle',
-    'placement',
-    'registry',
-    'raft',
-    'proof',
-    'machine',
-    'storage',
-    'api',
-  ],
-  web: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'format',
-    'merkle/verify',
-    'merkle/tree',
-    'registry',
-    'api',
-    'proof',
-    'audit',
-    'client/fields',
-    'client/files/exported',
-    'client/verify',
-  ],
-  common: ['core', 'format', 'registry', 'client', { dynamic: 'storage' }],
-  cluster: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'format',
-    'merkle/verify',
-    'registry',
-    'proof',
-    'storage',
-    'api',
-    'client',
-    'server',
-    'common',
-  ],
-  recovery: [
-    'core',
-    'crypto',
-    'format',
-    'merkle',
-    'registry',
-    'proof',
-    'machine',
-    'storage',
-    'audit',
-    'client',
-    'server',
-    'common',
-    'cluster',
-  ],
-  services: [
-    'core',
-    'crypto/hash',
-    'crypto/signature',
-    'format',
-    'merkle/verify',
-    'merkle/tree',
-    'registry',
-    'api',
-    'audit',
-    'client',
-    'common',
-    'cluster',
-  ],
-  // A program that connects with a secret must load no code of nodes.
-  app: ['core', 'crypto/hash', 'format', 'registry', 'client', 'common', { dynamic: 'cluster' }],
-  cli: [
-    'core',
-    'crypto',
-    'format',
-    'merkle',
-    'registry',
-    'proof',
-    'machine',
-    'storage',
-    'api',
-    'audit',
-    'client',
-    'server',
-    'common',
-    'cluster',
-    'recovery',
-    'services',
-    'app',
-    { dynamic: 'prover' },
-  ],
-  testkit: [
-    'core',
-    'crypto',
-    'raft',
-    'api',
-    'format',
-    'merkle',
-    'registry',
-    'proof',
-    'machine',
-    'storage',
-    'audit',
-    'client',
-    'server',
-  ],
-}
 
 /** Libraries with one home: a second instance, a licence or a decryptor elsewhere would break a promise. */
 const homes: Readonly<Record<string, string>> = {
@@ -208,6 +35,8 @@ const pure = [
   'packages/merkle/src/verify/',
   'packages/merkle/src/tree/',
   'packages/server/src/pipeline/',
+  'packages/recovery/src/rescued-logs/',
+  'packages/verify/',
 ]
 
 /** What the simulator runs, and its own code. */
@@ -221,9 +50,14 @@ const simulated = [
     'format',
     'machine',
     'merkle',
+    'operator',
     'proof',
+    'recovery/src/rescued-logs',
+    'sql',
     'storage',
     'testkit/src/simulation',
+    'value',
+    'verify',
   ].map((folder) => `packages/${folder}/`),
 ]
 /** The real clock, the real network, and the one wait for the real event loop. */

@@ -109,7 +109,7 @@ export const groupsMutants: readonly Mutant[] = [
     source: 'docs/reference/protocol.md "The directory"',
     patches: [
       {
-        file: client('verify/directory'),
+        file: client('trust/directory'),
         find: 'if (treeSize < seenSize) {',
         replace: 'if (treeSize < 0) {',
       },

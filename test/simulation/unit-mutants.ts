@@ -25,6 +25,7 @@ function mutantsOf(folder: string): (name: string, change: Change, test: string,
 }
 
 const [sdk, ledger, server] = [mutantsOf('client'), mutantsOf('machine'), mutantsOf('server')]
+const [operator, audit] = [mutantsOf('operator'), mutantsOf('audit')]
 
 const oneLog = 'test/promises/packages/client/one-log.test.ts'
 const twoPhase = 'test/promises/packages/client/two-phase.test.ts'
@@ -281,9 +282,9 @@ const trustMutants: readonly UnitMutant[] = [
     model,
     'hide no record',
   ),
-  sdk(
+  operator(
     'narrowed-client-keeps-its-key',
-    ['operator/access/set-grants', '{ client, keysets, recoverable', '{ client, keysets: [], recoverable'],
+    ['access/set-grants', '{ client, keysets, recoverable', '{ client, keysets: [], recoverable'],
     model,
     'has lost its grant',
   ),
@@ -348,33 +349,31 @@ const interimMutants: readonly UnitMutant[] = [
   ),
   sdk(
     'tip-is-not-compared',
-    ['verify/interim/tip', 'this.#tree.treeSize > head.treeSize', 'false'],
-    'verify/interim/tip',
+    ['trust/interim/tip', 'this.#tree.treeSize > head.treeSize', 'false'],
+    'trust/interim/tip',
     'contradicts the tip',
   ),
 ]
 
-const audit = mutantsOf('audit')
-const planner = 'rescue/repeats/plan-repeats'
+const recovery = mutantsOf('recovery')
+const planner = 'rescued-logs/repeats/plan-repeats'
 
 const restoreMutants = [
-  audit(
+  recovery(
     'unknown-log-counts-as-newer',
     [planner, 'time === undefined ? undefined : time + 1', 'undefined'],
     planner,
     'exactly the values',
   ),
-  audit('root-log-precedes-no-group', [planner, 'this.#roots.has(log) || ', ''], planner, 'exactly the values'),
+  recovery('root-log-precedes-no-group', [planner, 'this.#roots.has(log) || ', ''], planner, 'exactly the values'),
 ]
-
-const recovery = mutantsOf('recovery')
 
 /** The histories of the model test catch these. */
 const recoveryMutants: readonly UnitMutant[] = [
-  audit(
+  recovery(
     'lost-append-cuts-the-log',
     [
-      'rescue/lost-values',
+      'rescued-logs/lost-values',
       'missing.push(each)',
       "if (each.key === undefined) throw log.cut(leaf, 'it is lost')\nmissing.push(each)",
     ],
@@ -391,10 +390,10 @@ const recoveryMutants: readonly UnitMutant[] = [
     model,
     'beside steady erasures',
   ),
-  audit(
+  recovery(
     'dropped-value-forbids-going-back',
     [
-      'rescue/rescue-logs',
+      'rescued-logs/rescue-logs',
       'gaps.push(...gapsOfValues(lostValues))',
       `if (until !== undefined && lostValues.length > 0) throw new CipherlogError('ERR_BACKUP_TIME', 'Choose a later time.')
       gaps.push(...gapsOfValues(lostValues))`,
@@ -418,7 +417,7 @@ const recoveryMutants: readonly UnitMutant[] = [
         replace: 'undefined',
       },
       {
-        file: `packages/audit/src/${planner}.ts`,
+        file: `packages/recovery/src/${planner}.ts`,
         find: 'time === undefined ? undefined : time + 1',
         replace: 'undefined',
       },
@@ -431,13 +430,13 @@ const recoveryMutants: readonly UnitMutant[] = [
     model,
     'on a surviving member',
   ),
-  audit(
+  recovery(
     'skipped-group-lacks-its-part',
-    ['rescue/rescue-logs', 'groups.has(group) && ', ''],
-    'rescue/rescue-logs',
+    ['rescued-logs/rescue-logs', 'groups.has(group) && ', ''],
+    'rescued-logs/rescue-logs',
     'ended before the bases',
   ),
-  audit('fast-restore-erases-again', [planner, 'this.#roots.has(log) || ', ''], model, 'came before the groups'),
+  recovery('fast-restore-erases-again', [planner, 'this.#roots.has(log) || ', ''], model, 'came before the groups'),
 ]
 
 const discardedInAudits = 'test/conformance/audit/discarded-bodies.test.ts'
@@ -497,9 +496,9 @@ const identityMutants: readonly UnitMutant[] = [
     ['transactions/attempt', '=== by && this.#attribution', '=== by && {}'],
     ...identities,
   ),
-  sdk(
+  operator(
     'successor-names-no-predecessor',
-    ['operator/theft/replacement', '{ replaces: id }', '{ replaces: undefined }'],
+    ['theft/replacement', '{ replaces: id }', '{ replaces: undefined }'],
     ...identities,
   ),
   ledger(

@@ -1,4 +1,4 @@
-/** What `operator` takes from the SDK beyond its public names. It loads in browsers too. */
+/** What `operator`, `app` and the command take from the SDK beyond its public names. It loads in browsers too. */
 export { importCeremonyTransfer, importProver } from '#runtime'
 export { openOptionKinds } from './connect-options.ts'
 export { nextClientKey } from './events/client-key.ts'

@@ -1,4 +1,4 @@
-import type { Value } from '@cipherlog/client'
+import type { Value } from '@cipherlog/value/content'
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseExactJson, syntaxProblem, toExactJson } from './exact-json.ts'

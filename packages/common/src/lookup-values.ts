@@ -1,6 +1,6 @@
 /** The values of a lookup in an index, from text. JSON has neither dates nor bytes, so their type must be named. */
-import type { FieldValue } from '@cipherlog/client'
 import { fromHex } from '@cipherlog/core'
+import type { FieldValue } from '@cipherlog/value/content'
 import { UsageError } from './exit-codes.ts'
 import { parseExactJson } from './exact-json.ts'
 

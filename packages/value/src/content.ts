@@ -46,6 +46,9 @@ export type Value =
   | readonly Value[]
   | { readonly [name: string]: Value }
 
+/** A value by which an index finds records. */
+export type FieldValue = string | number | bigint | boolean | Date | Uint8Array
+
 export interface UnreadableValue {
   readonly position: string
   /** The client that wrote it, 16 bytes. */

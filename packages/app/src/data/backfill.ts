@@ -5,9 +5,10 @@
  * erased record back. No progress is stored, because the records show what is left.
  */
 import type { Attribution, Cipherlog, Listed, Value } from '@cipherlog/client'
+import { isProblemOfValue, Kv, withDeadline } from '@cipherlog/client/internal'
 import { errorCode } from '@cipherlog/core'
 import { checkArgument, checkOptions } from '@cipherlog/operator/schema'
-import { encodedAlone, isProblemOfValue, Kv, withDeadline } from '@cipherlog/operator/stored-data'
+import { encodedAlone } from '@cipherlog/value/content'
 import { plainKv } from '../handle.ts'
 import { declarationsOf } from '../schema/declarations.ts'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'

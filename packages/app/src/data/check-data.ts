@@ -1,8 +1,8 @@
 /** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
 import type { CallOptions, Cipherlog, Value, WatchEntry } from '@cipherlog/client'
+import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/internal'
 import { errorCode } from '@cipherlog/core'
 import { checkOptions, type OptionKinds } from '@cipherlog/operator/schema'
-import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/operator/stored-data'
 import { resolveName, shownMachine, shownName } from '@cipherlog/registry'
 import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import { plainKv } from '../handle.ts'

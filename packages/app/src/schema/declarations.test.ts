@@ -1,7 +1,7 @@
 /** The obvious programs, with and without the declarations that keep them right. */
 import type { Cipherlog, Value, Warning } from '@cipherlog/client'
+import { isIdOfSubject } from '@cipherlog/client/internal'
 import { testWorld } from '@cipherlog/client/test-world'
-import { isIdOfSubject } from '@cipherlog/operator/stored-data'
 import * as v from 'valibot'
 import { expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'
 import { z } from 'zod'

@@ -6,16 +6,13 @@ import { encode, normalized, toHex } from '@cipherlog/core'
 import { labelledMac, labels, type Label } from '@cipherlog/crypto/hash'
 import { indexHashInput, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
-import type { Value } from '@cipherlog/value/content'
+import type { FieldValue, Value } from '@cipherlog/value/content'
 import { isBytes, isDate, kindOf } from '@cipherlog/value/realm'
 import { composed } from '@cipherlog/value/unicode-forms'
 import type { NameScope } from '../keys/names.ts'
 import { rowsOf, tokensMax } from './rows.ts'
 
 export { tokensMax }
-
-/** A value by which an index finds records. */
-export type FieldValue = string | number | bigint | boolean | Date | Uint8Array
 
 /** What a lookup asks for: a value, or a list with one value for each field of the index. */
 export type LookupValue = FieldValue | readonly FieldValue[]

@@ -1,7 +1,7 @@
 /** The tables of `cipherlog sql` without `--namespace`. */
 import { opensNewValues } from '@cipherlog/app/plan/needs'
 import type { Cipherlog } from '@cipherlog/client'
-import { canBeTable, mayRead } from '@cipherlog/client/views/source'
+import { canBeTable } from '@cipherlog/client/views/source'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import type { Context } from '../../session/context.ts'
