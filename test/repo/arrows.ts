@@ -201,3 +201,6 @@ export const arrows: Readonly<Record<string, readonly Arrow[]>> = {
     'server',
   ],
 }
+
+export const targetOf = (arrow: Arrow): string =>
+  typeof arrow === 'string' ? arrow : 'types' in arrow ? arrow.types : arrow.dynamic

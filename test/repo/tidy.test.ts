@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { manifestEntries, publicEntries } from '../../scripts/pack/entries.ts'
-import { arrows, type Arrow } from './arrows.ts'
+import { arrows, targetOf, type Arrow } from './arrows.ts'
 import { brokenReferences, type References } from './references.ts'
 import { mutants } from '../simulation/mutants.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
@@ -577,9 +577,6 @@ function isTest({ path }: Source): boolean {
 function libraryOf(from: string): string | undefined {
   return /^(?![.#/]|node:)(?:@[^/]+\/)?[^/]+/.exec(from)?.[0]
 }
-
-const targetOf = (arrow: Arrow): string =>
-  typeof arrow === 'string' ? arrow : 'types' in arrow ? arrow.types : arrow.dynamic
 
 function covers(arrow: Arrow, target: string): boolean {
   const to = targetOf(arrow)

@@ -69,7 +69,8 @@ export type {
   RecordToExport,
   SubjectExportOptions,
 } from './watch/export/export-options.ts'
-export type { SubjectErasure, SubjectErasureOptions, SubjectOptions } from './values/subject.ts'
+export type { SubjectOptions } from './keys/subjects.ts'
+export type { SubjectErasure, SubjectErasureOptions } from './values/subject.ts'
 export type { BlindedErasures, BlindedName } from './values/erasures.ts'
 export type { PartitionCount, PartitionErasureOptions, PartitionScope } from './partitions/erase-partition.ts'
 export type { Erased, ErasureOptions, ErasureStatus, ReplicaErasure } from './values/erasures.ts'

@@ -5,18 +5,32 @@
  * Invariant: an upload has a lease only until it commits or is abandoned, and never gets one again. Parts and the manifest
  * are written only under that lease, or all in one transaction. So the parts of a loose upload without a lease can be deleted.
  */
-import { toHex, utf8 } from '@cipherlog/core'
+import { toHex, utf8, type Random, type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
+import type { Attribution } from '@cipherlog/value/attribution'
 import { checkedName } from '@cipherlog/value/content'
 import { isCount, isHex, manifestsPartition, partsMax } from '@cipherlog/value/file-manifest'
 import { nameBytesMax } from '@cipherlog/value/unicode-forms'
-import type { Cipherlog } from '../cipherlog.ts'
+import type { Identity } from '../keys/identity.ts'
+import type { LowLevel } from '../low-level.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { TransactionCallback, TransactionDone } from '../transactions/transactions.ts'
+import type { Replicas } from '../transport/replicas.ts'
+import type { RegistryView } from '../trust/registry-view.ts'
+import type { KvOptions } from '../values/kv-options.ts'
 import type { Kv } from '../values/kv.ts'
 
-export type FileHost = Pick<
-  Cipherlog,
-  'kv' | 'transaction' | 'clock' | 'random' | 'view' | 'replicas' | 'identity' | 'lowLevel'
->
+/** The parts of a connection that files use. */
+export interface FileHost {
+  readonly clock: TimedClock
+  readonly random: Random
+  readonly view: RegistryView
+  readonly replicas: Replicas
+  readonly identity: Identity | undefined
+  readonly lowLevel: Pick<LowLevel, 'eraseBlinded'>
+  kv(namespace: string, options?: KvOptions): Kv
+  transaction<T>(callback: TransactionCallback<T>, options?: CallOptions & Attribution): Promise<TransactionDone<T>>
+}
 
 /** The name of an upload's lease. It lies beside the parts, so that one log orders both, and erases their subject at once. */
 export const leaseName = 'lease'

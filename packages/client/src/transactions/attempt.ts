@@ -21,7 +21,8 @@ import type { AtomicWrite } from '../values/atomic.ts'
 import { expiryOf } from '../values/expiry.ts'
 import { Kv } from '../values/kv.ts'
 import type { GetOptions } from '../values/kv-options.ts'
-import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from '../values/subject.ts'
+import { subjectOptionKinds, type SubjectOptions } from '../keys/subjects.ts'
+import { subjectOfWrite } from '../values/subject.ts'
 import type { EarlyReads } from '../trust/early/early-reads.ts'
 import {
   givesExpiry,

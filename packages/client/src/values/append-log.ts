@@ -38,7 +38,8 @@ import type { Write } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import { statesPartition, type KvOptions } from './kv-options.ts'
-import { subjectOfWrite, type SubjectOptions } from './subject.ts'
+import type { SubjectOptions } from '../keys/subjects.ts'
+import { subjectOfWrite } from './subject.ts'
 import type { ResponseBody } from '../model/response-body.ts'
 
 interface TagOptions {

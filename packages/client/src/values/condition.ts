@@ -18,7 +18,7 @@ import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts
 import type { OrNone } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
-import { subjectOptionKinds, type SubjectOptions } from './subject.ts'
+import { subjectOptionKinds, type SubjectOptions } from '../keys/subjects.ts'
 
 /** The conditions, the subject and the author of a write to a name. */
 export interface ValueOptions extends SubjectOptions, Attribution {

@@ -85,7 +85,8 @@ import {
   type KvOptions,
   type PutOptions,
 } from './kv-options.ts'
-import { ifReadable, refuseLastingReason, subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
+import type { SubjectOptions } from '../keys/subjects.ts'
+import { ifReadable, refuseLastingReason, subjectOfValue, subjectOfWrite } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
 const updateAttemptsMax = 100

@@ -9,10 +9,10 @@ import { encode, equalBytes, errorCode, fromHex, PolicyError, toHex } from '@cip
 import { commandArguments, commandsPerBundleMax, suites, type NamespaceDefinition } from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkArgument, type OptionKinds } from '@cipherlog/value/arguments'
+import { blindedUnder, type SubjectOptions } from '../keys/subjects.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { Names, NameScope } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { blindedUnder } from '../keys/subjects.ts'
 import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
@@ -29,22 +29,6 @@ import type { Writer } from '../write/writer.ts'
 
 /** The operation that erases a name or a subject. */
 export const eraseOperation = 'erase'
-
-/** Options of writes with sealed contents. */
-export interface SubjectOptions {
-  /**
-   * The person or thing that the value is about, such as `customer-17`: 1 to 1,024 bytes of UTF-8. `log.eraseSubject`
-   * erases everything that was written under it. A deletion has the subject of the deleted value by default.
-   */
-  readonly subject?: string | undefined
-  /**
-   * Instead of `subject`: the `subjectId` of a value that was read from this cluster. The write gets the subject of that
-   * value.
-   */
-  readonly subjectId?: string | undefined
-}
-
-export const subjectOptionKinds: OptionKinds<SubjectOptions> = { subject: ['string'], subjectId: ['string'] }
 
 /** Options of `eraseSubject`. */
 export interface SubjectErasureOptions<Name extends string = string> extends CallOptions {

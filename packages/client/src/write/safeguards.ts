@@ -6,7 +6,7 @@
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */
 import { BoundedCache, emitWarning, PolicyError, type Clock, type Warning } from '@cipherlog/core'
-import { cleared, verdicts } from '@cipherlog/format'
+import { cleared, verdicts, type CommandArguments } from '@cipherlog/format'
 import type { DeclaredFlags } from '@cipherlog/registry'
 import type { Attribution } from '@cipherlog/value/attribution'
 import { checkedAttribution, checkedName, encodedAlone, type Value } from '@cipherlog/value/content'
@@ -14,7 +14,6 @@ import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import type { NameScope } from '../keys/names.ts'
 import { RejectedError } from '../model/errors.ts'
 import { givesExpiry, givesSubject, subjectAndExpiryAfter, type SubjectAndExpiry } from './update-options.ts'
-import type { Write } from './write.ts'
 
 /** A record as it is about to be written. The name of an append is empty, and the value of a file is its `meta`. */
 export interface NewRecord {
@@ -288,8 +287,13 @@ export class Safeguards {
   }
 }
 
+interface RejectedPut {
+  readonly place: { readonly namespace: string; readonly subject?: unknown }
+  readonly args?: Pick<CommandArguments, 'expiry' | 'clears'> | undefined
+}
+
 /** Says what a put that the log has rejected as `omitted` has left unstated. Any other error is returned as it is. */
-export function explainingOmission(error: RejectedError, { place, args = {} }: Write): RejectedError {
+export function explainingOmission(error: RejectedError, { place, args = {} }: RejectedPut): RejectedError {
   if (error.verdict !== verdicts.omitted) return error
   const { expiry, clears = 0 } = args
   const unstated = [

@@ -4,7 +4,7 @@ import type { OptionKinds } from '@cipherlog/value/arguments'
 import { attributionKinds, type Attribution } from '@cipherlog/value/attribution'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
-import type { SubjectOptions } from '../values/subject.ts'
+import type { SubjectOptions } from '../keys/subjects.ts'
 
 /** Options of `update`. The new value keeps the subject and the lifetime of the old one, unless they are given here. */
 export interface UpdateOptions
