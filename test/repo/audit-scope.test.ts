@@ -1,8 +1,13 @@
-/** The page for auditors names all native and cryptographic code, its paths exist, and its sizes are about right. */
+/**
+ * The page for auditors names all native and cryptographic code, and exactly the files behind an offline verdict. Its paths
+ * exist, and its sizes are about right.
+ */
 import { existsSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { publicEntries } from '../../scripts/pack/entries.ts'
 import { globSync } from '../support/glob.ts'
+import { differencesInList, loadedBy, type Manifest } from './audit-scope-graph.ts'
 import { isNearEnough, pagePath, pathsIn, rounded, sizesIn, unnamedSources, type Sources } from './audit-scope.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -64,6 +69,61 @@ describe('the page names each native source and cryptographic module', () => {
     `// import { sign } from 'node:crypto'`,
   ])('and the rule ignores a module with: %s', (text) => {
     expect(unnamedSources(page, new Map([['packages/a/src/b.ts', text]]))).toEqual([])
+  })
+})
+
+describe('the page lists exactly the files behind an offline verdict', () => {
+  const manifestOf = (name: string) => JSON.parse(read(`packages/${name}/package.json`)) as Manifest
+  const sourceOf = (entry: string) => publicEntries.find(({ name }) => name === entry)!.source
+  const ofVerify = loadedBy(sourceOf('./verify'), sources, manifestOf)
+  const verifyHeading = 'Files of `cipherlog/verify`'
+
+  test('of cipherlog/verify', () => {
+    expect(differencesInList(page, verifyHeading, ofVerify, sources)).toEqual([])
+  })
+
+  test('of cipherlog/audit, which loads those of cipherlog/verify except its entry', () => {
+    const ofAudit = loadedBy(sourceOf('./audit'), sources, manifestOf)
+    expect(ofVerify.filter((file) => !ofAudit.includes(file))).toEqual([sourceOf('./verify')])
+    const further = ofAudit.filter((file) => !ofVerify.includes(file))
+    expect(differencesInList(page, 'Further files of `cipherlog/audit`', further, sources)).toEqual([])
+  })
+
+  test('and the rule finds a loaded file that the page lacks, and a listed file that is not loaded', () => {
+    const [loaded, inListedFolder] = ['packages/raft/src/raft.ts', 'packages/merkle/src/verify/unused.ts']
+    const among = new Map([...sources, [inListedFolder, '']])
+    expect(differencesInList(page, verifyHeading, [...ofVerify, loaded], among)).toEqual([
+      `add ${loaded}`,
+      `remove ${inListedFolder}`,
+    ])
+  })
+
+  const loadedWith = (text: string): string[] => {
+    const files = new Map(['b', 'c', 'd'].map((name) => [`packages/a/src/${name}.ts`, '']))
+    files.set('packages/a/src/a.ts', text).set('packages/a/src/e.ts', `import './d.ts'`)
+    const manifest = {
+      exports: { '.': './src/b.ts', './*': './src/*.ts' },
+      imports: { '#twin': { node: './src/b.ts', default: './src/c.ts' } },
+    }
+    return loadedBy('packages/a/src/a.ts', files, () => manifest).map((path) => basename(path, '.ts'))
+  }
+
+  test.each([
+    [`import { b } from './b.ts'`, 'a b'],
+    [`import { type B } from './b.ts'`, 'a b'],
+    [`export { e } from './e.ts'`, 'a d e'],
+    [`const load = () => import('@cipherlog/a')`, 'a b'],
+    [`import { c } from '@cipherlog/a/c'`, 'a c'],
+    [`import { twin } from '#twin'`, 'a b c'],
+    [`import type { C } from './c.ts'; const file = './b.ts'; new Worker(file)`, 'a b'],
+    [`import type { B } from './b.ts'; export type { C } from './c.ts'; type D = import('./d.ts').D`, 'a'],
+    [`import { hash } from 'node:crypto'`, 'a'],
+  ])('and the graph of %s has the files %s', (text, files) => {
+    expect(loadedWith(text).join(' ')).toBe(files)
+  })
+
+  test('and the graph throws if an import leads to no source', () => {
+    expect(() => loadedWith(`import './f.ts'`)).toThrow('packages/a/src/f.ts, which is not a source')
   })
 })
 
