@@ -1,4 +1,4 @@
-/** The Raft core: `step(input)` returns effects. See README.md for how to drive it. */
+/** The Raft core: `step(input)` returns effects. docs/internals/raft.md says how to drive it. */
 export { Raft, type RaftDump } from './raft.ts'
 export {
   type DropReason,

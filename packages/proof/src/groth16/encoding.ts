@@ -1,5 +1,5 @@
 /**
- * The bytes of Groth16 proofs and verification keys over BN254 (README.md, "Bytes"): points in
+ * The bytes of Groth16 proofs and verification keys over BN254 (docs/reference/protocol.md "Points and proofs"): points in
  * gnark-crypto's compressed form (https://github.com/Consensys/gnark-crypto, ecc/bn254/marshal.go), each
  * coordinate 32 bytes big-endian.
  *
