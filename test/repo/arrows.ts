@@ -62,7 +62,17 @@ export const arrows: Readonly<Record<string, readonly Arrow[]>> = {
   ],
   sql: ['core', 'crypto/hash', 'format', 'value'],
   common: ['core', 'format', 'registry', 'value', { dynamic: 'storage' }],
-  auditor: ['core', 'format', 'proof', { types: 'machine' }, 'storage', 'audit', 'verify', 'common'],
+  auditor: [
+    'core',
+    'format',
+    'proof',
+    { types: 'machine' },
+    'storage/backup-folder',
+    'storage/reading',
+    'audit',
+    'verify',
+    'common',
+  ],
   client: [
     // Tiles, for consistency proofs from a checkpoint seen to the next.
     'core',

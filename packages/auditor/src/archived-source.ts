@@ -6,8 +6,8 @@ import type { TrailSource } from '@cipherlog/audit'
 import { TileRuns } from '@cipherlog/audit/tile-runs'
 import { BoundedCache } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
-import { archivedDisk, archiveMarkerPath, isMissingInArchive, type Disk } from '@cipherlog/storage'
 import { diskOfTrail } from '@cipherlog/storage/backup-folder'
+import { archivedDisk, archiveMarkerPath, isMissingInArchive, type Disk } from '@cipherlog/storage/reading'
 
 /** A file is read soon after it was found, and only a few tiles are open at a time. */
 const movedMax = 1024

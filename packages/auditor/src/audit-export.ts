@@ -6,9 +6,9 @@ import { auditAppends, auditOptions } from '@cipherlog/audit/store'
 import { openStream } from '@cipherlog/common/files'
 import { CipherlogError, refuseUnknownOptions, type OptionsOf } from '@cipherlog/core'
 import type { StateMachine } from '@cipherlog/machine'
-import { auditTrails, openTrails, type TrailPlaces } from './trails.ts'
 import { matchExportedEvents, type MatchOptions } from '@cipherlog/verify/export/match-events'
 import { verifyExport, type ExportDemands, type ProvenExport } from '@cipherlog/verify/export/verify-export'
+import { auditTrails, openTrails, type TrailPlaces } from './trails.ts'
 
 export interface ExportAuditOptions extends ExportDemands {
   /**
@@ -81,7 +81,7 @@ export async function auditExportAt(
   received: NonNullable<ExportAuditOptions['earlier']> = [],
 ): Promise<VerifiedExport> {
   const { trustPolicy, machines = [], earlier = [], onProgress = () => {} } = options
-  const { withScratchTables } = await import('@cipherlog/storage')
+  const { withScratchTables } = await import('@cipherlog/storage/reading')
   const size = await sizeOfFile(file)
   return withScratchTables(async (tables) =>
     verifyExport(

@@ -21,7 +21,7 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import { withLock } from '@cipherlog/core/lock'
 import { rename } from '@cipherlog/core/rename'
-import { LevelTables, withScratchTables } from '@cipherlog/storage'
+import { LevelTables, withScratchTables } from '@cipherlog/storage/reading'
 
 export interface StoreOptions {
   readonly folder: string

@@ -3,6 +3,7 @@ import { dirname } from 'node:path'
 import { systemClock } from '@cipherlog/core'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { type Archive, folderArchive } from './archive.ts'
+import { ArchivedDisk } from './archived-disk.ts'
 import { readCredentials } from './s3/credentials.ts'
 import { s3Archive } from './s3/s3-archive.ts'
 import { timedMount } from './timed-archive.ts'
@@ -31,3 +32,8 @@ export function openMirror(url: string, signal: AbortSignal): TrailMirror {
 }
 
 const isBucket = (location: string): boolean => /^https?:\/\//.test(location)
+
+/** The disk of the trail in `directory`, also for old files in an archive. */
+export function archivedDisk(directory: string): Promise<ArchivedDisk> {
+  return ArchivedDisk.open(createFileDisk(directory), openArchive)
+}

@@ -8,7 +8,7 @@ import { errorCode } from '@cipherlog/core'
 import { isThere } from '@cipherlog/core/files'
 import type { Disk } from '../disk/disk.ts'
 import { createFileDisk } from '../disk/file-disk.ts'
-import { archivedDisk } from '../trail/open-trail.ts'
+import { archivedDisk } from '../archive/open-archive.ts'
 import { asidePattern, rootTrailName, seriesPattern } from './layout.ts'
 
 /** The complete backups in a folder of backups, the newest first. */

@@ -19,7 +19,7 @@ import { readLog } from '../wal/recover.ts'
 import { recoveryOf } from '../wal/group-log.ts'
 import { segmentNames } from '../wal/segment.ts'
 import type { WalIdentity } from '../wal/wal.ts'
-import { archivedDisk } from '../trail/open-trail.ts'
+import { archivedDisk } from '../archive/open-archive.ts'
 import { checkTrail } from './check-trail.ts'
 import {
   type FsckFolder,

@@ -27,7 +27,7 @@ import { Copy, diskSource, PackCopy } from './fill/copies.ts'
 import { readPublished } from './published-notes.ts'
 import { parseTile } from './recover-trail.ts'
 import { entriesRow, hashRow, type TileRowFormat } from './tile-row.ts'
-import { archivedDisk } from './open-trail.ts'
+import { archivedDisk } from '../archive/open-archive.ts'
 
 /** The erasures in one leaf. */
 export interface LoggedErasures extends ListedErasures {

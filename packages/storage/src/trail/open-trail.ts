@@ -1,7 +1,6 @@
 /** The trail in a directory, and its twin in memory. */
-import { ArchivedDisk } from '../archive/archived-disk.ts'
-import { openArchive } from '../archive/open-archive.ts'
-import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
+import { archivedDisk } from '../archive/open-archive.ts'
+import { createDirectory } from '../disk/file-disk.ts'
 import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
 import { contradictsCheckpoint } from '../fsck/check-trail.ts'
@@ -14,11 +13,6 @@ import type { TrailStore } from './trail-store.ts'
 export async function openFileTrail(directory: string, treeSize: number): Promise<TrailStore> {
   await opening(`the trail in ${directory}`, () => createDirectory(directory))
   return openTrail(await archivedDisk(directory), treeSize)
-}
-
-/** The disk of the trail in `directory`, also for old files in an archive. */
-export function archivedDisk(directory: string): Promise<ArchivedDisk> {
-  return ArchivedDisk.open(createFileDisk(directory), openArchive)
 }
 
 /** Opens a trail on a disk in memory. Pass the same disk to a second trail to simulate a restart. */

@@ -1,0 +1,7 @@
+/** What an auditor needs to read trails and to keep tables on disk. It loads none of a replica's stores. */
+export { archiveMarkerPath } from './archive/archive-marker.ts'
+export { isMissingInArchive } from './archive/archived-disk.ts'
+export { archivedDisk } from './archive/open-archive.ts'
+export type { Disk } from './disk/disk.ts'
+export { LevelTables } from './tables/level-tables.ts'
+export { withScratchTables } from './tables/scratch-tables.ts'
