@@ -1,7 +1,7 @@
 /** Collects the values that the nodes have lost, and accepts such a loss on each of them. */
 import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, parseJson } from '@cipherlog/core'
 import { z } from 'zod'
 import type { ClusterAdmin } from './members/admin.ts'
 
@@ -29,12 +29,7 @@ const reportSchema = z.object({
 
 /** Undefined if a node's answer is malformed. */
 export function lossReportIn(bytes: Uint8Array): z.infer<typeof reportSchema> | undefined {
-  try {
-    return reportSchema.safeParse(JSON.parse(new TextDecoder().decode(bytes))).data
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined
-    throw error
-  }
+  return reportSchema.safeParse(parseJson(new TextDecoder().decode(bytes))).data
 }
 
 type Loss = z.infer<typeof reportSchema>['losses'][number] & { readonly nodes: readonly string[] }

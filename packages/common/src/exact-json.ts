@@ -3,7 +3,7 @@
  * checked. Whole numbers of 64 bits that a number cannot hold become bigints, as the SDK returns them. Any other value
  * that would lose something is refused with its line and column.
  */
-import { lineAndColumnOf } from '@cipherlog/core'
+import { lineAndColumnOf, parseJson } from '@cipherlog/core'
 import { printParseErrorCode, visit } from 'jsonc-parser'
 import { UsageError } from './exit-codes.ts'
 
@@ -32,13 +32,8 @@ const beginOfFile: TextPosition = { line: 1, column: 1 }
  * @throws UsageError, with line and column, if the value would lose something.
  */
 export function parseExactJson(text: string, where = '', begin = beginOfFile): unknown {
-  let value: unknown
-  try {
-    value = JSON.parse(text)
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error
-    return undefined
-  }
+  const value = parseJson(text)
+  if (value === undefined) return undefined
   const { loss, hasBigints } = lossIn(text)
   if (loss !== undefined) {
     const sentence = `${where}${lineAndColumn(text, loss.at, begin)}: ${loss.says}.`

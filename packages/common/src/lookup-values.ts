@@ -1,5 +1,5 @@
 /** The values of a lookup in an index, from text. JSON has neither dates nor bytes, so their type must be named. */
-import { fromHex } from '@cipherlog/core'
+import { fromHex, unlessThrown } from '@cipherlog/core'
 import type { FieldValue } from '@cipherlog/value/content'
 import { UsageError } from './exit-codes.ts'
 import { parseExactJson } from './exact-json.ts'
@@ -44,11 +44,6 @@ function asDate(text: string): Date | undefined {
 /** As `put` reads a value. Quotes make text of a number, as in JSON. */
 function asJson(text: string): FieldValue {
   if (!/^(?:-?\d+(?:\.\d+)?|true|false|".*")$/.test(text)) return text
-  try {
-    return (parseExactJson(text, '') as FieldValue | undefined) ?? text
-  } catch (error) {
-    // No record has a number that `put` refuses, such as one of 30 digits.
-    if (error instanceof UsageError) return text
-    throw error
-  }
+  // No record has a number that `put` refuses, such as one of 30 digits.
+  return unlessThrown(UsageError, () => parseExactJson(text, '') as FieldValue | undefined) ?? text
 }

@@ -109,6 +109,19 @@ export function errorCode(error: unknown): string | undefined {
   return error instanceof CipherlogError ? error.code : undefined
 }
 
+/** The result of `work`, or undefined if it throws an error of this class. Any other error is passed on. */
+export function unlessThrown<T>(expected: new (...args: never[]) => Error, work: () => T): T | undefined {
+  try {
+    return work()
+  } catch (error) {
+    if (error instanceof expected) return undefined
+    throw error
+  }
+}
+
+/** The value of a JSON text. Undefined if the text is not JSON. */
+export const parseJson = (text: string): unknown => unlessThrown(SyntaxError, (): unknown => JSON.parse(text))
+
 /**
  * Makes `instanceof type` true for the errors of the same class in other copies of the package. Next.js bundles one copy for pages
  * and one for routes, and both use one connection. Every class that applications can import calls this.

@@ -4,7 +4,7 @@
  *
  * Invariant: these functions are a file format. Their results must not depend on the version of the runtime or of Unicode.
  */
-import { concatBytes, fromBase64, toBase64, toHex, VerificationError } from '@cipherlog/core'
+import { concatBytes, fromBase64, parseJson, toBase64, toHex, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { bodiesBytesMax } from '@cipherlog/format'
 import type { ExportScope } from '@cipherlog/format/export-scope'
@@ -162,13 +162,7 @@ export function jsonOf(value: Value, numberText: (value: number) => string = exa
 /** Whether a text is one JSON object on one line, with none of the characters that {@link jsonOf} escapes. */
 export function isJsonObject(text: string): boolean {
   if (!text.startsWith('{') || text.search(unsafe) >= 0 || /[\t\r\n]/.test(text)) return false
-  try {
-    JSON.parse(text)
-    return true
-  } catch (error) {
-    if (error instanceof SyntaxError) return false
-    throw error
-  }
+  return parseJson(text) !== undefined
 }
 
 /** Characters that JSON allows, but that a terminal obeys or that reorder or hide text. */

@@ -1,17 +1,12 @@
 /** Replaces a reader's key in the key event that added it. A lying node would need this to read contents. */
-import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { decode, DecodeError, encode, equalBytes, unlessThrown } from '@cipherlog/core'
 import { keyEvent, signedKeyEvent, type KeyEvent, type KeyVersion } from '@cipherlog/format'
 
 const xwingKeyBytes = 1216
 
 /** Whether a signed key event contains the readers' key of an `hpke-xwing` keyset. The genesis does not. */
 export function bringsReaderKey(signed: Uint8Array): boolean {
-  try {
-    return versionOf(openEvent(signed).event)?.publicKey?.length === xwingKeyBytes
-  } catch (error) {
-    if (error instanceof DecodeError) return false
-    throw error
-  }
+  return unlessThrown(DecodeError, () => versionOf(openEvent(signed).event))?.publicKey?.length === xwingKeyBytes
 }
 
 /**

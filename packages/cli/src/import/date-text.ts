@@ -1,5 +1,6 @@
 /** Dates and times as people and spreadsheets write them. Neither the order of day and month nor a zone is guessed. */
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { unlessThrown } from '@cipherlog/core'
 import { readTime, type WrittenTime } from '@cipherlog/value/fields'
 
 export const dateOrders = ['dmy', 'mdy'] as const
@@ -30,11 +31,8 @@ const timePattern =
 export function parseTimeZone(text: string): string {
   // Intl takes such abbreviations, but reads BST as the time of Bangladesh.
   const isAbbreviation = /^[a-z]{3}$/i.test(text) && !/^(?:utc|gmt)$/i.test(text)
-  try {
-    if (!isAbbreviation) return formatOf(text).resolvedOptions().timeZone
-  } catch (error) {
-    if (!(error instanceof RangeError)) throw error
-  }
+  const format = isAbbreviation ? undefined : unlessThrown(RangeError, () => formatOf(text))
+  if (format !== undefined) return format.resolvedOptions().timeZone
   throw new UsageError(`${JSON.stringify(text)} is not a time zone. Name one like UTC, Europe/Berlin or +01:00.`)
 }
 

@@ -6,7 +6,7 @@
  */
 import type { TextPosition } from '@cipherlog/common/exact-json'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, parseJson } from '@cipherlog/core'
 
 export interface JsonText {
   readonly text: string
@@ -90,12 +90,8 @@ function holdsRecords(
   form: 'document' | 'unknown' | 'lines',
   onNote?: (note: string) => void,
 ): boolean {
-  let value: unknown
-  try {
-    value = JSON.parse(text)
-  } catch {
-    return false // The fault is reported when the record is parsed.
-  }
+  // A fault is reported when the record is parsed.
+  const value = parseJson(text)
   if (typeof value !== 'object' || value === null) return false
   const lists = Object.entries(value).filter(
     ([, inner], _i, all) => Array.isArray(inner) && (inner.length === 0 ? all.length === 1 : isObject(inner[0])),

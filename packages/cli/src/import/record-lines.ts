@@ -4,6 +4,7 @@
  */
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import { UsageError } from '@cipherlog/common/exit-codes'
+import { parseJson } from '@cipherlog/core'
 import { beginsLikeJson, jsonOf } from '../arguments/arguments.ts'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'
@@ -82,17 +83,8 @@ function requireEnd(text: string, where: string): void {
 
 /** A comment or a title above JSON would make text of all records. */
 function requireText(text: string, where: string, firstLine: number): void {
-  if (!beginsLikeJson(text) || !isJson(text)) return
+  if (!beginsLikeJson(text) || parseJson(text) === undefined) return
   throw new UsageError(
     `${where} is JSON, and line ${firstLine} is text. Remove lines that are not records, or give --text to seal each line as text.`,
   )
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text)
-    return true
-  } catch {
-    return false // Text that begins like JSON.
-  }
 }

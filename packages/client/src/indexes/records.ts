@@ -4,7 +4,7 @@
  * An entry may be stale: its record may have been erased, have expired, or have other values by now. So every use of an
  * entry reads its record, and compares the token.
  */
-import { decode, DecodeError, errorCode } from '@cipherlog/core'
+import { decode, DecodeError, errorCode, unlessThrown } from '@cipherlog/core'
 import { indexEntry, type IndexEntry } from '@cipherlog/format/indexes'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import type { UnreadableValue, Value } from '@cipherlog/value/content'
@@ -133,10 +133,5 @@ export async function opened(
 }
 
 function contentOf(value: Value): IndexEntry | undefined {
-  try {
-    return value instanceof Uint8Array ? decode(indexEntry, value) : undefined
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return value instanceof Uint8Array ? unlessThrown(DecodeError, () => decode(indexEntry, value)) : undefined
 }

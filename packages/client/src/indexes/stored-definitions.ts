@@ -4,7 +4,7 @@
  * Every writer of the namespace can replace the stored value. Definitions of its choice would make other writers publish hashes
  * of any field under a key that it knows. Invariant: only definitions that match the id in the event are returned.
  */
-import { decode, DecodeError, equalBytes, toHex } from '@cipherlog/core'
+import { decode, DecodeError, equalBytes, toHex, unlessThrown } from '@cipherlog/core'
 import { definitionsIdOf, indexDefinitions, inheritedCountOf, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
 import type { Value } from '@cipherlog/value/content'
@@ -80,10 +80,6 @@ async function oldestOf(versions: AsyncIterable<Version>): Promise<readonly Inde
 
 /** Undefined if a faulty writer has stored something else. */
 function definitionsIn(value: Value | undefined): readonly IndexDefinition[] | undefined {
-  try {
-    return value instanceof Uint8Array ? decode(indexDefinitions, value).indexes : undefined
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  if (!(value instanceof Uint8Array)) return undefined
+  return unlessThrown(DecodeError, () => decode(indexDefinitions, value).indexes)
 }

@@ -14,6 +14,7 @@ import {
   errorCode,
   Semaphore,
   toHex,
+  unlessThrown,
   VerificationError,
 } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
@@ -124,11 +125,7 @@ export class EnvelopeFetcher {
     // An answer may end early because of its size.
     for (let rest = ids, before = Infinity; rest.length > 1 && rest.length < before;) {
       for (const answer of await this.#request(namespace, rest)) {
-        try {
-          fetched.set(toHex(envelopeIdOf(answer.fixed)), decodeEnvelope(answer))
-        } catch (error) {
-          if (!(error instanceof DecodeError)) throw error
-        }
+        unlessThrown(DecodeError, () => fetched.set(toHex(envelopeIdOf(answer.fixed)), decodeEnvelope(answer)))
       }
       before = rest.length
       rest = rest.filter((id) => !fetched.has(toHex(id)))

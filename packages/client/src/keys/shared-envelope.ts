@@ -5,13 +5,14 @@
  * key has signed its command, and a checkpoint proves that this log has applied it. A former key may have been stolen.
  */
 import type { EnvelopeQuery } from '@cipherlog/api'
-import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { decode, encode, equalBytes } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { keyEnvelope, signedCommandBundle, verdicts, type CommandHead } from '@cipherlog/format'
 import { LeafVerifier } from '../trust/leaf-verifier.ts'
 import type { OpenLog } from '../trust/logs.ts'
 import { signedBundleBytesMax } from '../trust/stored-command.ts'
+import { envelopeAddedBy } from './added-envelope.ts'
 import { envelopeIdOf } from './envelope-fetcher.ts'
 
 /** @returns the id of the envelope; undefined if the replica names none that counts. */
@@ -37,14 +38,8 @@ export function findOwnEnvelope(
   })
 }
 
-function addsEnvelope({ op, args }: CommandHead, query: EnvelopeQuery): boolean {
-  if (op !== 'envelope' || args === undefined) return false
-  try {
-    const { cluster, commit } = decode(keyEnvelope, args)
-    return equalBytes(args, encode(keyEnvelope, { ...query, cluster, commit }))
-  } catch (error) {
-    // A rewrap has the same operation.
-    if (error instanceof DecodeError) return false
-    throw error
-  }
+function addsEnvelope(head: CommandHead, query: EnvelopeQuery): boolean {
+  const added = envelopeAddedBy(head)
+  if (added === undefined) return false
+  return equalBytes(head.args!, encode(keyEnvelope, { ...query, cluster: added.cluster, commit: added.commit }))
 }

@@ -1,4 +1,5 @@
 /** The records that the instances of a machine append (docs/internals/replicated-machines.md). Any writer can append others. */
+import { parseJson } from '@cipherlog/core'
 import { isPlain } from '@cipherlog/value/realm'
 import { isCount, keyLifeMsDefault } from './definition.ts'
 
@@ -30,13 +31,8 @@ export const packProposal = (proposal: Proposal): Proposal | string => jsonOf(pr
 /** Undefined if the value is no proposal. */
 export function unpackProposal(value: unknown): Proposal | undefined {
   if (typeof value !== 'string') return isProposal(value) ? value : undefined
-  try {
-    const parsed: unknown = JSON.parse(value)
-    return isProposal(parsed) && jsonOf(parsed, 0) === value ? parsed : undefined
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined
-    throw error
-  }
+  const parsed = parseJson(value)
+  return isProposal(parsed) && jsonOf(parsed, 0) === value ? parsed : undefined
 }
 
 /** Fields are sorted, so that a repetition equals the first command. Undefined if JSON would change the value. */

@@ -5,10 +5,11 @@
  * moves to the successor as it was sealed, and only once it is certain that the ended log has not applied it. A later
  * command for the same key does not overtake it, unless the caller names the log.
  */
-import { decode, DecodeError, toHex } from '@cipherlog/core'
+import { toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { keyEnvelope, type CommandHead } from '@cipherlog/format'
+import type { CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
+import { envelopeAddedBy } from '../keys/added-envelope.ts'
 import { noResult } from '../model/errors.ts'
 import { Backlog } from './backlog.ts'
 import { Bundler, type BundlerOptions, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
@@ -201,17 +202,8 @@ function routingKeyFor(commands: readonly Command[]): Uint8Array {
  * The id, in hex, of the envelope that a command puts on the log. Undefined if it has a subject and so must stay in one
  * log.
  */
-function envelopeOf({ op, args }: CommandHead): string | undefined {
-  if (op !== 'envelope' || args === undefined || hasSubject(args)) return undefined
+function envelopeOf(head: CommandHead): string | undefined {
+  const { op, args } = head
+  if (op !== 'envelope' || args === undefined || envelopeAddedBy(head)?.subject !== undefined) return undefined
   return toHex(labelledHash(labels.envelopeId, args))
-}
-
-function hasSubject(args: Uint8Array): boolean {
-  try {
-    return decode(keyEnvelope, args).subject !== undefined
-  } catch (error) {
-    // A rewrap has the same operation.
-    if (error instanceof DecodeError) return false
-    throw error
-  }
 }

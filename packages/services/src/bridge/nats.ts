@@ -7,7 +7,7 @@
 import { hash } from 'node:crypto'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, readText } from '@cipherlog/common/files'
-import { CipherlogError, equalBytes, errorCode } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode, unlessThrown } from '@cipherlog/core'
 import * as js from '@nats-io/jetstream'
 import * as nats from '@nats-io/transport-node'
 import type { Publisher } from './feed-stream.ts'
@@ -158,13 +158,8 @@ function messageOf(message: js.JsMsg): Message {
 }
 
 function headersOf(message: js.JsMsg): Message['headers'] {
-  try {
-    return Object.fromEntries(message.headers ?? [])
-  } catch (error) {
-    // The broker stores any header, and the client refuses to parse some.
-    if (error instanceof nats.InvalidArgumentError) return undefined
-    throw error
-  }
+  // The broker stores any header, and the client refuses to parse some.
+  return unlessThrown(nats.InvalidArgumentError, () => Object.fromEntries(message.headers ?? []))
 }
 
 async function publisherOf(manager: js.JetStreamManager, subject: string, payloadBytesMax: number) {

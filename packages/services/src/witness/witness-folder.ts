@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { parsePolicyLines } from '@cipherlog/cluster/policy-lines'
 import { readText, replaceContent, writeNew } from '@cipherlog/common/files'
 import { makeSecretFolder } from '@cipherlog/common/git-ignore'
-import { CipherlogError, fromBase64, toBase64, toHex, utf8, type Random } from '@cipherlog/core'
+import { CipherlogError, fromBase64, toBase64, toHex, unlessThrown, utf8, type Random } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { generateSigningKey, publicKeyOf } from '@cipherlog/crypto/signature'
@@ -47,12 +47,8 @@ export async function createWitness(folder: string, name: string, random: Random
 export async function readWitnessKey(folder: string): Promise<WitnessKey> {
   const file = join(folder, files.key)
   const [name, secret, end] = (await readText(file)).split('\n')
-  try {
-    const secretKey = fromBase64(secret ?? '')
-    if (name !== undefined && name !== '' && secretKey.length === 32 && end === '') return { name, secretKey }
-  } catch (error) {
-    if (!(error instanceof CipherlogError)) throw error
-  }
+  const secretKey = unlessThrown(CipherlogError, () => fromBase64(secret ?? ''))
+  if (name !== undefined && name !== '' && secretKey?.length === 32 && end === '') return { name, secretKey }
   throw new CipherlogError('ERR_FILE', `${file} is not the key of a witness; make one with \`cipherlog witness init\`.`)
 }
 

@@ -4,6 +4,7 @@
  *
  * Invariant: only checkpoints and manifests are read, because a cluster's folder also holds keys.
  */
+import { parseJson } from '@cipherlog/core'
 import { splitOrigin } from '@cipherlog/format'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
 import { bytesIn, identifyFile } from './identify.ts'
@@ -116,13 +117,7 @@ export async function findBackups(files: FilesByPath): Promise<FoundBackup[]> {
 
 /** Nothing signs a manifest, so it can only prevent an audit. Without a valid one, the trails speak for themselves. */
 function obstacleIn(manifest: Uint8Array | undefined): string | undefined {
-  let claims: Readonly<Record<string, unknown>> | null
-  try {
-    claims = JSON.parse(new TextDecoder().decode(manifest)) as typeof claims
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined
-    throw error
-  }
+  const claims = parseJson(new TextDecoder().decode(manifest)) as Readonly<Record<string, unknown>> | null | undefined
   const { encryptedTo, followed, rescued } = claims ?? {}
   if (Array.isArray(encryptedTo) && encryptedTo.length > 0)
     return 'is an encrypted backup. Decrypt it with `cipherlog backup open`, or check it with `cipherlog backup test`.'

@@ -4,6 +4,7 @@
  */
 import { LeafReader, type AuditedLeaf, type TrailSource } from '@cipherlog/audit'
 import { labelIn } from '@cipherlog/audit/key-event-words'
+import { CipherlogError, unlessThrown } from '@cipherlog/core'
 import {
   detailsOf,
   indexedLeaf,
@@ -17,7 +18,6 @@ import {
 } from './read-leaf.ts'
 import { leafOfRow, RecordIndex, type FilteredRows, type RowFilter, type TimeSpan } from './record-index.ts'
 import type { LogSummary, Selection } from './thread-api.ts'
-import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 interface BrowsedLog {
   readonly source: TrailSource
@@ -98,7 +98,7 @@ export class BrowsedLogs {
   async #leaf(log: BrowsedLog, index: number): Promise<OpenedLeaf | undefined> {
     log.leaves ??= LeafReader.open(log.source)
     const bytes = await (await log.leaves).leaf(index, log.index.size)
-    return bytes && unlessInvalid(() => openLeafBytes(bytes))
+    return bytes && unlessThrown(CipherlogError, () => openLeafBytes(bytes))
   }
 }
 

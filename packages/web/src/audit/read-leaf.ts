@@ -1,7 +1,7 @@
 /**
  * Converts the leaves of a trail to rows for display. Nothing is verified here; that is the audit's job.
  */
-import { decode, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, toHex, unlessThrown } from '@cipherlog/core'
 import {
   batchRecord,
   commandBundle,
@@ -22,7 +22,6 @@ import { decodeKeyEvent } from '@cipherlog/registry'
 import { keyEventInWords, nameIn, type Labels } from '@cipherlog/audit/key-event-words'
 import { isShown, type IndexedLeaf, type RowFilter, type RowKind } from './record-index.ts'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
-import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** The parts of a leaf that are read. Bodies are sealed, so there is nothing to see in them. */
 export interface LeafBytes {
@@ -95,7 +94,7 @@ export function openLeafBytes({ index, record: bytes, signed }: LeafBytes): Open
 /** The index entry of a leaf; undefined if it is malformed. */
 export function indexedLeaf(bytes: LeafBytes): (IndexedLeaf & { readonly operation?: KeyOperation }) | undefined {
   // The audit reports a malformed leaf.
-  const leaf = unlessInvalid(() => openLeafBytes(bytes))
+  const leaf = unlessThrown(CipherlogError, () => openLeafBytes(bytes))
   if (leaf === undefined) return undefined
   const { index, record, batch, operation } = leaf
   return {

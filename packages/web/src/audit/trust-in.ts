@@ -1,9 +1,8 @@
 /** The trust policy that a trail or receipt suggests about itself. It is not authenticated, and the user is told so. */
-import { decode, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, toHex, unlessThrown } from '@cipherlog/core'
 import { group0, policyChain, type TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { clusterOfSigned } from '@cipherlog/registry'
-import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 export const unknownCluster = ({ cluster }: Pick<TrustPolicy, 'cluster'>): string =>
   `It names the cluster ${toHex(cluster)}. Anyone can create a cluster, so add your own file under “You trust”, or compare this hash with that of your cluster.`
@@ -11,7 +10,8 @@ export const unknownCluster = ({ cluster }: Pick<TrustPolicy, 'cluster'>): strin
 /** @param chain - an encoded policy chain. If it cannot be read, the policy fits no cluster. */
 export function trustIn(chain: Uint8Array | undefined): TrustPolicy {
   // The audit reports what is wrong with the chain.
-  const named = chain && unlessInvalid(() => clusterOfSigned(decode(policyChain, chain, policyChainBytesMax)[0]))
+  const named =
+    chain && unlessThrown(CipherlogError, () => clusterOfSigned(decode(policyChain, chain, policyChainBytesMax)[0]))
   const cluster = named ?? new Uint8Array(32)
   return { version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
 }

@@ -2,7 +2,7 @@
  * Verifies the registry and the newest checkpoint of the root log, starting from the pinned genesis. All accepted trees
  * belong to one history ({@link SeenTrees}).
  */
-import { decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, PolicyError, Semaphore, unlessThrown } from '@cipherlog/core'
 import type { PublishedCheckpoint } from '@cipherlog/api'
 import { batchRecord as batchRecordCodec, type BatchRecord, type TrustPolicy } from '@cipherlog/format'
 import { leafHash, tileWidthMax, verifyInclusion } from '@cipherlog/merkle/verify'
@@ -21,7 +21,6 @@ import { folderOf, knownLogs } from './known-logs.ts'
 import { provenRecords } from './log-ends.ts'
 import type { NodeClient } from './node-client.ts'
 import { SeenTrees } from './seen-trees.ts'
-import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** With BFV keys an event has a megabyte. */
 const eventsPerAnswerMax = 32
@@ -187,7 +186,7 @@ export class RootProof {
 
   /** Number of the newest key event, as the replicas have signed it; undefined if they have not. */
   #signedHead({ checkpoint, policyChain, lastLeaf, proof }: PublishedCheckpoint): number | undefined {
-    return unlessInvalid(() => {
+    return unlessThrown(CipherlogError, () => {
       const policy = openPolicyChain(policyChain, this.#policy)
       const { size: treeSize, rootHash, origin } = policy.verifyCheckpoint(checkpoint)
       if (origin !== policy.origin) return undefined

@@ -1,12 +1,13 @@
 /** Finds the records of each kind of export: the events of a log, the history of a name, and the records of a subject. */
-import { CipherlogError, decode, DecodeError, PolicyError, toHex } from '@cipherlog/core'
+import { CipherlogError, PolicyError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { appendOperation, keyEnvelope, suites, verdicts, type CommandHead } from '@cipherlog/format'
+import { appendOperation, suites, verdicts, type CommandHead } from '@cipherlog/format'
 import { whyOutside, type ExportScope } from '@cipherlog/format/export-scope'
 import { hasRule, numberedAppendsSince } from '@cipherlog/registry'
 import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
 import { composed, storedForms } from '@cipherlog/value/unicode-forms'
 import { notDisclosable } from '@cipherlog/verify/disclosure/verify-disclosure'
+import { envelopeAddedBy } from '../../keys/added-envelope.ts'
 import type { NameScope } from '../../keys/names.ts'
 import { blindedUnder } from '../../keys/subjects.ts'
 import { keyMissing } from '../../model/errors.ts'
@@ -179,16 +180,9 @@ export async function subjectTarget(
 }
 
 /** The blinded subject in hex, if the command adds an envelope that has one. */
-function subjectIn({ op, suite, args }: CommandHead): string | undefined {
-  if (op !== 'envelope' || suite !== suites.hpkeXwing || args === undefined) return undefined
-  try {
-    const { subject } = decode(keyEnvelope, args)
-    return subject && toHex(subject)
-  } catch (error) {
-    // A rewrap has other arguments, and so may an operation of an application's own machine.
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+function subjectIn(head: CommandHead): string | undefined {
+  const subject = head.suite === suites.hpkeXwing ? envelopeAddedBy(head)?.subject : undefined
+  return subject && toHex(subject)
 }
 
 const notFound = (what: string, advice = ''): CipherlogError =>
