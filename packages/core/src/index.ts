@@ -1,4 +1,4 @@
-/** Bytes, ids, deterministic CBOR, errors, and time, randomness and logging as parameters. No I/O. */
+/** Bytes, deterministic CBOR, errors, and time, randomness and logging as parameters. No I/O. */
 export * from './backoff.ts'
 export * from './batched.ts'
 export * from './bounded-cache.ts'
@@ -10,7 +10,6 @@ export * from './duration.ts'
 export * from './environment.ts'
 export * from './errors.ts'
 export * from './file-text.ts'
-export type * from './ids.ts'
 export * from './line.ts'
 export * from './majority.ts'
 export * from './nearest.ts'

@@ -1,11 +1,8 @@
 /** "Did you mean": the nearest of some names by Damerau-Levenshtein distance (optimal string alignment). */
 
-/** The name most like `word`; undefined if none is within `distanceMax` of it. */
-export function nearest(
-  word: string,
-  names: readonly string[],
-  distanceMax = Math.max(2, Math.floor(word.length / 3)),
-): string | undefined {
+/** The name most like `word`; undefined if none is near enough. */
+export function nearest(word: string, names: readonly string[]): string | undefined {
+  const distanceMax = Math.max(2, Math.floor(word.length / 3))
   let best: string | undefined
   let least = distanceMax + 1
   for (const name of names) {

@@ -184,8 +184,8 @@ test('the largest tree is remembered between visits, so that a rollback is detec
   const store = memoryStore()
   await new RootProof(testLog.trustPolicy, store).check(nodeOf(testLog))
   const later = new RootProof(decodeTrustPolicy(encodeTrustPolicy(testLog.trustPolicy)), store)
-  expect(later.trees.largest(testLog.ledger.origin)!.size).toBe(testLog.size)
-  expect(later.trees.largest('another')).toBeUndefined()
+  expect(later.trees.sizeBefore(testLog.ledger.origin)).toBe(testLog.size)
+  expect(later.trees.sizeBefore('another')).toBe(0)
 })
 
 test.each<KeyOperation>([

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { amount, hexBytes, id, integer, numbers, oneOf, textOrJson } from './arguments.ts'
+import { amount, hexBytes, id, integer, jsonOf, numbers, oneOf } from './arguments.ts'
 
 const usage = expect.objectContaining({ code: 'ERR_USAGE' }) as Error
 
@@ -50,23 +50,23 @@ describe('numbers()', () => {
   })
 })
 
-describe('textOrJson()', () => {
-  test('parses JSON as JSON, and treats everything else as text', () => {
-    expect(textOrJson('{"total":1999}')).toEqual({ total: 1999 })
-    expect(textOrJson('42')).toBe(42)
-    expect(textOrJson('hello world')).toBe('hello world')
-    expect(textOrJson('')).toBe('')
+describe('jsonOf()', () => {
+  test('parses JSON as JSON, and returns undefined for other text', () => {
+    expect(jsonOf('{"total":1999}', false)).toEqual({ total: 1999 })
+    expect(jsonOf('42', false)).toBe(42)
+    expect(jsonOf('hello world', false)).toBeUndefined()
+    expect(jsonOf('', false)).toBeUndefined()
   })
   test('keeps all digits of 64-bit integers', () => {
-    expect(textOrJson('{"a":[12345678901234567890]}')).toEqual({ a: [12345678901234567890n] })
+    expect(jsonOf('{"a":[12345678901234567890]}', false)).toEqual({ a: [12345678901234567890n] })
   })
   test.each(['0.12345678901234567890', '{"a":[123456789012345678901]}'])(
     'refuses %s, which JSON would round',
     (text) => {
-      expect(() => textOrJson(text)).toThrow(usage)
+      expect(() => jsonOf(text, false)).toThrow(usage)
     },
   )
   test.each(['1e400', '[-1e400]', '"\\ud800"', '{"\\udfff":1}'])('refuses %s, which could not be read back', (text) => {
-    expect(() => textOrJson(text)).toThrow(usage)
+    expect(() => jsonOf(text, false)).toThrow(usage)
   })
 })

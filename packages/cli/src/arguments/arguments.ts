@@ -67,20 +67,11 @@ export function numbers(text: string): number[] {
 }
 
 /**
- * A value from the command line: JSON if it is valid JSON, else the text itself.
- * @throws UsageError, with line and column, if it begins like JSON and is not valid, or if it would not come back as it
- *   was written: JSON drops some digits and names, and half a character cannot be stored.
- */
-export function textOrJson(text: string): unknown {
-  const value = jsonOf(text, beginsLikeJson(text))
-  return value === undefined ? text : value
-}
-
-/**
  * The value of `text` if it is JSON. Otherwise undefined, or an error if it must be JSON.
  * @param where - precedes the line and column in an error, such as `orders.json, `.
  * @param begin - where the text starts in its file.
- * @throws UsageError as {@link textOrJson}
+ * @throws UsageError, with line and column, if it must be JSON and is not valid, or if it would not come back as it
+ *   was written: JSON drops some digits and names, and half a character cannot be stored.
  */
 export function jsonOf(text: string, mustBeJson: boolean, where = '', begin?: TextPosition): unknown {
   const value = parseExactJson(text, where, begin)

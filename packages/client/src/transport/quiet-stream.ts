@@ -1,5 +1,5 @@
 /** Notices that the replica behind a quiet stream hangs. `fetch` has no pings, and a proxy answers them itself. */
-import { systemClock, type TimedClock } from '@cipherlog/core'
+import { systemClock } from '@cipherlog/core'
 
 export const quietMs = 10_000
 
@@ -11,7 +11,6 @@ export const quietMs = 10_000
 export function watchQuietStream(
   ask: () => Promise<unknown>,
   onSilent: (error: unknown) => void,
-  clock: Pick<TimedClock, 'after'> = systemClock,
 ): { readonly received: () => void; readonly stop: () => void } {
   let [isQuiet, isStopped] = [true, false]
   const check = async (): Promise<void> => {
@@ -23,7 +22,7 @@ export function watchQuietStream(
     isQuiet = true
     if (!isStopped) cancel = wait()
   }
-  const wait = () => clock.after(quietMs, () => void check())
+  const wait = () => systemClock.after(quietMs, () => void check())
   let cancel = wait()
   return {
     received: () => void (isQuiet = false),

@@ -7,7 +7,7 @@
  * ended, is proven by its first leaf. That takes requests, so it is done only for the logs that a reader asks about.
  */
 import type { SuccessorStart } from '@cipherlog/format'
-import type { Rescue, RescuedLog } from '@cipherlog/format/rescue'
+import type { RescuedLog } from '@cipherlog/format/rescue'
 import { tailOf } from '@cipherlog/registry'
 
 /** Where a log ended, and the successor that recorded it. */
@@ -34,10 +34,7 @@ export interface Lineage {
 }
 
 interface Restore {
-  readonly start: LogEnd['successor'] & {
-    readonly rescue?: Rescue | undefined
-    readonly end: { readonly treeSize: number }
-  }
+  readonly start: LogEnd['successor'] & { readonly end: { readonly treeSize: number } }
 }
 
 /** The part of a policy chain that describes the generations of the root log. */

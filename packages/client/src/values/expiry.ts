@@ -1,7 +1,6 @@
 /** Expiry of values: the log time from which a name counts as absent, for every replica and auditor alike. */
 import { durationMs } from '@cipherlog/core'
 import type { Expiry } from '@cipherlog/format'
-import type { OptionKinds } from '@cipherlog/value/arguments'
 import type { OrNone } from '../write/update-options.ts'
 
 /** When a value expires. */
@@ -13,11 +12,6 @@ export interface ExpiryOptions {
   readonly expiresIn?: number | string | undefined
   /** The value expires at this time: a date, or milliseconds since 1970. A time before 1973 is refused. */
   readonly expiresAt?: Date | number | undefined
-}
-
-export const expiryOptionKinds: OptionKinds<ExpiryOptions> = {
-  expiresIn: ['number', 'string'],
-  expiresAt: ['Date', 'number'],
 }
 
 /** March 1973 in milliseconds. Every Unix time in seconds is smaller, and so is any likely duration. */

@@ -42,11 +42,6 @@ export class SeenTrees {
     this.#store = store
   }
 
-  /** The largest tree of a log that was ever verified here. */
-  largest(origin: string): KnownTree | undefined {
-    return this.#largestOf(origin)
-  }
-
   /** Records of the largest tree that an earlier visit has verified; 0 if there is none. */
   sizeBefore(origin: string): number {
     this.#largestOf(origin)
