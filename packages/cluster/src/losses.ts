@@ -1,9 +1,9 @@
 /** Collects the values that the nodes have lost, and accepts such a loss on each of them. */
-import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { CipherlogError, errorCode, parseJson } from '@cipherlog/core'
+import { CipherlogError, parseJson } from '@cipherlog/core'
 import { z } from 'zod'
 import type { ClusterAdmin } from './members/admin.ts'
+import { askNode } from './members/ask-node.ts'
 
 const pollMs = 250
 /** The wait ends when no node has checked a leaf for this long. A failed repair is tried again after half a minute. */
@@ -86,7 +86,7 @@ export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Wa
       stale = []
       for (const { peerId, address, report } of nodes) {
         if (report === undefined || report.losses.length === 0) continue
-        const hasBegun = (await post(admin, address, '/losses')) === 204
+        const hasBegun = (await askNode(admin, address, '/losses', 'POST'))?.status === 204
         if (!hasBegun && report.losses.some(({ isAccepted }) => !isAccepted)) stale.push(peerId)
       }
       continue
@@ -110,37 +110,19 @@ export async function searchAccepted(admin: Admin, waiting: Pick<Waiting, 'onPro
 /** A node also reports the removed peers that its settings still name. */
 const membersOf = async (admin: Admin) => (await admin.status()).peers.filter(({ voter, learner }) => voter || learner)
 
-/** @returns the status, or undefined if the node does not answer. */
-async function post(admin: Admin, address: string, path: string): Promise<number | undefined> {
-  try {
-    const answer = await (await admin.replicaAt(address))?.backup(path, { method: 'POST' })
-    if (answer !== undefined) await buffer(answer.body)
-    return answer?.status
-  } catch (error) {
-    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-    return undefined
-  }
-}
-
 async function reportOf(
   admin: Admin,
   address: string,
 ): Promise<{ report?: z.infer<typeof reportSchema>; obstacle?: string; isStarting?: boolean }> {
-  try {
-    const answer = await (await admin.replicaAt(address))?.backup('/losses')
-    if (answer === undefined) return { obstacle: 'does not answer' }
-    if (answer.status !== 200) await buffer(answer.body)
-    if (answer.status === 404) return { obstacle: 'must be upgraded before it can check its trails' }
-    if (answer.status !== 200) return { obstacle: 'has not opened all its logs', isStarting: true }
-    const report = lossReportIn(await buffer(answer.body))
-    if (report === undefined) return { obstacle: 'has sent a malformed answer' }
-    return report.uncheckedLeaves === 0
-      ? { report }
-      : { report, obstacle: `could not check ${report.uncheckedLeaves} leaves yet` }
-  } catch (error) {
-    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-    return { obstacle: 'does not answer' }
-  }
+  const answer = await askNode(admin, address, '/losses')
+  if (answer === undefined) return { obstacle: 'does not answer' }
+  if (answer.status === 404) return { obstacle: 'must be upgraded before it can check its trails' }
+  if (answer.status !== 200) return { obstacle: 'has not opened all its logs', isStarting: true }
+  const report = lossReportIn(answer.body)
+  if (report === undefined) return { obstacle: 'has sent a malformed answer' }
+  return report.uncheckedLeaves === 0
+    ? { report }
+    : { report, obstacle: `could not check ${report.uncheckedLeaves} leaves yet` }
 }
 
 /**
@@ -170,7 +152,7 @@ export async function acceptLosses(
   const { peers } = await admin.status()
   for (const { name, nodes } of losses.filter((loss) => names.includes(loss.name) && !loss.isAccepted)) {
     for (const { peerId, peers: address } of peers.filter((peer) => nodes.includes(peer.peerId))) {
-      const status = await post(admin, address, `/losses/${name}`)
+      const status = (await askNode(admin, address, `/losses/${name}`, 'POST'))?.status
       // With 409 the loss has changed meanwhile, or the node has taken the acceptance from the others. The result shows which.
       if (status !== 204 && status !== 409)
         throw new CipherlogError('ERR_UNAVAILABLE', `Node ${peerId} has not accepted the loss; repeat this command.`)

@@ -1,10 +1,10 @@
 /** Asks the directory and every node which groups they have, and says what each group lacks. */
-import { buffer, json } from 'node:stream/consumers'
 import type { Cipherlog } from '@cipherlog/client'
-import { errorCode, fromHex, majorityOf, toHex } from '@cipherlog/core'
+import { fromHex, majorityOf, toHex } from '@cipherlog/core'
 import { nodeNamed } from '@cipherlog/registry'
 import { z } from 'zod'
 import type { ClusterAdmin } from './admin.ts'
+import { askNode } from './ask-node.ts'
 import { readStatus } from './replica-rows.ts'
 
 const heldSchema = z.object({
@@ -66,17 +66,8 @@ export async function surveyGroups({ view }: Cipherlog, admin: ClusterAdmin): Pr
 
 /** @returns undefined if the node does not answer. */
 export async function heldAt(admin: ClusterAdmin, address: string): Promise<Held | undefined> {
-  const replica = await admin.replicaAt(address)
-  try {
-    const answer = await replica?.backup('/held')
-    if (answer === undefined) return undefined
-    if (answer.status === 200) return heldSchema.safeParse(await json(answer.body)).data
-    await buffer(answer.body)
-    return undefined
-  } catch (error) {
-    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
-    return undefined
-  }
+  const answer = await askNode(admin, address, '/held')
+  return answer?.status === 200 ? heldSchema.safeParse(JSON.parse(answer.body.toString())).data : undefined
 }
 
 export const answers = ({ nodes }: Survey, peerId: string): boolean => nodes.get(peerId)?.held !== undefined
