@@ -90,6 +90,10 @@ function scopeOf({ head }: VerifiedReceipt): Pick<Known, 'namespace' | 'partitio
 
 function trustOf(receipt: Uint8Array): TrustPolicy {
   const [genesis] = decode(policyChain, decodeReceipt(receipt).policyChain, policyChainBytesMax)
-  const cluster = clusterOfSigned(genesis)
+  return policyOfCluster(clusterOfSigned(genesis))
+}
+
+/** Trusts every generation of the cluster with this hash, and demands no witnesses. */
+export function policyOfCluster(cluster: Uint8Array): TrustPolicy {
   return { version: formatVersion, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
 }

@@ -1,8 +1,9 @@
 /** The trust policy that a trail or receipt suggests about itself. It is not authenticated, and the user is told so. */
 import { CipherlogError, decode, toHex, unlessThrown } from '@cipherlog/core'
-import { group0, policyChain, type TrustPolicy } from '@cipherlog/format'
+import { policyChain, type TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { clusterOfSigned } from '@cipherlog/registry'
+import { policyOfCluster } from '@cipherlog/verify/evidence'
 
 export const unknownCluster = ({ cluster }: Pick<TrustPolicy, 'cluster'>): string =>
   `It names the cluster ${toHex(cluster)}. Anyone can create a cluster, so add your own file under “You trust”, or compare this hash with that of your cluster.`
@@ -12,6 +13,5 @@ export function trustIn(chain: Uint8Array | undefined): TrustPolicy {
   // The audit reports what is wrong with the chain.
   const named =
     chain && unlessThrown(CipherlogError, () => clusterOfSigned(decode(policyChain, chain, policyChainBytesMax)[0]))
-  const cluster = named ?? new Uint8Array(32)
-  return { version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
+  return policyOfCluster(named ?? new Uint8Array(32))
 }

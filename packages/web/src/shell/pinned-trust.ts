@@ -5,8 +5,9 @@
  * Invariant: a pinned policy changes only when the user says so.
  */
 import { fromHex, toHex } from '@cipherlog/core'
-import { group0, type TrustPolicy } from '@cipherlog/format'
+import type { TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
+import { policyOfCluster } from '@cipherlog/verify/evidence'
 
 export interface PinnedTrust {
   readonly policy: TrustPolicy
@@ -53,17 +54,13 @@ export class TrustStore {
 
   /** Pins a cluster on first use. @param cluster - SHA-256 of its genesis. */
   pinFirst(node: string, cluster: Uint8Array): PinnedTrust {
-    return this.pin(node, policyOfCluster(cluster), 'first-visit')
+    return this.pin(node, encodeTrustPolicy(policyOfCluster(cluster)), 'first-visit')
   }
 
   unpin(node: string): void {
     this.#store.setItem(keyOf(node), '')
   }
 }
-
-/** The encoded policy that names a cluster, and demands no witnesses. */
-export const policyOfCluster = (cluster: Uint8Array): Uint8Array =>
-  encodeTrustPolicy({ version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 })
 
 const keyOf = (node: string): string => `cipherlog trust ${node}`
 

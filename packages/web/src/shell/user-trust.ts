@@ -5,10 +5,10 @@
  * Invariants: an item stays until the user removes it, and a file that conflicts with an item is refused.
  */
 import { equalBytes, fromHex, toHex } from '@cipherlog/core'
-import { decodeTrustPolicy } from '@cipherlog/registry'
-import type { Known } from '@cipherlog/verify/evidence'
+import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
+import { policyOfCluster, type Known } from '@cipherlog/verify/evidence'
 import type { EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
-import { policyOfCluster, type PinnedTrust, type TextStore, type TrustStore } from './pinned-trust.ts'
+import type { PinnedTrust, TextStore, TrustStore } from './pinned-trust.ts'
 
 /** What the page keeps of a file that the user vouches for. It has no plaintext and no key. */
 export interface KeptFile {
@@ -76,7 +76,7 @@ export class UserTrust {
       files.find(({ policy }) => policy !== undefined) ??
       files.find(({ cluster }) => cluster.length === clusterDigits && !isPolicyOf(pinned, cluster))
     if (file === undefined) return pinned
-    const bytes = file.policy ?? policyOfCluster(fromHex(file.cluster))
+    const bytes = file.policy ?? encodeTrustPolicy(policyOfCluster(fromHex(file.cluster)))
     return { policy: decodeTrustPolicy(bytes), bytes, by: 'user', since: file.since, file }
   }
 
