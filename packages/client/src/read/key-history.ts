@@ -15,7 +15,7 @@ import { anotherCommand } from '../model/errors.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../trust/namespaces.ts'
-import { locate, parsePosition, type Location } from '../trust/positions.ts'
+import { locate, parsePosition, precedes, type Location } from '../trust/positions.ts'
 import { fetchRecord, logTimeOf } from '../trust/stored-command.ts'
 import type { ProvenPut } from './proven-put.ts'
 import { factsOf, readFrom, type OpenedContent, type Read, type ReadContext, type Reader } from './reader.ts'
@@ -176,7 +176,7 @@ async function* commandsOf(
   for (;;) {
     const newest = heads.reduce<number | undefined>((best, { done, value }, i) => {
       if (done === true) return best
-      return best === undefined || isBefore(heads[best]!.value!.at, value.at) ? i : best
+      return best === undefined || precedes(heads[best]!.value!.at, value.at) ? i : best
     }, undefined)
     if (newest === undefined) return
     yield heads[newest]!.value!
@@ -242,7 +242,7 @@ export async function upTo(
     if (isUnseen) await logTimeAt(context, until)
     return located
   })
-  return ({ at }) => isBefore(at, positionAfter(end))
+  return ({ at }) => precedes(at, positionAfter(end))
 }
 
 /**
@@ -321,7 +321,7 @@ async function readPage(
     // The next search begins before this one, and at or before the last command.
     const last = found.at(-1)?.at
     if (answer.next !== undefined && before !== undefined) checkOrder([before, answer.next])
-    if (answer.next !== undefined && last !== undefined && isBefore(last, answer.next)) throw outOfOrder()
+    if (answer.next !== undefined && last !== undefined && precedes(last, answer.next)) throw outOfOrder()
     if (answer.next === undefined) checkLastPage?.(found)
     return { found, next: answer.next }
   })
@@ -344,13 +344,9 @@ function positionAfter({ generation, leaf, command }: Location): CommandPosition
   return command === undefined ? { generation, leaf: leaf + 1, command: 0 } : { generation, leaf, command: command + 1 }
 }
 
-function isBefore(a: CommandPosition, b: CommandPosition): boolean {
-  return (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0
-}
-
 /** @throws VerificationError unless the positions are in descending order. Otherwise a search might never end. */
 function checkOrder(positions: readonly CommandPosition[]): void {
-  if (positions.some((at, i) => i > 0 && !isBefore(at, positions[i - 1]!))) throw outOfOrder()
+  if (positions.some((at, i) => i > 0 && !precedes(at, positions[i - 1]!))) throw outOfOrder()
 }
 
 function valueLost({ leaf: { generation, leaf }, command }: KeyHistory['values'][number]): CipherlogError {

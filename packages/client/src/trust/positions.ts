@@ -4,6 +4,7 @@
  * Every generation numbers its leaves from 0, so a number alone is ambiguous after a restore. A position also names its
  * log. The proven policy chain then locates it, and no replica has to be trusted.
  */
+import type { CommandPosition } from '@cipherlog/api'
 import { PolicyError } from '@cipherlog/core'
 import { parsePosition } from '@cipherlog/format'
 import { isLostLeaf } from '@cipherlog/registry'
@@ -40,6 +41,10 @@ export async function locate(lineage: Lineage, position: string): Promise<Locati
   if (point !== undefined) throw restored(position, point)
   return { generation, ...rest }
 }
+
+/** The logs that have served one key follow each other, so their generations order them. False without `b`. */
+export const precedes = (a: CommandPosition, b: CommandPosition | undefined): boolean =>
+  b !== undefined && (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0
 
 /** The point at which a backup ends in one log. */
 export interface BackupPoint {

@@ -4,11 +4,11 @@
  * Invariants: every name is checked before the first write, and each write has the condition that its name is unchanged since. The
  * call keeps no state. A name that is as it was counts as done, so a repetition continues an interrupted call.
  */
-import { CipherlogError, equalBytes, errorCode, PolicyError } from '@cipherlog/core'
+import { CipherlogError, errorCode, PolicyError } from '@cipherlog/core'
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { hasRule, attributionsSince } from '@cipherlog/registry'
 import { attributionIn } from '@cipherlog/value/attribution'
-import { encodeContent, type Value } from '@cipherlog/value/content'
+import { isSameValue, type Value } from '@cipherlog/value/content'
 import { kvAt } from '../indexes/entries.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import { withDeadline } from '../model/deadline.ts'
@@ -258,7 +258,7 @@ function isSame(present: Read | undefined, wanted: EarlierValue | undefined): bo
   return (
     present.subjectId === wanted.subjectId &&
     present.expiresAt === wanted.expiresAt &&
-    equalBytes(encodeContent('', present.value), encodeContent('', wanted.value))
+    isSameValue(present.value, wanted.value)
   )
 }
 

@@ -49,6 +49,8 @@ import { GroupEnds } from './group-ends.ts'
 import { RecordLines, type ProvenWrite, type SeenRecord, type ShownRecords } from './record-lines.ts'
 import { claimIn } from './write-lines.ts'
 
+const leafPosition = /^(.*)#(0|[1-9]\d{0,14})$/
+
 /** A client with two keys is listed twice, each time with the number of all its records. */
 interface Writer {
   readonly client: Uint8Array
@@ -264,7 +266,7 @@ export class EventCheck {
 
   /** @param position - `origin#leaf`. */
   #open(position: string, { record, path, bundle }: Pick<LeafLine, 'record' | 'path' | 'bundle'>): Leaf {
-    const [, origin = '', index] = /^(.*)#(0|[1-9]\d{0,14})$/.exec(position) ?? []
+    const [, origin = '', index] = leafPosition.exec(position) ?? []
     const tree = this.#trees.get(origin)
     if (tree === undefined) throw wrong('No earlier line has its tree.')
     if (path.length % 32 !== 0) throw wrong('Its path does not consist of hashes.')
@@ -313,7 +315,7 @@ export class EventCheck {
 
   #seeOmitted(what: string): void {
     if (what === 'before' || what === 'after') return this.#seeNumberAt(what, 'omitted')
-    const origin = /^(.*)#(?:0|[1-9]\d{0,14})$/.exec(what)?.[1]
+    const origin = leafPosition.exec(what)?.[1]
     if (origin === undefined || this.#header.version !== 4) throw wrong('It names no leaf that the file can omit.')
     if (this.#omitted.set(origin, what).size > keptLinesMax) throw wrong('The export has too many logs.')
     this.#awaited = what

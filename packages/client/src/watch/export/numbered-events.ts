@@ -5,15 +5,16 @@
  *
  * Invariant: an event from the index is yielded only after its receipt has proven that it has the next number.
  */
+import type { CommandPosition } from '@cipherlog/api'
 import { BoundedCache, CipherlogError, toHex } from '@cipherlog/core'
 import { appendOperation, erasesPartition, isSelected, verdicts } from '@cipherlog/format'
 import type { NameScope } from '../../keys/names.ts'
-import { parsePosition } from '../../trust/positions.ts'
+import { parsePosition, precedes } from '../../trust/positions.ts'
 import { commandAt, type Receipt } from '../../trust/receipt.ts'
 import { openBundle } from '../../trust/stored-command.ts'
 import { filtersOf, type LogContext, type StoredEntry, type WatchEntry } from '../log-entry.ts'
 import { partitionHistory } from '../partition-history.ts'
-import { isBefore, isEnvelopeErased, type Claim } from '../proven/gone-bodies.ts'
+import { isEnvelopeErased, type Claim } from '../proven/gone-bodies.ts'
 import { untilPresent } from '../proven/past-heads.ts'
 import { provenReading } from '../proven/proven-reading.ts'
 import { readLog } from '../read-log.ts'
@@ -45,7 +46,7 @@ export class NumberedEvents {
   readonly #range: TimeRange
   readonly #signal: AbortSignal
   readonly #erasedEnvelopes = new BoundedCache<string, Promise<boolean>>(envelopesMax)
-  #lastErasure: Promise<Parameters<typeof isBefore>[1]> | undefined
+  #lastErasure: Promise<CommandPosition | undefined> | undefined
 
   /** @param log - selects the partition. */
   constructor(log: LogContext, scope: NameScope, range: TimeRange, signal: AbortSignal) {
@@ -153,14 +154,14 @@ export class NumberedEvents {
 
   /** Whether a quorum calls the envelope of an event erased, or a receipt proves a later erasure of the partition. */
   async #isErased(claim: Claim): Promise<boolean> {
-    if (isBefore(claim, await (this.#lastErasure ??= this.#findLastErasure()))) return true
+    if (precedes(claim, await (this.#lastErasure ??= this.#findLastErasure()))) return true
     const id = toHex(claim.head.envelope!)
     const isErased = this.#erasedEnvelopes.get(id) ?? isEnvelopeErased(this.#log.view, claim.head)
     this.#erasedEnvelopes.set(id, isErased)
     return isErased
   }
 
-  async #findLastErasure(): Promise<Parameters<typeof isBefore>[1]> {
+  async #findLastErasure(): Promise<CommandPosition | undefined> {
     let last: StoredEntry | undefined
     for await (const entry of partitionHistory(this.#log, this.#scope, { signal: this.#signal, headsOnly: true }))
       if (entry.verdict === verdicts.applied && erasesPartition(entry.stored.head)) last = entry

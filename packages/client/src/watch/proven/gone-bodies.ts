@@ -5,6 +5,7 @@
  * Replicas do not serve an erased envelope, so its subject is unknown. The log must then have the erasure of a subject in its
  * keyset, and a quorum must call that envelope erased.
  */
+import type { CommandPosition } from '@cipherlog/api'
 import { BoundedCache, Semaphore, sleep, toHex } from '@cipherlog/core'
 import {
   argumentsIn,
@@ -21,7 +22,7 @@ import type { CommandBundle, CommandHead } from '@cipherlog/format'
 import { judgeBody, RetentionPeriods, routingKeyOf } from '@cipherlog/registry'
 import { EnvelopeFetcher } from '../../keys/envelope-fetcher.ts'
 import { isErasure } from '../../model/value-problems.ts'
-import { parsePosition } from '../../trust/positions.ts'
+import { parsePosition, precedes } from '../../trust/positions.ts'
 import { logTimeOf, openBundle } from '../../trust/stored-command.ts'
 import { positionsOf } from '../cursor.ts'
 import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
@@ -37,13 +38,7 @@ const envelopesMax = 4096
 /** A replica acts on a key event before it is published, and on the erasure of a subject before all groups have it. */
 const spreadingMs = 1000
 
-interface Place {
-  readonly generation: number
-  readonly leaf: number
-  readonly command: number
-}
-
-export interface Claim extends Place, Pick<WatchEntry, 'position' | 'logTime'> {
+export interface Claim extends CommandPosition, Pick<WatchEntry, 'position' | 'logTime'> {
   readonly head: CommandHead
 }
 
@@ -51,9 +46,9 @@ export interface Claim extends Place, Pick<WatchEntry, 'position' | 'logTime'> {
 interface Search {
   cursor: string | undefined
   /** By key or partition: its newest erasure. */
-  readonly erased: Map<string, Place>
+  readonly erased: Map<string, CommandPosition>
   /** By key of a namespace with retention: its newest write. */
-  readonly written: Map<string, Place>
+  readonly written: Map<string, CommandPosition>
 }
 
 export class GoneBodies {
@@ -126,7 +121,7 @@ export class GoneBodies {
     const name = head.op === 'append' || head.key === undefined ? undefined : keyName(head.namespace, head.key)
     const partition = partitionOfKey(head.key)
     const isLater = (what: 'erased' | 'written', of = name): boolean =>
-      of !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(of)))
+      of !== undefined && [...this.#searches.values()].some((search) => precedes(claim, search[what].get(of)))
     const { view } = this.#whole
     const canErase = head.suite === suites.hpkeXwing && !isOwn(view, head.namespace)
     const isErased = [name, partition && partitionName(head.namespace, partition)].some(
@@ -243,7 +238,3 @@ const isOwn = (view: LogContext['view'], namespace: string): boolean =>
   view.current.registry.namespace(namespace)?.application !== undefined
 
 const newSearch = (cursor: string | undefined): Search => ({ cursor, erased: new Map(), written: new Map() })
-
-/** The logs that have served one key follow each other, so their generations order them. */
-export const isBefore = (a: Place, b: Place | undefined): boolean =>
-  b !== undefined && (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0
