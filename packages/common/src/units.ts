@@ -3,6 +3,7 @@
  * A day is in UTC, and a time of day needs its zone unless the machine is on UTC. Size units are powers of 1000.
  */
 import { durationMs, unitMs } from '@cipherlog/core'
+import { readTime } from '@cipherlog/value/fields'
 import { UsageError } from './exit-codes.ts'
 
 /** 365 days: only a retention and the term of a permanent log can be longer. */
@@ -68,9 +69,8 @@ export function parseMoment(text: string, now: number, offsetMinutesAt = localOf
   const ms = Date.parse(
     `${date}T${time ?? '00:00'}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${hours}:${minutes}`,
   )
-  // JavaScript takes 30 February for 2 March.
-  const isDay = date !== undefined && new Date(`${date}T00:00Z`).toJSON()?.startsWith(date) === true
-  if (!isDay || Number.isNaN(ms))
+  // JavaScript takes 30 February for 2 March. `readTime` does not, but it refuses 24:00.
+  if (readTime(date ?? '') === undefined || Number.isNaN(ms))
     throw new UsageError(
       `${JSON.stringify(text)} is not a time; write it like 2026-12-24, 2026-12-24T18:00Z or 2h (ago).`,
     )
