@@ -31,8 +31,6 @@ export interface TamperDemoOptions {
   readonly nodeKeys: NodeKeys
   /** Seals and writes a value with the SDK, connected to this one endpoint and without a memory. */
   readonly write: (endpoint: string) => Promise<unknown>
-  /** Default: a temporary folder, removed at the end. */
-  readonly workDirectory?: string
 }
 
 export interface AttackResult {
@@ -53,13 +51,12 @@ export interface AttackResult {
  *   leaves; errors of `write` that no attack has caused.
  */
 export async function* runTamperDemo(options: TamperDemoOptions): AsyncGenerator<AttackResult, void> {
-  const own = options.workDirectory === undefined
-  const work = options.workDirectory ?? (await mkdtemp(join(tmpdir(), 'cipherlog-tamper-')))
+  const work = await mkdtemp(join(tmpdir(), 'cipherlog-tamper-'))
   try {
     yield* attackTrail(options, work)
     yield await swapReaderKey(options)
   } finally {
-    if (own) await rm(work, { recursive: true, force: true })
+    await rm(work, { recursive: true, force: true })
   }
 }
 
