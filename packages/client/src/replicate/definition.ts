@@ -1,8 +1,8 @@
 /** The arguments of `replicate`, and their checks. */
+import { parsePosition } from '@cipherlog/format'
 import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
 import { kindOf } from '@cipherlog/value/realm'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
-import { parsePosition } from '../trust/positions.ts'
 
 /** The facts about a command that are the same in every instance. */
 export interface CommandFacts {

@@ -4,9 +4,9 @@
  * Invariants: a snapshot is stored only after the log's first report has confirmed its state. Unless it is requested, or the
  * caller has set `every`, the log has grown by the size of the last one.
  */
+import { parsePosition } from '@cipherlog/format'
 import { withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
-import { parsePosition } from '../trust/positions.ts'
 import { positionsOf } from '../watch/cursor.ts'
 import { Follower } from '../watch/proven/follower.ts'
 import type { Beginning, Instance, InstanceContext } from './instance.ts'

@@ -4,12 +4,13 @@
  * Invariant: everything that can refuse a new version is checked before its first record, which stops the older versions.
  */
 import { CipherlogError, errorCode, PolicyError } from '@cipherlog/core'
+import { parsePosition } from '@cipherlog/format'
 import type { StoredFile } from '../files/files.ts'
 import { withDeadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { AppendLog, AppendLogContext } from '../values/append-log.ts'
 import { findNamespace, requireRulesForWrites } from '../trust/namespaces.ts'
-import { generationOfOrigin, parsePosition } from '../trust/positions.ts'
+import { generationOfOrigin } from '../trust/positions.ts'
 import { positionsOf } from '../watch/cursor.ts'
 import { logOfPartition, timeOfErasure, timeOfListedErasure } from '../watch/partition-history.ts'
 import { firstCursorOf } from '../watch/proven/first-cursor.ts'

@@ -10,8 +10,6 @@ import { parsePosition } from '@cipherlog/format'
 import { isLostLeaf } from '@cipherlog/registry'
 import type { Lineage } from './lineage.ts'
 
-export { parsePosition }
-
 export interface Location {
   readonly generation: number
   readonly leaf: number

@@ -6,6 +6,7 @@ import {
   groupReceipt,
   leafRecord as leafRecordCodec,
   leafRecordBytesMax,
+  parsePosition,
   receipt as receiptCodec,
   type CommandBundle,
   type TrustPolicy,
@@ -20,7 +21,7 @@ import { anotherCommand } from '../model/errors.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
 import type { OpenLog } from './logs.ts'
-import { locate, parsePosition } from './positions.ts'
+import { locate } from './positions.ts'
 import type { Connection } from '../transport/connection.ts'
 import { awaitProof, awaitSigned, openBundle, verifyRecord } from './stored-command.ts'
 

@@ -4,11 +4,11 @@
  * One replica's claim that the value is still there is enough, because a replica that hides an erasure could as well keep the
  * erased data. The claim that it is gone makes a write fail, so it needs a later value or a quorum.
  */
+import { parsePosition } from '@cipherlog/format'
 import type { NameScope } from '../keys/names.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { isGone, type ProvenPut } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
-import { parsePosition } from '../trust/positions.ts'
 import type { Basis } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import { ifReadable } from './subject.ts'

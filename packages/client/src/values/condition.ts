@@ -3,7 +3,7 @@
  * compares when it applies the command, so of two writers that have read the same value one is rejected.
  */
 import { equalBytes, PolicyError } from '@cipherlog/core'
-import type { Condition } from '@cipherlog/format'
+import { parsePosition, type Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
 import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
 import type { OptionKinds } from '@cipherlog/value/arguments'
@@ -12,7 +12,6 @@ import { isErasure } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import { factsOf, type Reader } from '../read/reader.ts'
 import type { Logs } from '../trust/logs.ts'
-import { parsePosition } from '../trust/positions.ts'
 import { neverHolds } from '../write/erasure-guard.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { OrNone } from '../write/update-options.ts'

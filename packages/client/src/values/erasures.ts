@@ -18,6 +18,7 @@ import { verifyLabelled } from '@cipherlog/crypto/signature'
 import {
   commandsPerBundleMax,
   erasureStatement,
+  parsePosition,
   signedErasureStatement,
   wholePartition,
   type CosignerMember,
@@ -30,7 +31,6 @@ import { memberAt } from '../transport/quorum-read.ts'
 import type { LogId } from '../trust/log-view.ts'
 import type { OpenLog } from '../trust/logs.ts'
 import { requireRules } from '../trust/namespaces.ts'
-import { parsePosition } from '../trust/positions.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
 import type { Write } from '../write/write.ts'

@@ -1,6 +1,6 @@
 /** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
 import { errorCode, PolicyError } from '@cipherlog/core'
-import type { Condition, Expiry } from '@cipherlog/format'
+import { parsePosition, type Condition, type Expiry } from '@cipherlog/format'
 import { hasRule, omissionsSince, routingKeyOf } from '@cipherlog/registry'
 import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
 import { attributionIn, type Attribution } from '@cipherlog/value/attribution'
@@ -37,7 +37,6 @@ import {
   retryTransient,
 } from '../transport/read-retries.ts'
 import { findNamespace, refreshByQuorum } from '../trust/namespaces.ts'
-import { parsePosition } from '../trust/positions.ts'
 import { changesOf, type Change, type ChangeOptions, type StreamContext } from '../watch/changes.ts'
 import { exportHistory, type RecordExportOptions } from '../watch/export/export-options.ts'
 import type { ResponseBody } from '../model/response-body.ts'

@@ -6,7 +6,13 @@
  * Servers see which writes share a subject, but not the subject itself.
  */
 import { encode, equalBytes, errorCode, fromHex, PolicyError, toHex } from '@cipherlog/core'
-import { commandArguments, commandsPerBundleMax, suites, type NamespaceDefinition } from '@cipherlog/format'
+import {
+  commandArguments,
+  commandsPerBundleMax,
+  parsePosition,
+  suites,
+  type NamespaceDefinition,
+} from '@cipherlog/format'
 import { erasureEndsBatchSince, erasuresSince, type Registry } from '@cipherlog/registry'
 import { checkArgument, type OptionKinds } from '@cipherlog/value/arguments'
 import { blindedUnder, type SubjectOptions } from '../keys/subjects.ts'
@@ -21,7 +27,6 @@ import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
 import type { OpenLog } from '../trust/logs.ts'
 import { refreshByQuorum, requireRules, unknownForErasure, versionForErasure } from '../trust/namespaces.ts'
-import { parsePosition } from '../trust/positions.ts'
 import type { ProvenView } from '../trust/registry-view.ts'
 import { settled, type Done } from '../write/done.ts'
 import type { OrNone } from '../write/update-options.ts'

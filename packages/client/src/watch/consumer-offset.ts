@@ -6,10 +6,10 @@
  * The owner also answers the knocks of a [standby](./standby.ts).
  */
 import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
+import { parsePosition } from '@cipherlog/format'
 import type { Read } from '../read/reader.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import type { Kv } from '../values/kv.ts'
-import { parsePosition } from '../trust/positions.ts'
 import { noSubjectOrExpiry, subjectAndExpiryAfter } from '../write/update-options.ts'
 import { everything, type Consumer } from './consumer-entries.ts'
 import { joinPositions } from './cursor.ts'

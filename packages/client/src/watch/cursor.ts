@@ -4,7 +4,7 @@
  * A position also implies that the reader has read all predecessors of its log. A group without a position has not been
  * read since it began.
  */
-import { parsePosition } from '../trust/positions.ts'
+import { parsePosition } from '@cipherlog/format'
 import type { LogContext } from './log-entry.ts'
 import type { LogRange } from './log-range.ts'
 

@@ -2,8 +2,9 @@
  * Determines which part of each log a reader reads. A log has one predecessor, or two after a merge, and several logs
  * can share one. Each log is read once, and only after its predecessors, so the commands of every key stay in order.
  */
+import { parsePosition } from '@cipherlog/format'
 import type { Lineage } from '../trust/lineage.ts'
-import { lineageOf, parsePosition, locate } from '../trust/positions.ts'
+import { lineageOf, locate } from '../trust/positions.ts'
 import { positionsOf } from './cursor.ts'
 import { contextsFor, type LogContext } from './log-entry.ts'
 import { leafAt, millisecondsOf } from './log-time.ts'

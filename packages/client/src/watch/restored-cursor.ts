@@ -1,16 +1,10 @@
 /** Tells a reader where to continue when a restore has removed its position in one or more groups. */
 import { PolicyError } from '@cipherlog/core'
+import { parsePosition } from '@cipherlog/format'
 import type { Lineage } from '../trust/lineage.ts'
 import type { Logs } from '../trust/logs.ts'
 import { joinPositions } from './cursor.ts'
-import {
-  backupPointBefore,
-  backupPointOf,
-  lineageOf,
-  parsePosition,
-  restored,
-  type BackupPoint,
-} from '../trust/positions.ts'
+import { backupPointBefore, backupPointOf, lineageOf, restored, type BackupPoint } from '../trust/positions.ts'
 
 /** Its `details.goOnAfter` is a whole cursor that this client has computed. A replica can send the same code, but not this class. */
 export class LostCursorError extends PolicyError {}

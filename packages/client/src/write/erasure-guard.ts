@@ -7,12 +7,11 @@
  * envelope was applied. Otherwise the call gets a condition that never holds, and its contents a key that nobody keeps.
  */
 import { decode, encode, equalBytes, errorCode } from '@cipherlog/core'
-import { commandArguments, verdicts, type Condition } from '@cipherlog/format'
+import { commandArguments, parsePosition, verdicts, type Condition } from '@cipherlog/format'
 import type { ContentKey } from '../keys/envelopes.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
 import type { OpenLog } from '../trust/logs.ts'
-import { parsePosition } from '../trust/positions.ts'
 import type { CommandOutcome } from './bundler.ts'
 import type { ResolvedWrite, Write } from './write.ts'
 

@@ -5,10 +5,9 @@
  * handle reads no further value.
  */
 import type { TimedClock } from '@cipherlog/core'
-import type { TrustPolicy } from '@cipherlog/format'
+import { parsePosition, type TrustPolicy } from '@cipherlog/format'
 import { withDeadline } from '../../model/deadline.ts'
 import type { OpenLog } from '../logs.ts'
-import { parsePosition } from '../positions.ts'
 import { EarlyLeaves } from './early-leaves.ts'
 
 /** How long a handle that closes waits for the last comparisons. */

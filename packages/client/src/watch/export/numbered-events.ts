@@ -7,9 +7,9 @@
  */
 import type { CommandPosition } from '@cipherlog/api'
 import { BoundedCache, CipherlogError, toHex } from '@cipherlog/core'
-import { appendOperation, erasesPartition, isSelected, verdicts } from '@cipherlog/format'
+import { appendOperation, erasesPartition, isSelected, parsePosition, verdicts } from '@cipherlog/format'
 import type { NameScope } from '../../keys/names.ts'
-import { parsePosition, precedes } from '../../trust/positions.ts'
+import { precedes } from '../../trust/positions.ts'
 import { commandAt, type Receipt } from '../../trust/receipt.ts'
 import { openBundle } from '../../trust/stored-command.ts'
 import { filtersOf, type LogContext, type StoredEntry, type WatchEntry } from '../log-entry.ts'

@@ -1,5 +1,5 @@
 /** Gives the entries of an export the receipts of their leaves. Each receipt is a request, so several are under way at once. */
-import { parsePosition } from '../../trust/positions.ts'
+import { parsePosition } from '@cipherlog/format'
 import type { Receipt } from '../../trust/receipt.ts'
 import type { StoredEntry } from '../log-entry.ts'
 

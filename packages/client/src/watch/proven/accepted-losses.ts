@@ -5,9 +5,9 @@
  * could hide any value.
  */
 import { emitWarning, PolicyError, VerificationError, type Warning } from '@cipherlog/core'
+import { parsePosition } from '@cipherlog/format'
 import { checkArgument, type OptionKinds } from '@cipherlog/value/arguments'
 import type { LogView } from '../../trust/log-view.ts'
-import { parsePosition } from '../../trust/positions.ts'
 
 /** The `problem` of an entry whose value no replica has sent, although the log requires it. */
 export const lost = 'ERR_DECODE_BODY'

@@ -1,11 +1,10 @@
-import { suites, type AppendSelection } from '@cipherlog/format'
+import { parsePosition, suites, type AppendSelection } from '@cipherlog/format'
 import { Operator } from '@cipherlog/operator'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
 import type { Dial } from '../../transport/connection.ts'
-import { parsePosition } from '../../trust/positions.ts'
 import type { LogContext } from '../log-entry.ts'
 import { firstCursorOf } from './first-cursor.ts'
 

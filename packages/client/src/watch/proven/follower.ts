@@ -5,9 +5,9 @@
  * Across groups it can also lie before some that have, so a reader that resumes there must await a barrier before it answers.
  */
 import { CipherlogError, Semaphore } from '@cipherlog/core'
+import { parsePosition } from '@cipherlog/format'
 import { retryTransient } from '../../transport/read-retries.ts'
 import { publishingMs } from '../../transport/replicas.ts'
-import { parsePosition } from '../../trust/positions.ts'
 import { joinPositions, positionsOf } from '../cursor.ts'
 import { requireSize, verifiedSize } from '../follow-log.ts'
 import type { LogContext } from '../log-entry.ts'

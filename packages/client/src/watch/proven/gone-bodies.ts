@@ -13,6 +13,7 @@ import {
   expiryTime,
   isBodyGone,
   leafKinds,
+  parsePosition,
   partitionOfKey,
   suites,
   verdicts,
@@ -22,7 +23,7 @@ import type { CommandBundle, CommandHead } from '@cipherlog/format'
 import { judgeBody, RetentionPeriods, routingKeyOf } from '@cipherlog/registry'
 import { EnvelopeFetcher } from '../../keys/envelope-fetcher.ts'
 import { isErasure } from '../../model/value-problems.ts'
-import { parsePosition, precedes } from '../../trust/positions.ts'
+import { precedes } from '../../trust/positions.ts'
 import { logTimeOf, openBundle } from '../../trust/stored-command.ts'
 import { positionsOf } from '../cursor.ts'
 import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
