@@ -30,7 +30,7 @@ export const publicEntries: readonly Entry[] = [
   { name: '.', source: 'packages/client/src/index.ts', inBrowsers: true },
   { name: './app', source: 'packages/app/src/index.ts' },
   { name: './verify', source: 'packages/verify/src/index.ts', inBrowsers: true },
-  { name: './merging', source: 'packages/client/src/merging/index.ts', inBrowsers: true },
+  { name: './merging', source: 'packages/merging/src/index.ts', inBrowsers: true },
   { name: './placement', source: 'packages/placement/src/choices/index.ts' },
   { name: './operator', source: 'packages/operator/src/index.ts', inBrowsers: true },
   { name: './audit', source: 'packages/auditor/src/index.ts' },

@@ -1,7 +1,7 @@
 /** One run: the cluster, the model, and what the application keeps from one step to the next. */
 import { join } from 'node:path'
 import type { Cipherlog, Done, Keyring, WatchEntry } from '@cipherlog/client'
-import type { MergingSet } from '@cipherlog/client/merging'
+import type { MergingSet } from '@cipherlog/merging'
 import { Operator } from '@cipherlog/operator'
 import { commandEntrance, libraryEntrance, type Entrance } from './entrances.ts'
 import { Model, type Backup, type Command } from './model.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { CommandOutcomeUnknownError, Keyring, type Cipherlog, type Done, type Value } from '@cipherlog/client'
 import { encodeSecret } from '@cipherlog/client/client-secret'
-import { createCopy, set, sync, type MergingSet } from '@cipherlog/client/merging'
+import { createCopy, set, sync, type MergingSet } from '@cipherlog/merging'
 import { subjectOfSet, targetOf, type Keyed, type Target, type Write } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
 import {

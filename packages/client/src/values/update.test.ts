@@ -1,6 +1,6 @@
+import { set, sync, type MergingSet } from '@cipherlog/merging'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import { set, sync, type MergingSet } from '../merging/index.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld

@@ -4,12 +4,11 @@
  * Invariant: a writer's name belongs to one copy in one process. It is never saved for reuse, because a saved state can be older
  * than the last sync, and its writer would then give the same numbers to other changes.
  */
+import type { Kv, UpdateOptions } from '@cipherlog/client'
 import { systemRandom, toHex } from '@cipherlog/core'
 import { checkArgument } from '@cipherlog/value/arguments'
 import { checkedName, isSameValue, type Value } from '@cipherlog/value/content'
 import { kindOf } from '@cipherlog/value/realm'
-import type { Kv } from '../values/kv.ts'
-import type { UpdateOptions } from '../write/update-options.ts'
 import type { Mergeable } from './mergeable.ts'
 import { mergeInto } from './sync.ts'
 

@@ -1,5 +1,5 @@
+import { testWorld } from '@cipherlog/client/test-world'
 import { expect, test } from 'vitest'
-import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { balance, createCopy, mapOf, register, set, sync, tally, type MergingSet, type Tally } from './index.ts'
 
 test('devices that were offline converge, in whatever order they sync', async () => {

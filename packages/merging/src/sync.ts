@@ -1,8 +1,7 @@
 /** Joins a copy that was changed offline with the one on the log. */
+import type { Kv, UpdateOptions } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { isSameValue, type Sealable, type Value } from '@cipherlog/value/content'
-import type { Kv } from '../values/kv.ts'
-import type { UpdateOptions } from '../write/update-options.ts'
 import type { Mergeable } from './mergeable.ts'
 
 /**
