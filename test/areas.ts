@@ -11,7 +11,7 @@ export const areas: Readonly<Record<string, RegExp>> = {
   keys: /key|operator|access|grant|revoc|reader|token|secret|passphrase|rewrap|people|which-cluster|envelope/,
   erasure: /eras|retention|sweep|expir|subject|partition|tenant|reclaim|space/,
   streams: /watch|stream|consum|changes|bridge|agent|services|live-quer|replicate|machines|import|export/,
-  data: /packages\/(?:client|app|value)|sql|schema|index|list|stored-data|values|once|stock|bank|contended|callers|excerpt|results|error-cop|cache|deployments|slow-lines/,
+  data: /packages\/(?:client|app|merging|value)|sql|schema|index|list|stored-data|values|once|stock|bank|contended|callers|excerpt|results|error-cop|cache|deployments|slow-lines/,
   sums: /sum|amount|poll|statistic|proof|prover|circuit|ceremony|crypto|cells/,
   audit:
     /audit|verif|disclos|export|receipt|witness|viewer|page|mirror|trail|mutations|blind|false-answers|faulty|dishonest|hostile/,

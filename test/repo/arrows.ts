@@ -89,6 +89,7 @@ export const arrows: Readonly<Record<string, readonly Arrow[]>> = {
     { dynamic: 'prover' },
   ],
   operator: ['core', 'crypto', 'format', 'registry', 'value', 'sql', 'client'],
+  merging: ['core', 'value', { types: 'client' }],
   server: [
     'core',
     'crypto/hash',

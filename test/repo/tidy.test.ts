@@ -49,6 +49,7 @@ const simulated = [
     'crypto',
     'format',
     'machine',
+    'merging',
     'merkle',
     'operator',
     'proof',
