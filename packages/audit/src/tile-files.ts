@@ -4,7 +4,7 @@
  * A full tile replaces its partial ones, and C2SP lets the partial ones stay (https://c2sp.org/tlog-tiles). Verifiers
  * ignore them. An audit reads and compares them all, so that no difference in a trail goes unnoticed.
  */
-import { DecodeError, equalBytes } from '@cipherlog/core'
+import { DecodeError, equalBytes, unlessMalformed } from '@cipherlog/core'
 import {
   entriesPath,
   entryBytesMax,
@@ -144,14 +144,9 @@ async function readQuietly(
   if (bytes > row.bytesMax(width)) return undefined
   const content = await reader.range(path, 0, bytes)
   if (content === undefined) return undefined
-  try {
-    const items = row.parse(content)
-    return items.length === width ? items : undefined
-  } catch (error) {
-    // The caller reports a malformed file as one that differs.
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  // The caller reports a malformed file as one that differs.
+  const items = unlessMalformed(() => row.parse(content))
+  return items?.length === width ? items : undefined
 }
 
 function commonPrefix(a: readonly Uint8Array[], b: readonly Uint8Array[]): boolean {

@@ -2,7 +2,7 @@
  * The partition and the tags in the head of an append (docs/reference/protocol.md "Partitions and tags of appends"). Nodes
  * and readers select appends by them, with the same function.
  */
-import { decode, DecodeError, emptyBytes, equalBytes } from '@cipherlog/core'
+import { emptyBytes, equalBytes, tryDecode } from '@cipherlog/core'
 import { commandArguments } from './command-arguments.ts'
 import type { CommandHead } from './command-bundle.ts'
 import { erasesPartition, partitionOfKey } from './partition-erasure.ts'
@@ -21,12 +21,7 @@ export interface AppendSelection {
 /** Empty if the command has no tags. The head may be that of a rejected command, with any bytes as its arguments. */
 export function blindedTagsOf({ op, args }: Pick<CommandHead, 'op' | 'args'>): readonly Uint8Array[] {
   if (op !== appendOperation || args === undefined) return []
-  try {
-    return decode(commandArguments, args).tags ?? []
-  } catch (error) {
-    if (error instanceof DecodeError) return []
-    throw error
-  }
+  return tryDecode(commandArguments, args)?.tags ?? []
 }
 
 /**

@@ -1,5 +1,5 @@
 /** The one decoder of what a leaf erases. It takes only a verified leaf, because a damaged one could hide or invent an erasure. */
-import { decode, DecodeError } from '@cipherlog/core'
+import { decode, tryDecode } from '@cipherlog/core'
 import { commandArguments, type CommandArguments } from './command-arguments.ts'
 import { unsignedLeaf } from './group-leaves.ts'
 import { groupStart, signedGroupStart } from './group-start.ts'
@@ -77,12 +77,7 @@ export function erasuresOf(leaf: VerifiedLeaf, isOwn: (namespace: string) => boo
 
 /** Undefined for arguments of an application's own machine, which may have operations of the same names. */
 export function argumentsIn(args: Uint8Array): CommandArguments | undefined {
-  try {
-    return decode(commandArguments, args)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return tryDecode(commandArguments, args)
 }
 
 const nameOf = ([namespace, key]: ListedErasures['names'][number]): ErasedName => ({ namespace, key })

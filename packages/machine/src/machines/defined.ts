@@ -2,7 +2,7 @@
  * Runs an application's definition as a state machine. Its records have the keys and the format of `kv` values, so
  * splits, merges, snapshots and restores carry them along.
  */
-import { decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { encode, equalBytes, tryDecode } from '@cipherlog/core'
 import { sealedValueBytesMin, storedValue, suites, verdicts, type CommandHead } from '@cipherlog/format'
 import {
   digestOfRecord,
@@ -61,10 +61,5 @@ export function machineOf<Definition extends MachineDefinition>(
 
 /** The record that a call claims to start from; undefined if the call is malformed. */
 function recordIn({ args }: CommandHead): MachineRecord | undefined {
-  try {
-    return decode(machineCall, args!)[0]
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return tryDecode(machineCall, args!)?.[0]
 }

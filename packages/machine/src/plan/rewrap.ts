@@ -5,7 +5,7 @@
  *
  * Invariant: wraps that readers can open are dropped only for others that a reader has opened.
  */
-import { concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { concatBytes, encode, equalBytes, tryDecode } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -31,12 +31,7 @@ type Readable = Pick<State, 'get'>
 
 /** The rewrap or confirmation in the command of an envelope; undefined if it holds something else. */
 export function rewrapIn({ args }: Pick<CommandHead, 'args'>): Rewrap | undefined {
-  try {
-    return args && decode(rewrapCodec, args)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return args && tryDecode(rewrapCodec, args)
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Key envelopes on the log: which commands may name them, and how readers get them. */
-import { BoundedCache, concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { BoundedCache, concatBytes, decode, encode, equalBytes, tryDecode } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   keyEnvelope,
@@ -29,18 +29,14 @@ export function storedEnvelopeOf(state: Pick<State, 'get'>, id: Uint8Array): Sto
 /** Whether the head of an envelope command has the right parts. Pure. */
 export function acceptsEnvelope(cluster: Uint8Array, client: Uint8Array, head: CommandHead): boolean {
   if (head.suite !== suites.hpkeXwing || !hasExactly(head, ['args', 'wraps'])) return false
-  try {
-    const fixed = decode(keyEnvelope, head.args!)
-    return (
-      equalBytes(fixed.cluster, cluster) &&
-      equalBytes(fixed.client, client) &&
-      equalBytes(fixed.keyset, head.keyset) &&
-      fixed.keyEpoch === head.keyEpoch
-    )
-  } catch (error) {
-    if (error instanceof DecodeError) return false
-    throw error
-  }
+  const fixed = tryDecode(keyEnvelope, head.args!)
+  return (
+    fixed !== undefined &&
+    equalBytes(fixed.cluster, cluster) &&
+    equalBytes(fixed.client, client) &&
+    equalBytes(fixed.keyset, head.keyset) &&
+    fixed.keyEpoch === head.keyEpoch
+  )
 }
 
 /** The value of a record that lets a subject find an envelope. All the information is in its key. */

@@ -1,5 +1,5 @@
 /** The tally of a poll and the form of its commands. Replicas, trustees and strangers all compute them with this code. */
-import { concatBytes, counted, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
+import { concatBytes, counted, encode, equalBytes, tryDecode } from '@cipherlog/core'
 import { addElgamalEach, elgamalIdentity, publicShareOf } from '@cipherlog/crypto/evaluate/elgamal'
 import { labelledHash, labels, sha256, sha256Of } from '@cipherlog/crypto/hash'
 import type { BallotStatement } from '@cipherlog/crypto/zk'
@@ -79,12 +79,7 @@ export function isSameTally(a: PollTally, b: PollTally): boolean {
 
 /** The arguments of a command `open`; undefined if it has none that decode. */
 export function openingOf({ args }: Pick<CommandHead, 'args'>): PollOpening | undefined {
-  try {
-    return args && decode(pollOpening, args)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return args && tryDecode(pollOpening, args)
 }
 
 /**

@@ -25,6 +25,7 @@ import {
   InvariantViolation,
   plainBytes,
   toHex,
+  unlessMalformed,
   VerificationError,
 } from '@cipherlog/core'
 import {
@@ -179,12 +180,7 @@ async function writeManifest(disk: Disk, folder: string, bytes: Uint8Array): Pro
 async function readManifest(disk: Disk, folder: string, file = 'manifest'): Promise<StoredSnapshot | undefined> {
   const manifestBytes = await disk.readFile(`${folder}/${file}`)
   if (manifestBytes === undefined) return undefined
-  try {
-    return { ...decodeSnapshotManifest(manifestBytes), manifestBytes }
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return unlessMalformed(() => ({ ...decodeSnapshotManifest(manifestBytes), manifestBytes }))
 }
 
 class FileSnapshots implements SnapshotStore {

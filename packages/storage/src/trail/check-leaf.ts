@@ -1,5 +1,5 @@
 /** Single steps of `verifyLeaf`, for callers that have a record from the tree and need only a part of its leaf. */
-import { decode, DecodeError } from '@cipherlog/core'
+import { decode } from '@cipherlog/core'
 import {
   commandsWith,
   findWrongBody,
@@ -65,16 +65,6 @@ export function findUnjudged(leaf: SnapshotLeaf): number[] {
   const { bodies } = verifyLeaf(leaf, 'proven')
   if (bodies.includes('damaged')) throw wrongBody()
   return commandsWith(bodies, 'zeros')
-}
-
-/** Undefined if a step of the reader finds bytes that are not those which were signed. */
-export function unlessDamaged<T>(read: () => T): T | undefined {
-  try {
-    return read()
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
 }
 
 const wrongBody = (): LeafMismatch => new LeafMismatch('body', 'a body does not have the digest in its head')

@@ -5,7 +5,15 @@
  * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint has them all. Bodies among the last leaves may be
  * zeros for an unknown reason, so the caller scrubs those with a judge.
  */
-import { DecodeError, emptyBytes, equalBytes, errorCode, utf8ToString, VerificationError } from '@cipherlog/core'
+import {
+  DecodeError,
+  emptyBytes,
+  equalBytes,
+  errorCode,
+  unlessMalformed,
+  utf8ToString,
+  VerificationError,
+} from '@cipherlog/core'
 import {
   bodiesBytesMax,
   bodyStates,
@@ -31,7 +39,6 @@ import {
 import { createDirectory } from '../disk/file-disk.ts'
 import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
-import { unlessDamaged } from './check-leaf.ts'
 import { withoutBodies } from './erase-bodies.ts'
 import { openTrail } from './file-trail.ts'
 import { Copy, diskSource, noIntactCopy, PackCopy } from './fill/copies.ts'
@@ -239,7 +246,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
     for (const { bundles, bodies } of packs) {
       const [signed, body] = [await bundles.part(slot), await bodies.part(slot)]
       found.push(body)
-      leaf ??= signed && unlessDamaged(() => verifyLeaf({ entry, signed }, 'proven'))
+      leaf ??= signed && unlessMalformed(() => verifyLeaf({ entry, signed }, 'proven'))
       const joined = leaf && joinUnjudged(leaf, found, takesZeros && found.length === packs.length)
       if (joined !== undefined) return { entry, signed: leaf!.signed, body: joined }
       damaged ??= signed && body && { entry, signed, body }

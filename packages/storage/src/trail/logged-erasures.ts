@@ -4,7 +4,7 @@
  *
  * Invariant: each leaf is either verified against the trail's hashes, or reported as unread.
  */
-import { decode, emptyBytes, equalBytes, toHex } from '@cipherlog/core'
+import { decode, emptyBytes, equalBytes, toHex, unlessMalformed } from '@cipherlog/core'
 import {
   batchRecord,
   checkSigned,
@@ -22,7 +22,6 @@ import {
 import { bundlePath, entryBytesMax, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { Disk } from '../disk/disk.ts'
 import { findTiles } from '../fsck/check-trail.ts'
-import { unlessDamaged } from './check-leaf.ts'
 import { Copy, diskSource, PackCopy } from './fill/copies.ts'
 import { readPublished } from './published-notes.ts'
 import { parseTile } from './recover-trail.ts'
@@ -114,11 +113,11 @@ export async function loggedChanges(
       const isEvent = entry[2] === leafKinds.keyEvent
       const isSkipped = !erasures && !isEvent && index < size - 1
       const stored = { entry, signed: (isSkipped ? undefined : await pack.part(slot)) ?? emptyBytes }
-      const leaf = isSkipped ? undefined : unlessDamaged(() => verifyLeaf(stored, hash))
+      const leaf = isSkipped ? undefined : unlessMalformed(() => verifyLeaf(stored, hash))
       if (leaf !== undefined && index <= next && unread.length === 0) last = leaf
       if (index < from) continue
       // Callers verify the signatures of a key event, so it is still of use if only its hash is lost.
-      const event = isEvent ? (leaf ?? unlessDamaged(() => checkSigned(stored))) : undefined
+      const event = isEvent ? (leaf ?? unlessMalformed(() => checkSigned(stored))) : undefined
       if (event !== undefined && event.decided[0] !== verdicts.quarantined)
         found.keyEvents.push({ leaf: index, signed: stored.signed.slice() })
       if (isSkipped ? !equalBytes(leafHash(entry), hash) : leaf === undefined) continue

@@ -1,5 +1,5 @@
 /** Converts proposals to payloads of log entries, and back. */
-import { CborWriter, type Codec, decode, DecodeError, encode } from '@cipherlog/core'
+import { CborWriter, tryDecode, encode } from '@cipherlog/core'
 import { logEntry, logEntryBytesMax } from '@cipherlog/format'
 import type { OpenedBundle, Proposal } from '@cipherlog/machine'
 import type { CommittedEntry } from '../../replicator.ts'
@@ -30,14 +30,4 @@ export function proposalIn({
   if (carried !== undefined) return carried as AdmittedProposal
   const entry = tryDecode(logEntry, payload, logEntryBytesMax)
   return entry && { proposal: { kind, signed: entry[0], body: entry[1] }, opened: undefined }
-}
-
-/** Returns undefined if `bytes` are not a valid encoding. */
-export function tryDecode<T>(codec: Codec<T>, bytes: Uint8Array, bytesMax?: number): T | undefined {
-  try {
-    return decode(codec, bytes, bytesMax)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
 }

@@ -5,10 +5,11 @@
  *
  * Invariant: an entry is stored only if it leaves its share of the reserve free, whatever the leader and the peers say.
  */
+import { tryDecode } from '@cipherlog/core'
 import { commandBundle, entryKinds, signedCommandBundle } from '@cipherlog/format'
 import { isJointQuorum, type AppendMessage, type EntryRef, type Message } from '@cipherlog/raft'
 import type { Problem } from '../../problem.ts'
-import { proposalIn, tryDecode } from '../apply/log-entries.ts'
+import { proposalIn } from '../apply/log-entries.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import { keptShares, type DiskReserve } from './disk-reserve.ts'
 import { purposeOf, storedBytes } from './entry-purpose.ts'

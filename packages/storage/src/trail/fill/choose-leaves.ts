@@ -2,7 +2,7 @@
  * Takes each leaf of a pack from the copies that have it intact. A leaf record names the signed bytes, and their heads name the
  * bodies. The judge may have to ask other nodes, so it gets many leaves at once.
  */
-import { DecodeError, emptyBytes } from '@cipherlog/core'
+import { emptyBytes, unlessMalformed } from '@cipherlog/core'
 import { bodiesBytesMax, signedLeafBytesMax, trailBodyBytes } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf } from '../check-leaf.ts'
@@ -82,7 +82,7 @@ export class LeafChooser {
     const leaf = this.#tile * packSlots + slot
     for (const pack of this.bundles) {
       const bytes = await pack.part(slot)
-      const found = bytes && ifIntact(() => ({ bundle: bundleOfLeaf({ entry, signed: bytes }) }))
+      const found = bytes && unlessMalformed(() => ({ bundle: bundleOfLeaf({ entry, signed: bytes }) }))
       if (bytes === undefined || found === undefined) continue
       const { bundle } = found
       const signed = { bytes, outcome: pack === this.bundles[0] ? 'own' : 'mended' } as const
@@ -129,14 +129,4 @@ export class LeafChooser {
 
 async function lost([own]: readonly PackCopy[], slot: number): Promise<ChosenPart> {
   return { bytes: (await own!.part(slot)) ?? emptyBytes, outcome: 'lost' }
-}
-
-/** Undefined if `check` finds bytes that are not those which were signed. */
-function ifIntact<T>(check: () => T): T | undefined {
-  try {
-    return check()
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
 }
