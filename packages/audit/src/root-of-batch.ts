@@ -6,7 +6,5 @@ import { CompactRange } from '@cipherlog/merkle/tree'
 
 /** RFC 6962 root of leaf hashes as a tree of their own. */
 export function rootOfBatch(leafHashes: readonly Uint8Array[]): Uint8Array {
-  const tree = new CompactRange()
-  for (const hash of leafHashes) tree.append(hash)
-  return tree.root()
+  return CompactRange.of(leafHashes).root()
 }

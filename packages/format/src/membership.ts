@@ -138,23 +138,22 @@ export function decodeMembershipChange(payload: Uint8Array): {
 
 /** A configuration of the core as it is stored. */
 export function toStoredConfState(conf: ConfState): StoredConfState {
-  const ids = (list: readonly string[]): Uint8Array[] => list.map((id) => fromHex(id))
-  return {
-    voters: ids(conf.voters),
-    learners: ids(conf.learners),
-    votersOutgoing: ids(conf.votersOutgoing),
-    learnersNext: ids(conf.learnersNext),
-    autoLeave: conf.autoLeave,
-  }
+  return mapConfState(conf, (ids) => ids.map((id) => fromHex(id)))
 }
 
 export function fromStoredConfState(stored: StoredConfState): ConfState {
-  const ids = (list: readonly Uint8Array[]): string[] => list.map((id) => toHex(id))
+  return mapConfState(stored, (ids) => ids.map((id) => toHex(id)))
+}
+
+type ConfStateOf<List> = Readonly<Record<Exclude<keyof ConfState, 'autoLeave'>, List>> & Pick<ConfState, 'autoLeave'>
+
+/** Converts each list of members in a configuration. */
+export function mapConfState<From, To>(conf: ConfStateOf<From>, convert: (list: From) => To): ConfStateOf<To> {
   return {
-    voters: ids(stored.voters),
-    learners: ids(stored.learners),
-    votersOutgoing: ids(stored.votersOutgoing),
-    learnersNext: ids(stored.learnersNext),
-    autoLeave: stored.autoLeave,
+    voters: convert(conf.voters),
+    learners: convert(conf.learners),
+    votersOutgoing: convert(conf.votersOutgoing),
+    learnersNext: convert(conf.learnersNext),
+    autoLeave: conf.autoLeave,
   }
 }

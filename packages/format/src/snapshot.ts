@@ -32,7 +32,7 @@ import { batchRecord, type BatchRecord } from './batch-record.ts'
 import { bodiesBytesMax, bundleBytesMax } from './command-bundle.ts'
 import { clusterId, digest, formatVersion, groupId, timeMs } from './common.ts'
 import { leafRecordBytesMax } from './leaf-record.ts'
-import { confState, type StoredConfState } from './membership.ts'
+import { confState, mapConfState, type StoredConfState } from './membership.ts'
 
 /** Bytes of every chunk but the last. */
 export const snapshotChunkBytes = 1_048_576
@@ -136,14 +136,7 @@ function isSorted(list: readonly Uint8Array[]): boolean {
 
 /** The configuration with its lists in the order that a manifest demands. */
 export function sortedConfState(state: StoredConfState): StoredConfState {
-  const sorted = (list: readonly Uint8Array[]): Uint8Array[] => [...list].sort(compareBytes)
-  return {
-    voters: sorted(state.voters),
-    learners: sorted(state.learners),
-    votersOutgoing: sorted(state.votersOutgoing),
-    learnersNext: sorted(state.learnersNext),
-    autoLeave: state.autoLeave,
-  }
+  return mapConfState(state, (ids) => ids.toSorted(compareBytes))
 }
 
 /** Bytes of chunk `number`, counted from 0. */

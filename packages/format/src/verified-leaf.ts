@@ -6,7 +6,7 @@
  */
 import { concatBytes, decode, DecodeError, equalBytes, isAllZero } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { batchRecord } from './batch-record.ts'
+import { batchRecord, type BatchRecord } from './batch-record.ts'
 import {
   commandBundle,
   keepsProof,
@@ -16,7 +16,7 @@ import {
   type CommandBundle,
   type CommandHead,
 } from './command-bundle.ts'
-import { leafRecord } from './leaf-record.ts'
+import { leafRecord, type LeafRecord } from './leaf-record.ts'
 import { leafKinds, suites } from './numbers.ts'
 
 /** `zeros`: exactly what an erasure leaves. A disk that has lost a block can leave the same. */
@@ -73,9 +73,14 @@ export function verifyLeaf({ entry, signed, body }: StoredLeaf, inTree: Uint8Arr
   return { entry, signed, body, kind, logTime, decided, bundle, bodies } as VerifiedLeaf
 }
 
+/** Decodes the record of a leaf of any kind, without verifying it. @throws DecodeError */
+export function recordIn(entry: Uint8Array): BatchRecord | LeafRecord {
+  // Both formats of records begin with a small map whose first value is the kind.
+  return entry[2] === leafKinds.batchRecord ? decode(batchRecord, entry) : decode(leafRecord, entry)
+}
+
 /** The second step of {@link verifyLeaf}, which does not decode the signed bytes. @throws as that function. */
 export function checkSigned({ entry, signed }: StoredLeaf): Pick<VerifiedLeaf, 'kind' | 'logTime' | 'decided'> {
-  // Both formats of records begin with a small map whose first value is the kind.
   if (entry[2] === leafKinds.batchRecord) {
     const { kind, logTime } = decode(batchRecord, entry)
     if (signed.length > 0) throw new LeafMismatch('signed', 'a batch record has bytes beside it')

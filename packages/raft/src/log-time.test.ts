@@ -1,15 +1,16 @@
 import { describe, expect, it } from 'vitest'
-import { lowerMedian, PeerClocks } from './log-time.ts'
+import { middleOf } from '@cipherlog/core'
+import { PeerClocks } from './log-time.ts'
 import { a, b, c, d, e, initialTimeMs, TestNode } from './raft.fixture.ts'
 
-describe('lowerMedian()', () => {
+describe('middleOf()', () => {
   it.each([
     [[5], 5],
     [[9, 2], 2],
     [[9, 10, 2], 9],
     [[4, 3, 2, 1], 2],
     [[1, 1, 9, 9, 9], 9],
-  ])('of %j is %i', (values, median) => expect(lowerMedian(values)).toBe(median))
+  ])('of %j is %i', (values, median) => expect(middleOf(values)).toBe(median))
 })
 
 describe('PeerClocks.stamp()', () => {

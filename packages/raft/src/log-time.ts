@@ -6,14 +6,8 @@
  * replica's broken clock, even the leader's, cannot move it further than the allowed error from a correct clock. Until
  * a quorum has answered, after an election or after sleep, time advances only as far as the host knows from other clocks.
  */
-import { majorityOf } from '@cipherlog/core'
+import { majorityOf, middleOf } from '@cipherlog/core'
 import type { PeerId } from './membership.ts'
-
-/** The middle of `values`, the lower of two: `values` is not empty. */
-export function lowerMedian(values: readonly number[]): number {
-  const sorted = values.toSorted((a, b) => a - b)
-  return sorted[Math.floor((sorted.length - 1) / 2)]!
-}
 
 /** Peer, time of its clock in ms, and the tick at which the answer came. */
 export type ClocksDump = readonly (readonly [PeerId, number, number])[]
@@ -58,7 +52,7 @@ export class PeerClocks {
     // Samples from before a sleep may count as recent, because a host ticks a sleeping group rarely.
     const earliest = Math.max(own.lastStamp, Math.min(own.clockMs, own.agreedMs ?? 0))
     if (clocks.length < majorityOf(voters.length)) return earliest
-    const median = lowerMedian(clocks)
+    const median = middleOf(clocks)
     const clamped = Math.min(Math.max(own.clockMs, median - maxErrorMs), median + maxErrorMs)
     return Math.max(earliest, clamped)
   }

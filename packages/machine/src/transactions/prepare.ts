@@ -5,6 +5,7 @@
 import { DecodeError, equalBytes, RefusedError } from '@cipherlog/core'
 import {
   erasesPartition,
+  trailBodyBytes,
   verdicts,
   type CommandArguments,
   type CommandBundle,
@@ -97,10 +98,7 @@ function hasRoom(held: readonly Lock[], size: number, share: number): boolean {
 
 /** The lengths come from the heads, because an auditor may lack the bodies. */
 function sizeOf({ heads }: CommandBundle, bytes: Uint8Array): number {
-  return heads.reduce(
-    (sum, { ciphertext, proof }) => sum + (ciphertext?.bytes ?? 0) + (proof?.bytes ?? 0),
-    bytes.length,
-  )
+  return bytes.length + trailBodyBytes(heads)
 }
 
 /** Whether the locks of the group let a well-formed command of any bundle pass. */

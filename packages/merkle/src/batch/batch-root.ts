@@ -66,8 +66,7 @@ export function assertBatchRoot(leafHashes: readonly Uint8Array[], twinRoot: Uin
  * @throws {@link InvariantViolation} if they differ.
  */
 export function rootOfBatch(leafHashes: readonly Uint8Array[]): Uint8Array {
-  const twin = new CompactRange()
-  for (const hash of leafHashes) twin.append(hash)
+  const twin = CompactRange.of(leafHashes)
   const root = twin.root()
   assertBatchRoot(leafHashes, root)
   return root

@@ -20,6 +20,13 @@ export class CompactRange {
   #size = 0
   #peaks: Uint8Array[] = []
 
+  /** The range of a tree with these leaves. @throws as {@link append}. */
+  static of(leafHashes: Iterable<Uint8Array>): CompactRange {
+    const range = new CompactRange()
+    for (const hash of leafHashes) range.append(hash)
+    return range
+  }
+
   /**
    * The range of a tree of `size` leaves.
    * @param peaks - roots of its perfect subtrees, largest first, 32 bytes each; copied.

@@ -2,9 +2,9 @@
  * Reads leaves of this replica's trail. Readers would refuse a leaf that the disk has damaged, but the replica would never learn
  * of it. So the damage is detected here: the trail is told, and the reader gets `ERR_UNAVAILABLE`.
  */
-import { concatBytes, decode, DecodeError, emptyBytes, equalBytes, VerificationError } from '@cipherlog/core'
+import { concatBytes, DecodeError, emptyBytes, equalBytes, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { batchRecord, bundleBytesMax, leafKinds, leafRecord, type CommandBundle } from '@cipherlog/format'
+import { bundleBytesMax, leafKinds, recordIn, type CommandBundle } from '@cipherlog/format'
 import { InclusionProofs } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion, type Checkpoint } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf, zeroedInLeaf, TrailDamagedError, type TrailReader } from '@cipherlog/storage'
@@ -78,9 +78,7 @@ const trailNumbers = new WeakMap<TrailReader, number>()
 let trailCount = 0
 
 export async function logTimeAt(trail: TrailReader, leaf: number): Promise<number> {
-  const record = await trail.readEntry(leaf)
-  // Both formats begin with a small map whose first value is the kind.
-  return record[2] === leafKinds.batchRecord ? decode(batchRecord, record).logTime : decode(leafRecord, record).logTime
+  return recordIn(await trail.readEntry(leaf)).logTime
 }
 
 /**

@@ -17,6 +17,7 @@ import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@ciph
 import { type Disk, type DiskFile, type DirectoryEntry, parentOf, replaceFileWith, withFile } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
+import { SerialQueue } from '../serial-queue.ts'
 import { tileOf } from '../trail/recover-trail.ts'
 import { readLeavesBeforeGap } from '../trail/trail-from.ts'
 import type { ArchiveFailures } from '../trail/trail-store.ts'
@@ -47,7 +48,7 @@ export class ArchivedDisk implements Disk {
   /** The full tiles that were here at the last listing and have not moved since, the oldest last, and the newest of all. */
   #listed: { readonly tiles: number[]; readonly newest: number } = { tiles: [], newest: 0 }
   /** Changes of old files run one after the other. */
-  #working: Promise<unknown> = Promise.resolve()
+  readonly #queue = new SerialQueue()
 
   private constructor(disk: Disk, openArchive: OpenArchive, marker: ArchiveMarker | undefined) {
     this.#disk = disk
@@ -116,14 +117,6 @@ export class ArchivedDisk implements Disk {
     return !('width' in tile) || tile.width === tileWidthMax
   }
 
-  #serially<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#working.then(work)
-    this.#working = result.catch(() => {
-      // The caller has this error already.
-    })
-    return result
-  }
-
   /** Runs `use` on the local copy of an old file. Returns undefined if there is none. */
   async #here<T>(path: string, use: (file: DiskFile) => Promise<T>): Promise<T | undefined> {
     const file = await unlessMissing(this.#disk.open(path, { readOnly: true }))
@@ -179,7 +172,7 @@ export class ArchivedDisk implements Disk {
   async open(path: string, options?: { readonly durable?: boolean; readonly readOnly?: boolean }): Promise<DiskFile> {
     if (!this.#isOld(path)) return this.#openHere(path, options)
     const change = (use: (file: DiskFile) => Promise<void>): Promise<void> =>
-      this.#serially(async () => {
+      this.#queue.run(async () => {
         await this.#bringBack(path)
         await withFile(this.#disk, path, use, { durable: options?.durable ?? false })
       })
@@ -189,7 +182,7 @@ export class ArchivedDisk implements Disk {
       write: (bytes, position) => change((file) => file.write(bytes, position)),
       truncate: (size) => change((file) => file.truncate(size)),
       // A file that has moved meanwhile is durable in the archive.
-      datasync: () => this.#serially(async () => void (await this.#here(path, (file) => file.datasync()))),
+      datasync: () => this.#queue.run(async () => void (await this.#here(path, (file) => file.datasync()))),
       close: () => Promise.resolve(),
     }
   }
@@ -253,7 +246,7 @@ export class ArchivedDisk implements Disk {
   rename(from: string, to: string): Promise<void> {
     // Each checkpoint is published by a rename, and must not wait for an upload.
     if (!this.#isOld(to)) return this.#disk.rename(from, to)
-    return this.#serially(async () => {
+    return this.#queue.run(async () => {
       await this.#disk.rename(from, to)
       // The archived copy may hold bodies that are erased in the new file.
       await this.#disk.syncDirectory(parentOf(to))
@@ -285,7 +278,7 @@ export class ArchivedDisk implements Disk {
    * @throws `ERR_UNAVAILABLE`; nothing is lost.
    */
   moveOldest(location: string, keepTiles: number): Promise<boolean> {
-    return this.#serially(async () => {
+    return this.#queue.run(async () => {
       // During a backfill only the tiles before the gap can move, because the marker names all tiles up to the last one moved.
       const end = (await readLeavesBeforeGap(this.#disk)) / tileWidthMax
       if (end === 0) return false

@@ -52,6 +52,7 @@ import {
   StorageFailedError,
   storageProblemOf,
 } from '../errors.ts'
+import { SerialQueue } from '../serial-queue.ts'
 import {
   snapshotsKept,
   type SnapshotDownload,
@@ -189,12 +190,12 @@ class FileSnapshots implements SnapshotStore {
   readonly #disk: Disk
   readonly #whole: Map<string, StoredSnapshot>
   /** Changes of the directory run one after the other. */
-  #working: Promise<unknown> = Promise.resolve()
+  readonly #working = new SerialQueue()
   /** The snapshot that is being made. */
   #taking: Promise<StoredSnapshot> | undefined
   #download: Download | undefined
   /** Downloads are opened one after the other. */
-  #opening: Promise<unknown> = Promise.resolve()
+  readonly #opening = new SerialQueue()
   #closed = false
 
   constructor(disk: Disk, whole: Map<string, StoredSnapshot>, found: Pick<SnapshotStore, 'damaged' | 'mended'>) {
@@ -384,11 +385,7 @@ class FileSnapshots implements SnapshotStore {
 
   #openSerially<T>(open: () => Promise<T>): Promise<T> {
     this.#checkOpen()
-    const result = this.#opening.then(open)
-    this.#opening = result.catch(() => {
-      // The caller has this error already.
-    })
-    return result
+    return this.#opening.run(open)
   }
 
   async #openDownload(snapshot: StoredSnapshot): Promise<Download> {
@@ -406,11 +403,7 @@ class FileSnapshots implements SnapshotStore {
 
   #serially<T>(work: () => Promise<T>): Promise<T> {
     this.#checkOpen()
-    const result = this.#working.then(() => guarded(work))
-    this.#working = result.catch(() => {
-      // The caller has this error already.
-    })
-    return result
+    return this.#working.run(() => guarded(work))
   }
 
   #checkOpen(): void {
@@ -419,8 +412,8 @@ class FileSnapshots implements SnapshotStore {
 
   async close(): Promise<void> {
     this.#closed = true
-    await Promise.allSettled([this.#taking, this.#opening])
-    await this.#working
+    await Promise.allSettled([this.#taking, this.#opening.idle])
+    await this.#working.idle
     await this.#download?.close()
   }
 }

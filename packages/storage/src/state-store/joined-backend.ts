@@ -9,6 +9,7 @@
  * everything is taken over, because a reader may have begun before.
  */
 import { array, bytes, concatBytes, decode, emptyBytes, encode, plainBytes, tuple } from '@cipherlog/core'
+import { SerialQueue } from '../serial-queue.ts'
 import { bytesOfKey, keyOfBytes } from './keys.ts'
 import type { Change, StateBackend } from './overlay-state-store.ts'
 import { type KeyRange, type StateLocation, stateKeyBytesMax } from './state-store.ts'
@@ -67,7 +68,7 @@ export class JoinedBackend implements StateBackend {
   readonly #otherLocation: OtherLocation
   #ranges: readonly OpenRange[]
   /** Writes wait for each other. */
-  #busy: Promise<unknown> = Promise.resolve()
+  readonly #queue = new SerialQueue()
   #isJoined = true
   /** Iterations that read the other state too. */
   #readers = 0
@@ -143,7 +144,7 @@ export class JoinedBackend implements StateBackend {
   }
 
   write(changes: Iterable<Change>): Promise<void> {
-    return this.#serially(() => this.#own.write(this.#redirected(changes)))
+    return this.#queue.run(() => this.#own.write(this.#redirected(changes)))
   }
 
   *#redirected(changes: Iterable<Change>): Generator<Change> {
@@ -158,7 +159,7 @@ export class JoinedBackend implements StateBackend {
   }
 
   takeOver(pairsMax: number): Promise<boolean> {
-    return this.#serially(async () => {
+    return this.#queue.run(async () => {
       const [range, ...others] = this.#ranges
       if (range === undefined) {
         if (this.#isJoined) await this.#finish()
@@ -218,27 +219,21 @@ export class JoinedBackend implements StateBackend {
 
   /** The copy is joined as well, so that it takes no time per value. */
   async copyTo(location: StateLocation): Promise<void> {
-    const isCopied = await this.#serially(async () => {
+    const isCopied = await this.#queue.run(async () => {
       if (this.#isJoined && !(await this.#otherLocation.copyTo(location))) return false
       await this.#own.copyTo(location)
       return true
     })
     if (isCopied) return
     while (await this.takeOver(takenAtOnce));
-    await this.#serially(() => this.#own.copyTo(location))
+    await this.#queue.run(() => this.#own.copyTo(location))
   }
 
   async close(): Promise<void> {
-    await this.#serially(async () => {
+    await this.#queue.run(async () => {
       await this.#own.close()
       await this.#leaveOther()
     })
-  }
-
-  #serially<T>(work: () => Promise<T>): Promise<T> {
-    const next = this.#busy.then(work)
-    this.#busy = next.catch(() => undefined)
-    return next
   }
 }
 

@@ -6,12 +6,11 @@
  */
 import { decode, emptyBytes, equalBytes, toHex, unlessMalformed } from '@cipherlog/core'
 import {
-  batchRecord,
   checkSigned,
   erasuresOf,
   groupCheckpoints,
   leafKinds,
-  leafRecord,
+  recordIn,
   signedLeafBytesMax,
   unsignedLeaf,
   verdicts,
@@ -136,12 +135,9 @@ export async function loggedChanges(
     }
   }
   if (next < size) unread.push({ from: next, to: size })
-  const { logTime, logIndex } = last === undefined ? { logTime: 0, logIndex: 0 } : recordOf(last)
+  const { logTime, logIndex } = last === undefined ? { logTime: 0, logIndex: 0 } : recordIn(last.entry)
   return { ...found, appends, size, publishedSize, logTime, logIndex, unread, log, groups }
 }
-
-const recordOf = ({ kind, entry }: VerifiedLeaf) =>
-  kind === leafKinds.batchRecord ? decode(batchRecord, entry) : decode(leafRecord, entry)
 
 /** The erasures of {@link loggedChanges}. Undefined if the trail is empty, or if a leaf from there on is unread. */
 export async function loggedErasures(trail: string | Disk, from: number): Promise<LoggedErasures[] | undefined> {

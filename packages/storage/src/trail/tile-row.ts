@@ -43,9 +43,7 @@ export function hashRow(level: number): TileRowFormat {
 
 /** The hash of a full tile, as it is stored in the level above. */
 export function rootOfTile(hashes: Uint8Array): Uint8Array {
-  const range = new CompactRange()
-  for (const hash of hashRow(0).parse(hashes)) range.append(hash)
-  return range.root()
+  return CompactRange.of(hashRow(0).parse(hashes)).root()
 }
 
 /** The leaf records. */

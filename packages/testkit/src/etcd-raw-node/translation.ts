@@ -5,6 +5,7 @@
  * `context` carries them as 8 bytes, big-endian. Digests and log times stay zero, because the view finds payloads by
  * index and term, and etcd's entries have no time.
  */
+import { mapConfState } from '@cipherlog/format/membership'
 import {
   type ConfState as CoreConfState,
   type EntryRef,
@@ -35,25 +36,11 @@ export interface Known {
 }
 
 export function toConfState(conf: CoreConfState): ConfState {
-  const ids = (peers: readonly string[]): number[] => peers.map(fromPeerId)
-  return {
-    voters: ids(conf.voters),
-    learners: ids(conf.learners),
-    votersOutgoing: ids(conf.votersOutgoing),
-    learnersNext: ids(conf.learnersNext),
-    autoLeave: conf.autoLeave,
-  }
+  return mapConfState(conf, (peers) => peers.map(fromPeerId))
 }
 
 export function fromConfState(conf: ConfState): CoreConfState {
-  const peers = (ids: readonly number[]): string[] => ids.map(toPeerId).sort()
-  return {
-    voters: peers(conf.voters),
-    learners: peers(conf.learners),
-    votersOutgoing: peers(conf.votersOutgoing),
-    learnersNext: peers(conf.learnersNext),
-    autoLeave: conf.autoLeave,
-  }
+  return mapConfState(conf, (ids) => ids.map(toPeerId).sort())
 }
 
 /** @throws {@link EtcdError} `ERR_RAFT_CONF_CHANGE` */

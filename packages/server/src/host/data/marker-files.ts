@@ -99,9 +99,7 @@ export const markerChecks: ReadonlyMap<string, (bytes: Uint8Array) => boolean> =
  * signed depends on it. A damaged file is ignored, which costs two more stops at that entry.
  */
 export function openApplyMarker(file: string, logger: Logger) {
-  return openMarkerFile(file, formats['apply-note'], {
-    onDamage: (err) => logger.warn({ file, err }, 'the marker file of earlier stops is damaged and is ignored'),
-  })
+  return openMarkerFile(file, formats['apply-note'], warnOfDamage(logger, file, 'the marker file of earlier stops'))
 }
 
 /**
@@ -109,26 +107,22 @@ export function openApplyMarker(file: string, logger: Logger) {
  * all erasures again.
  */
 export function openErasureMarker(file: string, logger: Logger) {
-  return openMarkerFile(file, formats['erasure-note'], {
-    onDamage: (err) => logger.warn({ file, err }, 'the marker file of finished erasures is damaged and is ignored'),
-  })
+  return openMarkerFile(
+    file,
+    formats['erasure-note'],
+    warnOfDamage(logger, file, 'the marker file of finished erasures'),
+  )
 }
 
 /** Records the packs that retention has swept. A damaged file is ignored: the node then scans its trails again. */
 export async function openSweepMarker(file: string, logger: Logger): Promise<Marker<SweepProgress>> {
-  const onDamage = (err: DecodeError): void =>
-    logger.warn({ file, err }, 'the marker file of retention is damaged and is ignored')
-  const marker = await openMarkerFile(file, formats['sweep-progress'], { onDamage })
+  const onDamage = warnOfDamage(logger, file, 'the marker file of retention')
+  const marker = await openMarkerFile(file, formats['sweep-progress'], onDamage)
   return {
     read() {
       const [content] = marker.read() ?? []
-      try {
-        return content && decode(sweepProgress, content, sweepProgressBytesMax)
-      } catch (error) {
-        // A later release may have written another version.
-        if (!(error instanceof DecodeError)) throw error
-        return void onDamage(error)
-      }
+      // A later release may have written another version.
+      return content && parseOrReport(plain(sweepProgress, sweepProgressBytesMax).parse, content, onDamage)
     },
     write(value) {
       const content = encode(sweepProgress, value)
@@ -139,16 +133,16 @@ export async function openSweepMarker(file: string, logger: Logger): Promise<Mar
 
 /** Holds the signed digests of the newest snapshots. A damaged file is ignored: the next snapshot brings another. */
 export function openBaseStatements(file: string, logger: Logger): Promise<Marker<SignedBase[]>> {
-  return openMarkerFile(file, formats['base-statements'], {
-    onDamage: (err) => logger.warn({ file, err }, 'the file of signed digests is damaged and is ignored'),
-  })
+  return openMarkerFile(file, formats['base-statements'], warnOfDamage(logger, file, 'the file of signed digests'))
 }
 
 /** Records where the scrubber of the trails is, and the damage that is not repaired yet. A damaged file begins a new pass. */
 export function openScrubMarker(file: string, logger: Logger): Promise<Marker<ScrubPosition>> {
-  return openMarkerFile(file, formats['scrub-note'], {
-    onDamage: (err) => logger.warn({ file, err }, 'the marker file of the trail scrubber is damaged and is ignored'),
-  })
+  return openMarkerFile(
+    file,
+    formats['scrub-note'],
+    warnOfDamage(logger, file, 'the marker file of the trail scrubber'),
+  )
 }
 
 /**
@@ -157,20 +151,26 @@ export function openScrubMarker(file: string, logger: Logger): Promise<Marker<Sc
  * chain verifies them again. A damaged file is ignored: the trail's policy chain has the same notes.
  */
 export async function openJoinNotes(file: string, logger: Logger): Promise<MemberStores['joinNotes']> {
-  const marker = await openMarkerFile(file, formats['join-notes'], {
-    onDamage: (err) => logger.warn({ file, err }, 'the file of transition notes is damaged and is ignored'),
-  })
+  const marker = await openMarkerFile(
+    file,
+    formats['join-notes'],
+    warnOfDamage(logger, file, 'the file of transition notes'),
+  )
   return { read: () => marker.read() ?? [], write: (notes) => marker.write([...notes]) }
+}
+
+function warnOfDamage(logger: Logger, file: string, what: string) {
+  return (err: DecodeError): void => logger.warn({ file, err }, `${what} is damaged and is ignored`)
 }
 
 /**
  * Opens `file`, which may be missing.
- * @param options.onDamage - a damaged file is reported to it and counts as missing.
+ * @param onDamage - a damaged file is reported to it and counts as missing.
  */
 async function openMarkerFile<T>(
   file: string,
   { parse, format }: MarkerFormat<T>,
-  { onDamage }: { readonly onDamage: (error: DecodeError) => void },
+  onDamage: (error: DecodeError) => void,
 ): Promise<Marker<T>> {
   const bytes = await readIfThere(file)
   let current = bytes && parseOrReport(parse, bytes, onDamage)

@@ -1,8 +1,8 @@
 /** Finds drops that no progress records: those of releases up to 0.4.0, and those from before the marker was lost. */
 import type { Ledger } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
+import { packLeaves } from '../erase/erased-leaves.ts'
 import { logTimeAt } from '../trail-leaves.ts'
-import { packLeaves } from './sweep-progress.ts'
 import { SweptPack } from './swept-pack.ts'
 
 /** @returns a leaf in the newest pack with zeros for a body with a retention, after which there are no such zeros. */

@@ -4,6 +4,7 @@
  */
 import { doubledPause, errorCode, type Clock } from '@cipherlog/core'
 import { agreedNow } from '../cluster-time.ts'
+import { packLeaves } from '../erase/erased-leaves.ts'
 import type { GroupMember } from '../group-member.ts'
 import { logTimeAt } from '../trail-leaves.ts'
 import { transientCodes, type EarlierLogs } from '../erase/earlier-logs.ts'
@@ -12,7 +13,7 @@ import { findLastDropped } from './last-dropped.ts'
 import { overdueMs } from './overdue-bodies.ts'
 import type { RetentionSweepOptions } from './retention-sweep.ts'
 import { RetentionSweeps } from './retention-sweeps.ts'
-import { packLeaves, type SweepProgress } from './sweep-progress.ts'
+import type { SweepProgress } from './sweep-progress.ts'
 import { isUnreadable } from './swept-pack.ts'
 
 /** A log that fills a pack in an hour replaces its snapshots and entries by itself, so its copies are removed only this often. */

@@ -8,10 +8,9 @@ import type { Clock, Logger } from '@cipherlog/core'
 import type { SweepProgress as StoredSweeps, SweptLog, SweptTrail } from '@cipherlog/format/sweep-progress'
 import type { ErasedBodies } from '@cipherlog/storage'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
+import { packLeaves } from '../erase/erased-leaves.ts'
 import type { Marker } from '../marker.ts'
 import { PackRanges } from './pack-ranges.ts'
-
-export const packLeaves = 256
 /** The least time between two writes of the marker. Each stored entry adds a millisecond, so a large one is written rarely. */
 const saveMs = 10_000
 

@@ -11,8 +11,8 @@ import {
   type ErasedBodies,
   type TrailReader,
 } from '@cipherlog/storage'
+import { packLeaves } from '../erase/erased-leaves.ts'
 import { isBundle } from '../trail-leaves.ts'
-import { packLeaves } from './sweep-progress.ts'
 
 /** Decoding a larger file without a pause would hold up the node. */
 const wholeBytesMax = 1024 * 1024

@@ -10,6 +10,7 @@
  */
 import { toHex } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
+import { packLeaves } from '../erase/erased-leaves.ts'
 import {
   changeablePacks,
   restFactor,
@@ -19,7 +20,6 @@ import {
   type SweptLog,
 } from './retention-sweep.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
-import { packLeaves } from './sweep-progress.ts'
 import { groupByLeaf, isClosed, isUnreadable, SweptPack, type BundleLeaf } from './swept-pack.ts'
 import { logTimeAt } from '../trail-leaves.ts'
 import { expiryOf } from './overdue-bodies.ts'
