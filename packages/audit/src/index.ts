@@ -1,6 +1,6 @@
 /** Verifies a whole trail offline, without a server or a secret. For Node and browsers. */
 export { auditTrail, rebuildState, type AuditOptions, type RebuiltGroup, type RebuiltState } from './audit-trail.ts'
-export type { AuditedGroup, AuditedTransactions, AuditRemark, AuditReport, FindingCode } from './report.ts'
+export type { AuditedGroup, AuditRemark, AuditReport, FindingCode } from './report.ts'
 export type { AcceptedGaps, AuditGap } from './losses/gaps.ts'
 export type {
   ErasureEntry,

@@ -1,5 +1,5 @@
 /** A client replaces the key with which it signs. */
-import { record, tuple, type TypeOf } from '@cipherlog/core'
+import { record, tuple } from '@cipherlog/core'
 import { clusterId, id16, publicKey, signature } from './common.ts'
 
 export const changeClientKey = record('change-client-key', {
@@ -13,7 +13,6 @@ export const changeClientKey = record('change-client-key', {
    */
   signature: [4, signature],
 })
-export type ChangeClientKey = TypeOf<typeof changeClientKey>
 
 /** The message that the current key signs, with label `client-key`: CBOR [cluster, client, new key]. */
 export const clientKeyClaim = tuple(clusterId, id16, publicKey)

@@ -25,7 +25,6 @@ export const confirmationRequest = record(
     max: [6, uint(256, 1)],
   },
 )
-export type ConfirmationRequest = TypeOf<typeof confirmationRequest>
 
 /** A stored key and the position of its newest command. */
 export const confirmedKey = record('confirmed-key', {

@@ -51,7 +51,6 @@ export const circuitRule = record('circuit-rule', {
   /** SHA-256 of the stored circuit file, which has the witness program and the proving key. */
   file: [3, digest],
 })
-export type CircuitRule = TypeOf<typeof circuitRule>
 
 /** The arguments of a proven put. Both numbers are big-endian, and must be below the order of the field. */
 export const transition = record(

@@ -23,4 +23,3 @@ export const quarantine = record('quarantine', {
 export type Quarantine = TypeOf<typeof quarantine>
 
 export const signedQuarantine = tuple(bytes(1, 256), array(roleSignature, 16, 1))
-export type SignedQuarantine = TypeOf<typeof signedQuarantine>

@@ -131,10 +131,6 @@ export class Progress {
     this.#sentCommit = commit
   }
 
-  pause(): void {
-    this.#flowPaused = true
-  }
-
   /** The peer has answered a heartbeat, so unanswered messages count as lost. */
   resume(): void {
     this.#flowPaused = false

@@ -2,23 +2,8 @@
  * The registry records who may sign, seal, read and cosign. This package also verifies checkpoints, receipts and
  * registry proofs.
  */
-export {
-  Registry,
-  type CheckContext,
-  type CheckedKeyEvent,
-  type DuplicateKeyEvent,
-  type LeafStamp,
-  type StampedKeyEvent,
-} from './registry.ts'
-export {
-  verifyRegistryProof,
-  type LaterEvents,
-  type ProvenRegistry,
-  type RegistryProof,
-  type RememberedRegistry,
-  type StaleCause,
-  type UnprovenReason,
-} from './registry-proof.ts'
+export { Registry } from './registry.ts'
+export { verifyRegistryProof, type LaterEvents, type StaleCause } from './registry-proof.ts'
 export {
   checkApplied,
   decodeReceipt,
@@ -45,7 +30,7 @@ export {
   type RootAttestation,
 } from './verify/group-directory.ts'
 export { directoryHash, hasDirectory, openDirectory, openLastBatch, wrongDirectory } from './verify/whole-directory.ts'
-export { openRootRecord, syncRegistry, type SyncedEvent, type SyncedRegistry } from './verify/root-attestation.ts'
+export { openRootRecord, syncRegistry, type SyncedRegistry } from './verify/root-attestation.ts'
 export {
   afterAnswer,
   answerKind,
@@ -57,32 +42,22 @@ export {
   problemOfOrder,
   alignSplitKey,
   successorsOf,
-  type CheckedCheckpoint,
   type GroupsAfter,
-  type SuccessorParts,
 } from './verify/group-orders.ts'
 export type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 export { findEventTime } from './verify/event-time.ts'
-export { openPolicyChain, PolicyView, type PolicySet } from './verify/policy-chain.ts'
+export { openPolicyChain, PolicyView } from './verify/policy-chain.ts'
 export { isLostLeaf, isLostTree, openRescuedEnd, rescuedNote, tailOf, type Restores } from './verify/rescued-end.ts'
 export { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-export {
-  noteKeysOf,
-  verifyCheckpoint,
-  type CheckpointDemand,
-  type SetCosignatures,
-  type VerifiedCheckpoint,
-} from './verify/checkpoint-policy.ts'
+export { noteKeysOf, verifyCheckpoint, type VerifiedCheckpoint } from './verify/checkpoint-policy.ts'
 export {
   describeSplitView,
   formatSplitView,
   verifySplitView,
-  type CheckedSplitView,
-  type ExpectedSigners,
   type SignedView,
   type SplitView,
 } from './verify/split-view.ts'
-export { decodeTrustPolicy, encodeTrustPolicy, trustPolicyBytesMax } from './verify/trust-policy.ts'
+export { decodeTrustPolicy, encodeTrustPolicy } from './verify/trust-policy.ts'
 export {
   assembleGenesis,
   clusterOf,
@@ -90,7 +65,6 @@ export {
   defaultLimits,
   openGenesis,
   signGenesis,
-  type OpenedGenesis,
   type Possession,
 } from './model/genesis.ts'
 export {
@@ -99,7 +73,6 @@ export {
   decodeKeyEvent,
   operatorSignature,
   positionAfter,
-  signedKeyEventBytesMax,
   signKeyEvent,
   type ChainPosition,
   type OpenedKeyEvent,
@@ -107,28 +80,14 @@ export {
 export { clientKeySignature, hasSigned } from './events/check-client.ts'
 export { backupAnnouncedMsMax, signAsClient, signAsNode } from './events/signed-alone.ts'
 export { openListing } from './events/listing.ts'
-export {
-  signersOf,
-  type OperatorSignature,
-  type OperatorSigner,
-  type SigningRole,
-} from './model/operator-signatures.ts'
+export { signersOf, type OperatorSigner, type SigningRole } from './model/operator-signatures.ts'
 export { checkEventSignatures, isSameOperators, type OperatorSet } from './events/operator-sets.ts'
+export { buildQuarantine, openQuarantine, signQuarantine } from './events/quarantine.ts'
 export {
-  assembleQuarantine,
-  buildQuarantine,
-  openQuarantine,
-  quarantineSignature,
-  signQuarantine,
-  type QuarantineContext,
-} from './events/quarantine.ts'
-export {
-  applicationMachinesSince,
   idempotencyKeyMs,
   acceptsRangeCircuit,
   adjustmentsSince,
   rangeCircuits,
-  rangeProofsSince,
   transactionsSince,
   cellNamesSince,
   erasureEndsBatchSince,
@@ -143,10 +102,8 @@ export {
   rekeySince,
   claimsSince,
   erasureWithoutKeySince,
-  isolatedMachinesSince,
   indexesSince,
   keyCommitmentsSince,
-  noDeleteSince,
   retentionFromEndSince,
   lastingQuarantinesSince,
   unerasedConditionsSince,
@@ -166,15 +123,7 @@ export {
   unknownRules,
 } from './model/rules.ts'
 export type { DeclaredFlags } from './model/declarations.ts'
-export {
-  assembleGroupStart,
-  buildGroupStart,
-  groupStartSignature,
-  openGroupStart,
-  signGroupStart,
-  type ContinuedLog,
-  type OpenedGroupStart,
-} from './events/group-start.ts'
+export { buildGroupStart, openGroupStart, signGroupStart, type OpenedGroupStart } from './events/group-start.ts'
 export {
   endorseSignature,
   keyVersionDigest,
@@ -202,19 +151,12 @@ export {
   activeVersion as activeVersionOf,
   dueAt,
   endsAt,
-  keyStateAt,
   readersOf,
-  type Ending,
   type KeysetEntry,
   type KeyVersionEntry,
 } from './model/key-versions.ts'
-export {
-  batchLeavesMax,
-  cosignerMemberOf,
-  transitionCosignersMax,
-  type CosignerSetEntry,
-} from './model/cosigner-sets.ts'
-export { checkDefinition, checkVector, vectorMargin } from './events/check-namespace.ts'
+export { batchLeavesMax, cosignerMemberOf, type CosignerSetEntry } from './model/cosigner-sets.ts'
+export { checkDefinition, checkVector } from './events/check-namespace.ts'
 export { checkNotOfTrustees, dealerStatement, problemOfThreshold } from './events/check-poll.ts'
 export {
   ballotStatementOf,
@@ -240,7 +182,6 @@ export {
   statisticsNamed,
   storedNameOf,
 } from './model/statistics-names.ts'
-export type { RegistryRefusalCode } from './model/refusal.ts'
 export { companionOf, type NamespaceIndexes } from './events/indexes.ts'
 export {
   checkOwnCircuits,

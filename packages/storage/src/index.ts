@@ -9,13 +9,11 @@ export {
   type DataIdentity,
 } from './data-directory.ts'
 export { createFileWal, createMemoryWal } from './wal/segmented-wal.ts'
-export { createScrubber, type Scrubber, type ScrubberOptions } from './wal/scrubber.ts'
+export { createScrubber, type Scrubber } from './wal/scrubber.ts'
 export type {
   Wal,
   WalAppend,
-  WalBase,
   WalContents,
-  WalDamage,
   WalDamagePolicy,
   WalRecovery,
   WalEntry,
@@ -23,22 +21,17 @@ export type {
   WalIdentity,
   WalOptions,
   WalRepair,
-  WalRepairs,
   WalRetention,
-  WalScrub,
-  WalRecoveryEnd,
 } from './wal/wal.ts'
 export { checkTrail } from './fsck/check-trail.ts'
 export { fsck } from './fsck/fsck.ts'
-export type { FsckGroup, FsckOptions, FsckProblem, FsckReport, FsckStore } from './fsck/report.ts'
+export type { FsckReport } from './fsck/report.ts'
 export { createLevelStateStore, joinLevelStates, stateDatabase } from './state-store/level-state-store.ts'
 export { LevelTables } from './tables/level-tables.ts'
 export { createScratch, ownScratchIn, withScratchTables } from './tables/scratch-tables.ts'
 export { createMemoryStateStore } from './state-store/memory-state-store.ts'
 export {
-  stateKeyBytesMax,
   type KeyRange,
-  type PendingBatch,
   type StateMemory,
   type StateLocation,
   type StateReplacement,
@@ -53,27 +46,14 @@ export { archivedDisk } from './archive/open-archive.ts'
 export { openEndedTrail, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { isIndexDamage, openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'
 export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
-export {
-  loggedChanges,
-  loggedErasures,
-  unreadInAll,
-  type LeafRange,
-  type LoggedErasures,
-} from './trail/logged-erasures.ts'
+export { loggedChanges, unreadInAll, type LeafRange } from './trail/logged-erasures.ts'
 export { limitTileCaches } from './trail/tiles.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
-export {
-  beginFileTrail,
-  findCheckpoint,
-  beginTrail,
-  fetchFileTrail,
-  openMendedTrail,
-  type KnownTree,
-} from './trail/fetch-trail.ts'
+export { beginFileTrail, findCheckpoint, beginTrail, openMendedTrail, type KnownTree } from './trail/fetch-trail.ts'
 export { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
 export { diskSource } from './trail/fill/copies.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'
-export { readTrailEdge, trailEdge, type TrailEdge } from './trail/trail-edge.ts'
+export { readTrailEdge, trailEdge } from './trail/trail-edge.ts'
 export type {
   ErasedBodies,
   AskedBodies,
@@ -85,7 +65,6 @@ export type {
   TrailFile,
   TrailRepair,
   TrailLeaf,
-  TrailPublication,
   TrailReader,
   TrailSource,
   TrailStore,
@@ -95,32 +74,24 @@ export { openFileSnapshots, openMemorySnapshots } from './snapshots/file-snapsho
 export {
   snapshotsKept,
   type SnapshotDownload,
-  type SnapshotHead,
   type SnapshotStore,
   type StoredSnapshot,
 } from './snapshots/snapshot-store.ts'
 export { copyFolderWithHoles, syncFolder, writeFileWithHoles } from './disk/copy-files.ts'
 export { blockBytes, filledBytes, isZero } from './disk/holes.ts'
-export { createMemoryDisk, type DiskFault, type DiskOperation, type MemoryDisk } from './disk/memory-disk.ts'
+export { createMemoryDisk, type MemoryDisk } from './disk/memory-disk.ts'
 export { spaceOfDisk } from './disk/disk-space.ts'
 export { createFileDisk } from './disk/file-disk.ts'
-export { replaceFile, type DirectoryEntry, type Disk, type DiskFile } from './disk/disk.ts'
+export { replaceFile, type Disk, type DiskFile } from './disk/disk.ts'
 export {
-  SnapshotDamagedError,
-  SnapshotUnknownError,
   StateDamagedError,
   StorageClosedError,
   StorageFailedError,
   storageProblemOf,
   opening,
-  type StorageProblem,
   TrailDamagedError,
-  TrailNotHereError,
   TrailShortError,
-  WalCorruptError,
-  WalFencedError,
   WalPayloadDamagedError,
-  WalReadOnlyError,
   WalRepairMismatchError,
 } from './errors.ts'
 export { openTilesPath } from './trail/fill/open-tiles.ts'

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { trailFiles } from '@cipherlog/audit'
 import { emptyBytes, encode, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, erasuresOf, suites } from '@cipherlog/format'
-import { loggedChanges, loggedErasures } from '@cipherlog/storage'
+import { loggedChanges } from '@cipherlog/storage'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -170,3 +170,10 @@ test('a rescue finds the erasures among the leaves that it leaves out, although 
     if (erasuresOf(verified).names.length > 0) erasing.push(index)
   expect(erasing).toEqual([from, last])
 })
+
+/** Undefined if the trail is empty, or if a leaf from there on is unread. */
+async function loggedErasures(trail: string, from: number) {
+  const { erasures, unread, size } = await loggedChanges(trail, from)
+  if (size === 0 || unread.length > 0) return undefined
+  return erasures.map(({ leaf, names, subjects, partitions }) => ({ leaf, names, subjects, partitions }))
+}

@@ -72,7 +72,6 @@ const seedFrom = (random: Random): ArrayBuffer => copyOf(random.bytes(64)).buffe
 /** Bytes of an X-Wing seed, public key and encapsulated key. */
 export const readerSecretKeyBytes = 32
 export const readerPublicKeyBytes = 1216
-export const encapsulatedKeyBytes = 1120
 
 export interface ReaderKeyPair {
   /** X-Wing seed, 32 bytes. */

@@ -9,8 +9,7 @@ export {
   verifyAhead,
   verifyLabelled,
   type LabelledSignature,
-  type SigningKeyPair,
   type VerifyBeside,
 } from './signature.ts'
 export { besideByWebCrypto } from './web-crypto.ts'
-export { isExternalKey, seedOf, useExternalKey, type ExternalKey } from './external-keys.ts'
+export { isExternalKey, seedOf, useExternalKey } from './external-keys.ts'

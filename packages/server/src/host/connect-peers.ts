@@ -91,7 +91,6 @@ export async function connectPeers(
   const administrators = createClusterServer({
     backups: new BackupSource({
       dataDir: context.config.dataDir,
-      machinesDir: context.config.machinesDir,
       replica: selfId,
       groups,
       onLag: (lagMs) => follower.record(lagMs, clock.now()),

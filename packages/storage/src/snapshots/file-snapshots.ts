@@ -318,11 +318,6 @@ class FileSnapshots implements SnapshotStore {
     if (reader.pairs !== manifest.pairs) throw badStream(digest, `The snapshot has ${reader.pairs} pairs.`)
   }
 
-  async verify(digest: Uint8Array): Promise<void> {
-    const pairs = this.pairs(digest)
-    while ((await pairs.next()).done !== true);
-  }
-
   // Removing
 
   remove(digest: Uint8Array): Promise<void> {

@@ -55,8 +55,6 @@ export interface SnapshotStore {
    * is malformed: remove it.
    */
   pairs(digest: Uint8Array): AsyncGenerator<SnapshotPair>
-  /** Reads and checks a whole snapshot. @throws as `pairs`. */
-  verify(digest: Uint8Array): Promise<void>
   /** Removes a snapshot. Nothing happens if there is none. */
   remove(digest: Uint8Array): Promise<void>
   /** Removes all but the newest `keep` snapshots, at least 1; default 2. */

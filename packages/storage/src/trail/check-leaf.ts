@@ -3,7 +3,6 @@ import { decode } from '@cipherlog/core'
 import {
   commandsWith,
   findWrongBody,
-  keepsProof,
   LeafMismatch,
   leafRecord,
   splitBodies,
@@ -33,7 +32,6 @@ export function verdictsOfLeaf(entry: Uint8Array): readonly number[] {
  * Returns the bodies of a leaf in the trail, one by one.
  * @param wanted - the only command whose bodies are checked; undefined: all.
  * @param erased - commands whose bodies are erased. The result has none for them.
- * @param decided - the verdicts of the bundle, if the proofs that an erasure leaves are to be checked and returned.
  * @throws DecodeError if the heads name other bodies.
  */
 export function bodiesOfLeaf(
@@ -41,12 +39,9 @@ export function bodiesOfLeaf(
   body: Uint8Array,
   wanted?: number,
   erased: readonly number[] = [],
-  decided: readonly number[] = [],
 ): CommandBodies[] {
   const bodies = splitBodies(heads, body, parts)
-  for (const command of erased) {
-    bodies[command] = keepsProof(heads[command]!, decided[command]) ? { proof: bodies[command]!.proof } : {}
-  }
+  for (const command of erased) bodies[command] = {}
   if (findWrongBody(heads, bodies, wanted) !== undefined) throw wrongBody()
   return bodies
 }

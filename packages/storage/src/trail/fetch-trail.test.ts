@@ -5,7 +5,7 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { checkTrail } from '../fsck/check-trail.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
 import { diskSource } from './fill/copies.ts'
-import { beginTrail, fetchTrail } from './fetch-trail.ts'
+import { beginTrail } from './fetch-trail.ts'
 import { makeLeaves } from './leaves.fixture.ts'
 import { openEndedTrail, openMemoryTrail } from './open-trail.ts'
 import { readSlot } from './pack.ts'
@@ -40,7 +40,18 @@ async function filesOn(disk: MemoryDisk): Promise<(readonly [string, Uint8Array]
 
 const treeOf = (treeSize: number) => ({ treeSize, rootHash: rootAt(treeSize) })
 
-describe('fetchTrail()', () => {
+async function fetchTrail(...[disk, tree, source]: Parameters<typeof beginTrail>) {
+  const trail = await beginTrail(disk, tree, source)
+  try {
+    while (trail.trailFrom > 0) await trail.backfill({ sources: [source] })
+    return trail
+  } catch (error) {
+    await trail.close()
+    throw error
+  }
+}
+
+describe('beginTrail() and a backfill', () => {
   it.each([2, 256, 257, 700])('fetches a trail of %i leaves, byte for byte', async (size) => {
     const original = await publishedTrail(size)
     const disk = createMemoryDisk()
@@ -50,7 +61,7 @@ describe('fetchTrail()', () => {
     expect(await filesOn(disk)).toEqual(await filesOn(original))
   })
 
-  it('resumes after an interruption, and has no checkpoint until it is complete', async () => {
+  it('resumes after an interruption', async () => {
     const original = diskSource(await publishedTrail(700))
     const asked: string[] = []
     const failing: TrailSource = {
@@ -61,7 +72,6 @@ describe('fetchTrail()', () => {
     }
     const disk = createMemoryDisk()
     expect(await codeOf(fetchTrail(disk, treeOf(700), failing))).toBe('ERR_TRAIL_BACKFILL')
-    expect(disk.paths()).not.toContain('checkpoint')
     expect(asked).toContain(entriesPath(1))
     asked.length = 0
     expect(await codeOf(fetchTrail(disk, treeOf(700), failing))).toBe('ERR_TRAIL_BACKFILL')

@@ -1,9 +1,8 @@
 /**
- * Fetches a whole trail of known size and root from a replica, such as that of a generation before a restore.
+ * Begins or mends a trail of known size and root from a replica, such as that of a generation before a restore.
  * Everything is verified: the last leaves and tiles against the root, and all earlier files against those.
  *
- * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint has them all. Bodies among the last leaves may be
- * zeros for an unknown reason, so the caller scrubs those with a judge.
+ * Bodies among the last leaves may be zeros for an unknown reason, so the caller scrubs those with a judge.
  */
 import {
   DecodeError,
@@ -47,7 +46,7 @@ import { intactNote, noteBytesMax } from './published-notes.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
 import { hashRow, tileBytes } from './tile-row.ts'
 import { holdPublished, readTrailFrom, writeTrailFrom } from './trail-from.ts'
-import type { NoteCheck, TrailCopies, TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
+import type { NoteCheck, TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
 
 /** Size and root of a tree, as they were signed. */
 export interface KnownTree {
@@ -57,58 +56,23 @@ export interface KnownTree {
   readonly isIntactNote?: NoteCheck | undefined
 }
 
-/**
- * Fetches the trail of `tree` to `directory`, which must not be open. Existing files that fit are kept, so an
- * interrupted download continues.
- * @param source - has the end of the trail.
- * @param copies - have the older leaves. Default: the source.
- * @throws `ERR_TRAIL_BACKFILL`, `ERR_SNAPSHOT_TRAIL` if the source lacks a file or has another trail: ask another
- *   source. `ERR_STORAGE_FAILED`.
- */
-export async function fetchFileTrail(
-  directory: string,
-  tree: KnownTree,
-  source: TrailSource,
-  copies?: TrailCopies,
-): Promise<TrailStore> {
-  await opening(`the trail in ${directory}`, () => createDirectory(directory))
-  return fetchTrail(await archivedDisk(directory), tree, source, copies)
-}
-
 /** As {@link beginTrail}, in a directory that must not be open. */
 export async function beginFileTrail(directory: string, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
   await opening(`the trail in ${directory}`, () => createDirectory(directory))
   return beginTrail(await archivedDisk(directory), tree, source)
 }
 
-/** As {@link fetchFileTrail}, on any disk. */
-export async function fetchTrail(
-  disk: Disk,
-  tree: KnownTree,
-  source: TrailSource,
-  copies: TrailCopies = { sources: [source] },
-): Promise<TrailStore> {
-  const publication = await publicationOf(source, disk, tree)
-  const trail = await openEnd(disk, tree, source)
-  try {
-    while (trail.trailFrom > 0) await trail.backfill(copies)
-    await trail.publish(publication)
-    return trail
-  } catch (error) {
-    await trail.close()
-    throw error
-  }
-}
-
 /**
  * Begins the trail of `tree` on an empty disk, or one with an older part of it: with its last leaves and its
  * checkpoint. The older leaves follow by `bring` and `backfill`.
- * @throws as {@link fetchFileTrail}
+ * @param source - has the end of the trail.
+ * @throws `ERR_TRAIL_BACKFILL`, `ERR_SNAPSHOT_TRAIL` if the source lacks a file or has another trail: ask another
+ *   source. `ERR_STORAGE_FAILED`.
  */
 export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
   const publication = await publicationOf(source, disk, tree)
   await holdPublished(disk)
-  const trail = await openEnd(disk, tree, source, true)
+  const trail = await openEnd(disk, tree, source)
   await trail.publish(publication)
   return trail
 }
@@ -188,10 +152,10 @@ export function findCheckpoint(
 }
 
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */
-async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource, takesZeros = false): Promise<TrailStore> {
+async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
   await disk.remove('checkpoint')
   await disk.syncDirectory('')
-  if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, disk, tree, takesZeros)))
+  if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, disk, tree, true)))
   return openTrail(disk, tree.treeSize).catch((error: unknown) => {
     // The disk has damaged a new file, so the caller begins again.
     if (error instanceof TrailShortError || error instanceof TrailDamagedError)

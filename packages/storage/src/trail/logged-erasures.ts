@@ -139,13 +139,6 @@ export async function loggedChanges(
   return { ...found, appends, size, publishedSize, logTime, logIndex, unread, log, groups }
 }
 
-/** The erasures of {@link loggedChanges}. Undefined if the trail is empty, or if a leaf from there on is unread. */
-export async function loggedErasures(trail: string | Disk, from: number): Promise<LoggedErasures[] | undefined> {
-  const { erasures, unread, size } = await loggedChanges(trail, from)
-  if (size === 0 || unread.length > 0) return undefined
-  return erasures.map(({ leaf, names, subjects, partitions }) => ({ leaf, names, subjects, partitions }))
-}
-
 /** The leaves that some copy of a log should have, and that none has verified. All must have been read from the same leaf on. */
 export function unreadInAll(copies: readonly Pick<LoggedChanges, 'size' | 'unread'>[]): LeafRange[] {
   let left: LeafRange[] = [{ from: 0, to: Infinity }]

@@ -81,10 +81,6 @@ export class Packs {
     this.#table = table
   }
 
-  partOf(leaf: TrailLeaf): Uint8Array {
-    return this.#kind.partOf(leaf)
-  }
-
   /**
    * Appends leaves. Writes the data before the table that names it, so that a reader of the directory never finds a
    * slot without its data.

@@ -397,16 +397,16 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         expect(await wal.read(group, 3, 3, 1e6)).toEqual(entries(2, 3, 3).entries)
       }
       for (const wrong of [utf8('2/3'), utf8('2/22'), new Uint8Array(0)]) {
-        expect(await codeOf(wal.repair(group, 2, wrong))).toBe('ERR_WAL_REPAIR_MISMATCH')
+        expect(await codeOf(wal.repairAll(group, [{ index: 2, payload: wrong }]))).toBe('ERR_WAL_REPAIR_MISMATCH')
       }
-      expect(await codeOf(wal.repair(group, 5, utf8('2/5')))).toBe('RangeError')
+      expect(await codeOf(wal.repairAll(group, [{ index: 5, payload: utf8('2/5') }]))).toBe('RangeError')
       await Promise.all([
-        wal.repair(group, 2, utf8('2/2')),
+        wal.repairAll(group, [{ index: 2, payload: utf8('2/2') }]),
         wal.append(entries(2, 5, 5)),
-        wal.repair(group, 4, utf8('2/4')),
+        wal.repairAll(group, [{ index: 4, payload: utf8('2/4') }]),
       ])
       expect(wal.holes(group)).toEqual([])
-      await wal.repair(group, 2, utf8('2/2'))
+      await wal.repairAll(group, [{ index: 2, payload: utf8('2/2') }])
       expect(await wal.read(group, 1, 5, 1e6)).toEqual(entries(2, 1, 5).entries)
       const after = await reopen()
       expect([after.damage, after.group(group).holes]).toEqual([[], []])
@@ -443,7 +443,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(await wal.read(group, 3, 3, 1)).toEqual(entries(2, 3, 3).entries)
       for (const write of [
         wal.append(entries(2, 4, 4)),
-        wal.repair(group, 2, utf8('2/2')),
+        wal.repairAll(group, [{ index: 2, payload: utf8('2/2') }]),
         wal.compactTo(group, 1),
         wal.scrub(1),
         wal.finishRecovery(group, {
@@ -456,7 +456,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       await wal.close()
       expect(await place.readFile(firstWal)).toEqual(before)
       expect((await reopen()).readOnly).toBe(false)
-      await wal.repair(group, 2, utf8('2/2'))
+      await wal.repairAll(group, [{ index: 2, payload: utf8('2/2') }])
       for (const onDamage of ['refuseStart', 'alertAndContinue'] as const) {
         expect(await reopen({ onDamage })).toMatchObject({ readOnly: false, damage: [] })
       }
@@ -601,7 +601,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(await wal.scrub(1e6)).toMatchObject({ holes, finished: true })
       expect(await wal.scrub(1e6)).toMatchObject({ holes: [], finished: true })
       expect(listOf({ refs: wal.holes(group) })).toEqual(['1/2'])
-      await wal.repair(group, 2, utf8('1/2'))
+      await wal.repairAll(group, [{ index: 2, payload: utf8('1/2') }])
       expect(await place.readFile(firstWal)).toEqual(good[0])
       for (const [name, at] of [
         [firstWal, 512 + 20],
@@ -628,7 +628,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(contents.damage.map(({ outcome }) => outcome)).toEqual(['hole', 'mended'])
       expect(contents.group(group).hardState).toEqual({ term: 3, votedFor: peer, commit: 2 })
       expect(listOf(contents.group(group))).toEqual(['3/1', '3/2', '3/3'])
-      await wal.repair(group, 2, utf8('3/2'))
+      await wal.repairAll(group, [{ index: 2, payload: utf8('3/2') }])
       await wal.append({ ...entries(4, 4, 5), hardState: { term: 4, votedFor: undefined, commit: 3 } })
       const after = await reopen()
       expect([await place.readFile(firstWal), await place.readFile(firstRefs)]).toEqual([files.wal, files.refs])

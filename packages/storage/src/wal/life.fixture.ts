@@ -120,7 +120,9 @@ export async function checkAndHeal(wal: Wal, contents: WalContents, model: Model
   }
   for (const ref of wal.holes(group)) {
     const before = entry(ref.index, ref.term)
-    await wal.repair(group, ref.index, (model.entries[ref.index - model.base.index - 1] ?? before).payload)
+    await wal.repairAll(group, [
+      { index: ref.index, payload: (model.entries[ref.index - model.base.index - 1] ?? before).payload },
+    ])
   }
   if (model.entries.length > 0) {
     const read = await wal.read(group, model.base.index + 1, lastIndex(model), 1e9)

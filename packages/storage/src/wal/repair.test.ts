@@ -71,14 +71,14 @@ describe('a power loss at any write or sync', () => {
         return disk
       },
       async (wal) => {
-        await wal.repair(group, 2, utf8('1/2'))
-        await wal.repair(group, 4, utf8('1/4'))
+        await wal.repairAll(group, [{ index: 2, payload: utf8('1/2') }])
+        await wal.repairAll(group, [{ index: 4, payload: utf8('1/4') }])
       },
       async (wal, contents, done) => {
         const { holes, refs, recovery } = contents.group(group)
         expect([refs.length, recovery]).toEqual([6, undefined])
         if (done) expect(holes).toEqual([])
-        for (const { index } of holes) await wal.repair(group, index, utf8(`1/${index}`))
+        for (const { index } of holes) await wal.repairAll(group, [{ index, payload: utf8(`1/${index}`) }])
         expect(await wal.read(group, 1, 6, 1e6)).toEqual(entries(1, 1, 6).entries)
       },
     )

@@ -238,10 +238,6 @@ class SegmentedWal implements Wal {
     return this.#groups.get(groupId).log.damaged.map(({ ref }) => ref)
   }
 
-  repair(groupId: Uint8Array, index: number, payload: Uint8Array): Promise<void> {
-    return this.repairAll(groupId, [{ index, payload }])
-  }
-
   async repairAll(groupId: Uint8Array, payloads: readonly WalRepair[]): Promise<void> {
     this.#writable()
     const { log } = this.#groups.get(groupId)

@@ -217,12 +217,10 @@ export interface Wal {
   /** Entries whose payload is known to be damaged or missing, ascending. */
   holes(group: Uint8Array): readonly EntryRef[]
   /**
-   * Fills a hole with a payload from a peer. Resolves once it is durable. Does nothing if the payload is intact.
-   * @throws `ERR_WAL_REPAIR_MISMATCH` if length or SHA-256 are wrong: the peer is at fault, and nothing changed.
+   * Fills holes with payloads from a peer, with one sync. Resolves once they are durable. Skips those that are intact.
+   * @throws `ERR_WAL_REPAIR_MISMATCH` if a length or SHA-256 is wrong: the peer is at fault, and nothing changed.
    *   RangeError for an entry that the log does not hold. Also as `append`.
    */
-  repair(group: Uint8Array, index: number, payload: Uint8Array): Promise<void>
-  /** As `repair`, for many payloads with one sync. If one is wrong, none is written. */
   repairAll(group: Uint8Array, payloads: readonly WalRepair[]): Promise<void>
   /**
    * Drops the damaged entry `from`, which no peer can send, and all later ones. The group is then recovering, as if the

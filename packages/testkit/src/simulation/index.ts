@@ -1,3 +1,3 @@
 /** The simulator of the whole system. */
 export { runSimulation, type SimulationOptions, type SimulationResult } from './simulation.ts'
-export { runLargeCluster, type LargeClusterOptions, type LargeClusterResult } from './large/large-cluster.ts'
+export { runLargeCluster } from './large/large-cluster.ts'

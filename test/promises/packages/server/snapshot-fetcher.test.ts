@@ -342,7 +342,7 @@ describe('SnapshotFetcher', () => {
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(true)
     expect(spoiled).toBeGreaterThan(0)
     expect(problems.every((problem) => problem === 'chunk')).toBe(true)
-    await store.verify(made.get('a')!.digest)
+    await Array.fromAsync(store.pairs(made.get('a')!.digest))
   })
 
   it('accepts only the manifest that matches the digest', async () => {

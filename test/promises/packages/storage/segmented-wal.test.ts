@@ -369,7 +369,7 @@ describe('the write-ahead log on a damaged disk', () => {
         expect(recovery).toBeUndefined()
         for (const { index, term } of holes) {
           expect(await codeOf(wal.read(group, index, index, 1))).toBe('ERR_WAL_PAYLOAD_DAMAGED')
-          await wal.repair(group, index, payloads.get(`${term}/${index}`)!)
+          await wal.repairAll(group, [{ index, payload: payloads.get(`${term}/${index}`)! }])
         }
         const isVote = contents.damage.some(({ reason }) => reason.startsWith('the vote'))
         const isDropped = contents.damage.some(({ outcome }) => outcome === 'unneeded')
@@ -425,7 +425,8 @@ describe('the write-ahead log on a damaged disk', () => {
         )
         continue
       }
-      for (const { index, term } of holes) await wal.repair(group, index, payloads.get(`${term}/${index}`)!)
+      for (const { index, term } of holes)
+        await wal.repairAll(group, [{ index, payload: payloads.get(`${term}/${index}`)! }])
       if (hardState?.votedFor === peer && contents.damage.some(({ reason }) => reason.startsWith('the vote'))) continue
       const held = await appendsIn(wal, contents)
       expect(held.at(-1), `seed ${seed}`).toBeGreaterThanOrEqual(acknowledged)

@@ -142,7 +142,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
           )
           const { manifest, digest } = await store.write(headOf(5), new Batched(Readable.from(batches)))
           expect(manifest).toMatchObject({ pairs: 52, bytes: stream.length, chunks })
-          await store.verify(digest)
+          await Array.fromAsync(store.pairs(digest))
         }),
     )
 
@@ -312,7 +312,7 @@ describe('a snapshot on a damaged disk', () => {
       code: 'ERR_SNAPSHOT_DAMAGED',
       details: { chunk: 1 },
     })
-    expect(await codeOf(store.verify(snapshot.digest))).toBe('ERR_SNAPSHOT_DAMAGED')
+    expect(await codeOf(Array.fromAsync(store.pairs(snapshot.digest)))).toBe('ERR_SNAPSHOT_DAMAGED')
     await store.remove(snapshot.digest)
     expect(disk.paths()).toEqual([])
   })
@@ -384,7 +384,7 @@ describe('a snapshot on a damaged disk', () => {
       const download = await store.download(sha256(manifest), manifest)
       await download.put(0, bytes)
       const made = await download.complete()
-      expect(await codeOf(store.verify(made.digest))).toBe('ERR_SNAPSHOT_STREAM')
+      expect(await codeOf(Array.fromAsync(store.pairs(made.digest)))).toBe('ERR_SNAPSHOT_STREAM')
     }
   })
 })
@@ -433,7 +433,7 @@ describe('snapshots through a power loss', () => {
         expect(store.damaged).toEqual([])
         const indexes = store.list().map(({ manifest }) => manifest.index)
         expect(['2,1', '3,2,1', '3,2']).toContain(indexes.join())
-        for (const { digest } of store.list()) await store.verify(digest)
+        for (const { digest } of store.list()) await Array.fromAsync(store.pairs(digest))
         found += indexes[0] === 3 ? 1 : 0
         await store.write(headOf(3), from(large))
         await store.prune()
@@ -461,7 +461,7 @@ describe('snapshots through a power loss', () => {
           resumed += missing !== undefined && missing.length < 3 ? 1 : 0
           await fetchAll(source, snapshot, store)
         }
-        await store.verify(snapshot.digest)
+        await Array.fromAsync(store.pairs(snapshot.digest))
         expect(disk.paths()).toHaveLength(3)
       },
     )

@@ -1,11 +1,4 @@
 /** BFV without any secret: parameter sets, the gate and addition (suites 3 to 5). */
-export { type BfvSuite, type BfvSuiteNumber, bfvSuites, sealHeaderBytes } from './suites.ts'
-export {
-  inspectBfvCiphertext,
-  inspectBfvPublicKey,
-  inspectBfvSum,
-  inspectKeySwitch,
-  keySwitchBytes,
-  keySwitchParts,
-} from './gate.ts'
+export { type BfvSuiteNumber, bfvSuites, sealHeaderBytes } from './suites.ts'
+export { inspectBfvCiphertext, inspectBfvPublicKey, inspectBfvSum, inspectKeySwitch, keySwitchParts } from './gate.ts'
 export { type BfvEvaluator, loadBfvEvaluator } from './evaluator.ts'

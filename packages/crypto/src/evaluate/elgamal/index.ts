@@ -3,14 +3,12 @@ export {
   addElgamal,
   addElgamalEach,
   decodeElgamalCiphertext,
-  type ElgamalCiphertext,
   elgamalCiphertextBytes,
   elgamalIdentity,
   encodeElgamalCiphertext,
   encryptedConstant,
 } from './ciphertext.ts'
 export {
-  type AffinePoint,
   babyJubjubOrder,
   checkElgamalPublicKey,
   decodeElgamalPoint,
@@ -19,11 +17,8 @@ export {
 } from './point.ts'
 export { elgamalPopBytes, elgamalPopChallenge, type ElgamalPopStatement, verifyElgamalPop } from './possession.ts'
 export {
-  type ElgamalRekeyStatement,
   encodeRekeyProof,
-  type RekeyBatch,
   rekeyBatch,
-  rekeyKeysBytes,
   rekeyProofBytes,
   rekeyShiftBytes,
   shiftElgamal,

@@ -27,9 +27,6 @@ export interface ElgamalRekeyStatement {
   /** c1 ‖ E of each sum, 128 bytes each. */
   readonly shifts: Uint8Array
 }
-
-/** Bytes of the two public keys. */
-export const rekeyKeysBytes = 2 * elgamalPointBytes
 /** Bytes of c1 ‖ E. */
 export const rekeyShiftBytes = 2 * elgamalPointBytes
 /** Bytes of a proof: challenge ‖ response, each 32 bytes big-endian and below L. */

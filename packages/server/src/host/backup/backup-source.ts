@@ -79,7 +79,6 @@ interface HeldGroups {
 
 export interface BackupSourceOptions {
   readonly dataDir: string
-  readonly machinesDir?: string | undefined
   readonly replica: string
   readonly groups: Pick<
     NodeGroups,
