@@ -4,7 +4,7 @@
  * A full tile replaces its partial ones, and C2SP lets the partial ones stay (https://c2sp.org/tlog-tiles). Verifiers
  * ignore them. An audit reads and compares them all, so that no difference in a trail goes unnoticed.
  */
-import { DecodeError, equalBytes, unlessMalformed } from '@cipherlog/core'
+import { DecodeError, equalBytes, unlessThrown } from '@cipherlog/core'
 import {
   entriesPath,
   entryBytesMax,
@@ -145,7 +145,7 @@ async function readQuietly(
   const content = await reader.range(path, 0, bytes)
   if (content === undefined) return undefined
   // The caller reports a malformed file as one that differs.
-  const items = unlessMalformed(() => row.parse(content))
+  const items = unlessThrown(DecodeError, () => row.parse(content))
   return items?.length === width ? items : undefined
 }
 

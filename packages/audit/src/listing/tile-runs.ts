@@ -2,7 +2,7 @@
  * The files of full tiles and packs in a trail, as runs of consecutive numbers. A trail has four such files for every 256 leaves,
  * so their paths would not fit into memory. Runs take room only for each gap.
  */
-import { unlessMalformed } from '@cipherlog/core'
+import { DecodeError, unlessThrown } from '@cipherlog/core'
 import {
   bodyPath,
   bundlePath,
@@ -106,7 +106,7 @@ export function pathAt(tile: TilePath, index: number): string {
 
 /** Undefined if the path is not that of a tile or pack. */
 export function tileOf(path: string): TilePath | undefined {
-  return unlessMalformed(() => parseTilePath(path))
+  return unlessThrown(DecodeError, () => parseTilePath(path))
 }
 
 function fullTileOf(path: string): TilePath | undefined {

@@ -25,7 +25,7 @@ import {
   InvariantViolation,
   plainBytes,
   toHex,
-  unlessMalformed,
+  unlessThrown,
   VerificationError,
 } from '@cipherlog/core'
 import {
@@ -181,7 +181,7 @@ async function writeManifest(disk: Disk, folder: string, bytes: Uint8Array): Pro
 async function readManifest(disk: Disk, folder: string, file = 'manifest'): Promise<StoredSnapshot | undefined> {
   const manifestBytes = await disk.readFile(`${folder}/${file}`)
   if (manifestBytes === undefined) return undefined
-  return unlessMalformed(() => ({ ...decodeSnapshotManifest(manifestBytes), manifestBytes }))
+  return unlessThrown(DecodeError, () => ({ ...decodeSnapshotManifest(manifestBytes), manifestBytes }))
 }
 
 class FileSnapshots implements SnapshotStore {

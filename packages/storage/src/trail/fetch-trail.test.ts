@@ -81,9 +81,10 @@ describe('beginTrail() and a backfill', () => {
     await trail.close()
   })
 
-  it('repairs a trail of which files are missing or were changed', async () => {
+  it('replaces the files of an unpublished trail that are missing or were changed', async () => {
     const original = await publishedTrail(700)
     const disk = await publishedTrail(700)
+    await disk.remove('checkpoint')
     await disk.remove(tilePath(0, 1))
     const file = await disk.open(entriesPath(0))
     await file.write(Uint8Array.of(0xff), 40)

@@ -9,7 +9,7 @@ import {
   emptyBytes,
   equalBytes,
   errorCode,
-  unlessMalformed,
+  unlessThrown,
   utf8ToString,
   VerificationError,
 } from '@cipherlog/core'
@@ -210,7 +210,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
     for (const { bundles, bodies } of packs) {
       const [signed, body] = [await bundles.part(slot), await bodies.part(slot)]
       found.push(body)
-      leaf ??= signed && unlessMalformed(() => verifyLeaf({ entry, signed }, 'proven'))
+      leaf ??= signed && unlessThrown(DecodeError, () => verifyLeaf({ entry, signed }, 'proven'))
       const joined = leaf && joinUnjudged(leaf, found, takesZeros && found.length === packs.length)
       if (joined !== undefined) return { entry, signed: leaf!.signed, body: joined }
       damaged ??= signed && body && { entry, signed, body }

@@ -4,7 +4,7 @@
  *
  * Invariant: each leaf is either verified against the trail's hashes, or reported as unread.
  */
-import { decode, emptyBytes, equalBytes, toHex, unlessMalformed } from '@cipherlog/core'
+import { decode, DecodeError, emptyBytes, equalBytes, toHex, unlessThrown } from '@cipherlog/core'
 import {
   checkSigned,
   erasuresOf,
@@ -112,11 +112,11 @@ export async function loggedChanges(
       const isEvent = entry[2] === leafKinds.keyEvent
       const isSkipped = !erasures && !isEvent && index < size - 1
       const stored = { entry, signed: (isSkipped ? undefined : await pack.part(slot)) ?? emptyBytes }
-      const leaf = isSkipped ? undefined : unlessMalformed(() => verifyLeaf(stored, hash))
+      const leaf = isSkipped ? undefined : unlessThrown(DecodeError, () => verifyLeaf(stored, hash))
       if (leaf !== undefined && index <= next && unread.length === 0) last = leaf
       if (index < from) continue
       // Callers verify the signatures of a key event, so it is still of use if only its hash is lost.
-      const event = isEvent ? (leaf ?? unlessMalformed(() => checkSigned(stored))) : undefined
+      const event = isEvent ? (leaf ?? unlessThrown(DecodeError, () => checkSigned(stored))) : undefined
       if (event !== undefined && event.decided[0] !== verdicts.quarantined)
         found.keyEvents.push({ leaf: index, signed: stored.signed.slice() })
       if (isSkipped ? !equalBytes(leafHash(entry), hash) : leaf === undefined) continue

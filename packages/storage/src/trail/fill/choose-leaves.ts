@@ -2,7 +2,7 @@
  * Takes each leaf of a pack from the copies that have it intact. A leaf record names the signed bytes, and their heads name the
  * bodies. The judge may have to ask other nodes, so it gets many leaves at once.
  */
-import { emptyBytes, unlessMalformed } from '@cipherlog/core'
+import { DecodeError, emptyBytes, unlessThrown } from '@cipherlog/core'
 import { bodiesBytesMax, signedLeafBytesMax, trailBodyBytes } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf } from '../check-leaf.ts'
@@ -82,7 +82,7 @@ export class LeafChooser {
     const leaf = this.#tile * packSlots + slot
     for (const pack of this.bundles) {
       const bytes = await pack.part(slot)
-      const found = bytes && unlessMalformed(() => ({ bundle: bundleOfLeaf({ entry, signed: bytes }) }))
+      const found = bytes && unlessThrown(DecodeError, () => ({ bundle: bundleOfLeaf({ entry, signed: bytes }) }))
       if (bytes === undefined || found === undefined) continue
       const { bundle } = found
       const signed = { bytes, outcome: pack === this.bundles[0] ? 'own' : 'mended' } as const
