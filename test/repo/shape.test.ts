@@ -1,6 +1,6 @@
 /** Limits on the shape of the packages' sources. Each rule is also shown to find what it forbids. */
 import { readFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, posix } from 'node:path'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { globSync } from '../support/glob.ts'
@@ -32,6 +32,40 @@ const sdkFolders = [
   'statistics',
   'polls',
   'events',
+]
+
+/** The same holds for the server. The files beside its folders have no place: some are shared, and others join the folders. */
+const serverFolders = [
+  'pipeline/consensus',
+  'pipeline/apply',
+  'pipeline/propose',
+  'pipeline/publish',
+  'pipeline/interim',
+  'pipeline/space',
+  'pipeline/trail-index',
+  'pipeline/erase',
+  'pipeline/retention',
+  'pipeline/bodies',
+  'pipeline/transactions',
+  'pipeline/snapshots',
+  'pipeline/repair',
+  'pipeline/read',
+  'pipeline/membership',
+  'pipeline/root',
+  'pipeline/placement',
+  'pipeline/groups',
+  'host/telemetry',
+  'host/net',
+  'host/config',
+  'host/peers',
+  'host/health',
+  'host/statistics',
+  'host/api',
+  'host/admin',
+  'host/data',
+  'host/backup',
+  'host/machines',
+  'host/evaluator',
 ]
 
 /** A folder of the command imports only from the folders before it. The files beside them come last. */
@@ -78,13 +112,15 @@ const spreadOptions: Rule = (node) =>
     ? 'spreads its options; pass the ones that the receiver needs'
     : undefined
 
-const importAgainstOrder: Rule = (node, { fileName }) => {
-  if (!ts.isImportDeclaration(node) || node.importClause?.isTypeOnly === true) return undefined
-  const target = join(dirname(fileName), (node.moduleSpecifier as ts.StringLiteral).text)
-  const [own, other] = [fileName, target].map((path) => /^packages\/client\/src\/(\w+)\//.exec(path)?.[1] ?? '')
-  const isAgainst = sdkFolders.includes(own!) && sdkFolders.indexOf(other!) > sdkFolders.indexOf(own!)
-  return isAgainst ? `imports a value from ${other}/` : undefined
-}
+const importAgainstOrder =
+  (name: string, folders: readonly string[]): Rule =>
+  (node, { fileName }) => {
+    if (!ts.isImportDeclaration(node) || node.importClause?.isTypeOnly === true) return undefined
+    const target = posix.join(dirname(fileName), (node.moduleSpecifier as ts.StringLiteral).text)
+    const placeOf = (path: string) => folders.findIndex((folder) => path.startsWith(`packages/${name}/src/${folder}/`))
+    const [own, other] = [placeOf(fileName), placeOf(target)]
+    return own >= 0 && other > own ? `imports a value from ${folders[other]}/` : undefined
+  }
 
 /** Every relative path counts, so that types, `import()` and `export … from` do too. */
 const importAgainstCommandOrder: Rule = (node, { fileName }) => {
@@ -168,9 +204,16 @@ describe.each([
   },
   {
     claim: "the SDK's folders import values in one direction",
-    rule: importAgainstOrder,
+    rule: importAgainstOrder('client', sdkFolders),
     bad: `import { type A, b } from '../values/kv.ts'`,
     good: `import type { A } from '../values/kv.ts'\nimport { b } from '../model/errors.ts'`,
+  },
+  {
+    claim: "the server's folders import values in one direction",
+    rule: importAgainstOrder('server', serverFolders),
+    path: 'packages/server/src/pipeline/erase/a.ts',
+    bad: `import { a } from '../retention/swept-pack.ts'`,
+    good: `import type { A } from '../retention/swept-pack.ts'\nimport { b } from '../trail-index/terms.ts'`,
   },
   {
     claim: "the command's folders import in one direction",
@@ -209,6 +252,14 @@ test(`no folder has more than ${sourcesPerFolderMax} sources`, () => {
   const files = (count: number) => Array.from({ length: count }, (_, i) => `packages/a/src/${i}.ts`)
   expect(crowdedFolders(files(sourcesPerFolderMax))).toEqual([])
   expect(crowdedFolders(files(sourcesPerFolderMax + 1))).toHaveLength(1)
+})
+
+test('each folder of the server has a place in the order, which the architecture page shows', () => {
+  const folders = paths.flatMap((path) => /^packages\/server\/src\/(\w+\/[\w-]+)\//.exec(path)?.[1] ?? [])
+  expect(new Set(folders)).toEqual(new Set(serverFolders))
+  const page = readFileSync(join(root, 'docs/internals/architecture.md'), 'utf8')
+  const rows = page.matchAll(/^\| `((?:pipeline|host)\/[\w-]+)\/` \|/gm)
+  expect([...rows].map(([, folder]) => folder)).toEqual(serverFolders)
 })
 
 test(`the command has at most ${commandLinesMax} lines of source`, () => {
