@@ -12,11 +12,10 @@ import { decode, fromHex, toHex } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
-  argumentsIn,
   batchRecord,
   commandsWith,
   erasuresOf,
-  expiryTime,
+  expiryOf,
   isBodyGone,
   keyEnvelope,
   leafKinds,
@@ -229,7 +228,6 @@ export class ErasedBodies {
       // The stored key of an append is its partition. Neither a later append nor the erasure of a key removes it.
       const key = op === appendOperation ? undefined : heads[command]!.key
       const isValue = key !== undefined && op !== 'delete' && decided[command] === verdicts.applied
-      const expiry = args && argumentsIn(args)?.expiry
       const partition = partitionOfKey(heads[command]!.key)
       const missing = {
         generation,
@@ -239,7 +237,7 @@ export class ErasedBodies {
         namespace,
         verdict: decided[command]!,
         writtenAt: logTime,
-        endedAt: !isValue ? logTime : expiry === undefined ? never : expiryTime(expiry, logTime),
+        endedAt: isValue ? Math.min(never, expiryOf({ args }, logTime)) : logTime,
         key: key && keyName(namespace, key),
         partition: partition && partitionName(namespace, partition),
         envelope: envelope && toHex(envelope),

@@ -1,6 +1,7 @@
 /** The one decoder of what a leaf erases. It takes only a verified leaf, because a damaged one could hide or invent an erasure. */
 import { decode, tryDecode } from '@cipherlog/core'
-import { commandArguments, type CommandArguments } from './command-arguments.ts'
+import { commandArguments, expiryTime, type CommandArguments } from './command-arguments.ts'
+import { type CommandHead } from './command-bundle.ts'
 import { unsignedLeaf } from './group-leaves.ts'
 import { groupStart, signedGroupStart } from './group-start.ts'
 import { keyEvent, signedKeyEvent } from './key-event.ts'
@@ -78,6 +79,12 @@ export function erasuresOf(leaf: VerifiedLeaf, isOwn: (namespace: string) => boo
 /** Undefined for arguments of an application's own machine, which may have operations of the same names. */
 export function argumentsIn(args: Uint8Array): CommandArguments | undefined {
   return tryDecode(commandArguments, args)
+}
+
+/** The log time at which the value of an applied put expires. Infinity if it has no expiry. */
+export function expiryOf({ args }: Pick<CommandHead, 'args'>, logTime: number): number {
+  const expiry = args && argumentsIn(args)?.expiry
+  return expiry === undefined ? Infinity : expiryTime(expiry, logTime)
 }
 
 const nameOf = ([namespace, key]: ListedErasures['names'][number]): ErasedName => ({ namespace, key })

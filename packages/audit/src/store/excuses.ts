@@ -7,9 +7,8 @@ import { decode, DecodeError, equalBytes, fromHex, toHex } from '@cipherlog/core
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
-  argumentsIn,
   erasuresOf,
-  expiryTime,
+  expiryOf,
   keyEnvelope,
   leafKinds,
   partitionOfKey,
@@ -286,11 +285,10 @@ export class Excuses {
 
   /** The log time at which a value was replaced or has expired. */
   #endOf({ head, logTime, order }: PlacedWrite): number {
-    const expiry = head.args && argumentsIn(head.args)?.expiry
     const inLaterLogs = this.#generations
       .filter((generation) => generation > order[0]!)
       .map((generation) => this.#writes.get(`${nameOf(head)} ${generation}`)?.firstAt)
-    const ends = [expiry && expiryTime(expiry, logTime), this.#replacedAt.get(order.join()), ...inLaterLogs]
+    const ends = [expiryOf(head, logTime), this.#replacedAt.get(order.join()), ...inLaterLogs]
     return Math.min(...ends.map((each) => each ?? Infinity))
   }
 

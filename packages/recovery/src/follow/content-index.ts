@@ -19,8 +19,8 @@ import { decode, fromHex, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
-  argumentsIn,
   commandArguments,
+  expiryOf,
   expiryTime,
   keyEnvelope,
   partitionOfKey,
@@ -235,15 +235,14 @@ export class ContentIndex {
   /** The facts in the indexed leaves about the body of a command. */
   factsOf(seen: Omit<SeenCommand, 'hasRetention'>): Pick<BodyFacts, 'canErase' | 'isErased' | 'lifetime'> {
     const { head, verdict, time, log, isOwn } = seen
-    const { op, key, args, envelope } = head
+    const { op, key, envelope } = head
     // A group erases a subject in all trails that it inherits, also for the keys of its siblings.
     const isInherited = (other: number): boolean =>
       ownersOf(this.#logs[log]!).some(({ number }) => this.#precedes(other, number))
     const erasedIn = envelope && this.#envelope(toHex(envelope))?.erasedIn
     const isValue = verdict === verdicts.applied && key !== undefined && op !== appendOperation && op !== 'delete'
-    const expiry = args && argumentsIn(args)?.expiry
     const replacedAt = isValue ? this.#store.get<number>(`until ${textOf(seen)}`) : time
-    const endedAt = Math.min(replacedAt ?? Infinity, isValue && expiry ? expiryTime(expiry, time) : Infinity)
+    const endedAt = Math.min(replacedAt ?? Infinity, isValue ? expiryOf(head, time) : Infinity)
     return {
       canErase: head.suite === suites.hpkeXwing && head.ciphertext !== undefined && !isOwn,
       isErased: this.removalOf(seen) === 'erased' || erasedIn?.some(isInherited) === true,

@@ -4,7 +4,7 @@
  * leaves behind within that hour, so its snapshots equal those of 0.6.0.
  */
 import { toHex } from '@cipherlog/core'
-import { argumentsIn, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
+import { expiryOf, verdicts } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { BundleLeaf } from './swept-pack.ts'
 
@@ -55,10 +55,4 @@ export class OverdueBodies {
     }
     return found
   }
-}
-
-/** The log time at which the value of an applied put expires. */
-export function expiryOf({ args }: CommandHead, logTime: number): number {
-  const expiry = args && argumentsIn(args)?.expiry
-  return expiry === undefined ? Infinity : expiryTime(expiry, logTime)
 }

@@ -15,7 +15,7 @@
  * the trail shows why it is missing.
  */
 import type { Logger } from '@cipherlog/core'
-import { trailFromOf } from '@cipherlog/format'
+import { expiryOf, trailFromOf } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
 import { packLeaves } from '../erase/erased-leaves.ts'
@@ -26,7 +26,7 @@ import { PackRanges } from './pack-ranges.ts'
 import type { KeptBodies, LogProgress, TrailProgress } from './sweep-progress.ts'
 import { groupByLeaf, isClosed, isUnreadable, readEach, SweptPack, type BundleLeaf } from './swept-pack.ts'
 import { logTimeAt } from '../trail-leaves.ts'
-import { expiryOf, OverdueBodies, overdueMs, type OverdueBody } from './overdue-bodies.ts'
+import { OverdueBodies, overdueMs, type OverdueBody } from './overdue-bodies.ts'
 import { RoundTimer, type SweepTime } from './round-timer.ts'
 
 /** The number of packs whose bodies are dropped together. Each drop waits for a checkpoint. */

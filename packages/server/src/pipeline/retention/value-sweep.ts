@@ -9,7 +9,7 @@
  * drop, and never hastens one.
  */
 import { toHex } from '@cipherlog/core'
-import { verdicts } from '@cipherlog/format'
+import { expiryOf, verdicts } from '@cipherlog/format'
 import { packLeaves } from '../erase/erased-leaves.ts'
 import {
   changeablePacks,
@@ -22,7 +22,6 @@ import {
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
 import { groupByLeaf, isClosed, isUnreadable, SweptPack, type BundleLeaf } from './swept-pack.ts'
 import { logTimeAt } from '../trail-leaves.ts'
-import { expiryOf } from './overdue-bodies.ts'
 import { RoundTimer } from './round-timer.ts'
 
 /** The number of bodies whose positions a round holds in memory, beyond those of one pack. */
