@@ -57,7 +57,7 @@ export {
   type SignedView,
   type SplitView,
 } from './verify/split-view.ts'
-export { decodeTrustPolicy, encodeTrustPolicy } from './verify/trust-policy.ts'
+export { decodeTrustPolicy, encodeTrustPolicy, policyOfCluster } from './verify/trust-policy.ts'
 export {
   assembleGenesis,
   clusterOf,

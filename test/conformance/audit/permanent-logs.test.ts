@@ -4,7 +4,7 @@ import { encode } from '@cipherlog/core'
 import { leafKinds, successorStart, unsignedLeaf, verifyLeaf, type KeyOperation } from '@cipherlog/format'
 import { settleLeaf } from '@cipherlog/format/rescue'
 import { restoredSuccessor } from '@cipherlog/machine'
-import { routingKeyOf } from '@cipherlog/registry'
+import { policyOfCluster, routingKeyOf } from '@cipherlog/registry'
 import { withoutBodies } from '@cipherlog/storage'
 import { FixtureCluster, keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf } from '@cipherlog/testkit/paper-keys'
@@ -23,7 +23,6 @@ import {
 } from '../../../packages/machine/src/fixtures/permanent-logs.fixture.ts'
 import { endOf, endsOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
 import { registryProposal } from '../../../packages/machine/src/plan/root-sync.ts'
-import { policyOf } from '../../../packages/recovery/src/backup/rebuild-backup.ts'
 import { planSettings } from '../../../packages/recovery/src/restore/revocations/lost-settings.ts'
 import { published } from './rich-trail.ts'
 
@@ -70,7 +69,7 @@ async function restoredAfter(ageMs: number, hasGroups: boolean) {
     ...newer.map((log) => published(log, newReplicas)),
   ])
   const options = {
-    trustPolicy: policyOf(cluster.id),
+    trustPolicy: policyOfCluster(cluster.id),
     verifier,
     olderGenerations: [trailFiles(await published(root))],
     groups: trails.map(trailFiles),
@@ -164,7 +163,7 @@ async function withRestoredHalf(half: number, { startAheadMs = 0, lostAheadMs = 
   const next = await lost.restoredGroup(root, restoredSuccessor(root.ledger.registry, group)!)
   loseEvent(root, eventLeaf)
   const trails = await Promise.all([...[first, ...halves].map((log) => published(log)), published(next, ['r1'])])
-  const options = { trustPolicy: policyOf(cluster.id), verifier, groups: trails.map(trailFiles) }
+  const options = { trustPolicy: policyOfCluster(cluster.id), verifier, groups: trails.map(trailFiles) }
   const trail = trailFiles(await published(root))
   return {
     audit: (acceptedLosses: string[] = []) => auditTrail(trail, { ...options, acceptedLosses }),

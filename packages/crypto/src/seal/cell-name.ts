@@ -9,7 +9,7 @@
  */
 import { aesGcmOpen, aesGcmSeal } from '#symmetric'
 import { babyjubjub } from '@noble/curves/misc.js'
-import { CipherlogError, emptyBytes, utf8, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, emptyBytes, unlessThrown, utf8, utf8ToString } from '@cipherlog/core'
 import { checkElgamalPublicKey, encodeElgamalPoint } from '../evaluate/elgamal/index.ts'
 import { cborArray } from '../hash/cbor-array.ts'
 import { labelledMac, labels, sha256 } from '../hash/index.ts'
@@ -93,12 +93,7 @@ export function openCellName(agreement: CellNameAgreement, key: Uint8Array, seal
   const plaintext = aesGcmOpen(keyOf(agreement, key), nonceZero, emptyBytes, sealed)
   if (plaintext === undefined) return undefined
   const end = plaintext.indexOf(filler)
-  try {
-    return utf8ToString(end === -1 ? plaintext : plaintext.subarray(0, end))
-  } catch (error) {
-    if (error instanceof CipherlogError) return undefined
-    throw error
-  }
+  return unlessThrown(CipherlogError, () => utf8ToString(end === -1 ? plaintext : plaintext.subarray(0, end)))
 }
 
 function keyOf({ ephemeral, shared }: CellNameAgreement, key: Uint8Array): Uint8Array {

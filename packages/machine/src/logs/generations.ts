@@ -4,8 +4,6 @@
  */
 import { decode, invariant, VerificationError, encode } from '@cipherlog/core'
 import {
-  formatVersion,
-  group0,
   policyChain as policyChainCodec,
   storedClientSessions,
   storedGenesis,
@@ -15,7 +13,7 @@ import {
   type StoredGroupStart,
 } from '@cipherlog/format'
 import { storedFollowedEvent } from '@cipherlog/format/group-state'
-import { idempotencyKeysSince, openGroupStart, openPolicyChain, Registry } from '@cipherlog/registry'
+import { idempotencyKeysSince, openGroupStart, openPolicyChain, policyOfCluster, Registry } from '@cipherlog/registry'
 import { checkCircuits } from '../state/circuits.ts'
 import { inheritKeyUses, keyUseLogs } from '../state/idempotency-keys.ts'
 import type { Ledger } from '../ledger.ts'
@@ -95,14 +93,7 @@ export async function endGeneration(
  */
 export function linksOf(bytes: Uint8Array, registry: Registry): PolicyChainLink[] {
   const { cluster, cosignerSets } = registry
-  const policy = openPolicyChain(bytes, {
-    version: formatVersion,
-    cluster,
-    group: group0,
-    generation: registry.generation,
-    witnesses: [],
-    witnessesRequired: 0,
-  })
+  const policy = openPolicyChain(bytes, { ...policyOfCluster(cluster), generation: registry.generation })
   const same =
     policy.cosignerSets.length === cosignerSets.length &&
     policy.cosignerSets.every(({ generation, eventNumber, eventLeaf, transitionSize }, i) => {

@@ -62,7 +62,7 @@ import { partsOf } from './atomic-runs.ts'
 import { acceptsClaim, claimQuotaBytes, isUnclaimed } from './claims.ts'
 import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
 import type { LogRole } from '../logs/log-role.ts'
-import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
+import { checkServes, entryCostMs, registeredClient, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { isOpaque, mayBeOverQuota, verdictOfBodies } from './heads-only.ts'
 import { neededProof, needsProof } from './needed-proof.ts'
 import { QuotaUse } from '../state/quotas.ts'
@@ -119,10 +119,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
   const { verdictsOnTrust } = proposal
   const bodies = verdictsOnTrust === undefined ? bodiesOf(opened, proposal) : []
 
-  const client = registry.client(bundle.client)
-  if (client === undefined) {
-    throw new RefusedError('ERR_CLIENT_UNKNOWN', 'The client is not registered; ask an operator to add it.')
-  }
+  const client = registeredClient(registry, bundle.client)
   if (!isSignedBy(opened, client.publicKey)) {
     throw new RefusedError(
       'ERR_SIGNATURE',

@@ -4,7 +4,7 @@
  */
 import { DecodeError, encode, RefusedError } from '@cipherlog/core'
 import { leafRecord, type LeafRecord } from '@cipherlog/format'
-import type { KeyRange, Registry } from '@cipherlog/registry'
+import { type ClientEntry, type KeyRange, type Registry } from '@cipherlog/registry'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Cells } from '../cells/cells.ts'
 import type { Admission, Effect, LeafContent, NeededProof, Proposal } from '../state/entry.ts'
@@ -134,4 +134,11 @@ export function acceptUnsigned(
       return leafWithoutBody(signed, { kind, group, ...stamp, digest: sha256(signed), aborted })
     },
   }
+}
+
+/** @throws RefusedError `ERR_CLIENT_UNKNOWN` */
+export function registeredClient(registry: Registry, id: Uint8Array): ClientEntry {
+  const client = registry.client(id)
+  if (client !== undefined) return client
+  throw new RefusedError('ERR_CLIENT_UNKNOWN', 'The client is not registered; ask an operator to add it.')
 }

@@ -12,6 +12,7 @@ import {
   checkServes,
   entryCostMs,
   leafWithoutBody,
+  registeredClient,
   type PlanContext,
   type Planned,
   type PlanMode,
@@ -33,10 +34,7 @@ export function planOpening(context: PlanContext, proposal: Proposal, { logTime,
       'The session is for another group or generation; open a session for the current one.',
     )
   }
-  const client = registry.client(opening.client)
-  if (client === undefined) {
-    throw new RefusedError('ERR_CLIENT_UNKNOWN', 'The client is not registered; ask an operator to add it.')
-  }
+  const client = registeredClient(registry, opening.client)
   if (!verifyLabelled(client.publicKey, labels.openSession, openingBytes, signature)) {
     throw new RefusedError('ERR_SIGNATURE', "The signature is not the client's; sign with the registered key.")
   }

@@ -23,6 +23,7 @@ import {
   checkNoBody,
   entryCostMs,
   leafWithoutBody,
+  registeredClient,
   type PlanContext,
   type Planned,
   type PlanMode,
@@ -107,10 +108,7 @@ function checkClient(
   { bytes, signature }: { readonly bytes: Uint8Array; readonly signature: Uint8Array },
   logTime: number,
 ): void {
-  const client = registry.client(request.client)
-  if (client === undefined) {
-    throw new RefusedError('ERR_CLIENT_UNKNOWN', 'The client is not registered; ask an operator to add it.')
-  }
+  const client = registeredClient(registry, request.client)
   if (!verifyLabelled(client.publicKey, labels.decide, bytes, signature)) {
     throw new RefusedError('ERR_SIGNATURE', "The signature is not the client's; sign with the registered key.")
   }

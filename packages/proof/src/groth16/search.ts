@@ -1,5 +1,5 @@
 /** Checks Groth16 proofs under one verification key in batches. */
-import { DecodeError } from '@cipherlog/core'
+import { DecodeError, unlessThrown } from '@cipherlog/core'
 import { searchFailures, type SearchOptions } from '../search.ts'
 import { decodeSignals } from './encoding.ts'
 import { batchWeights, verificationKeyDigest, type BatchItem, type Groth16Engine } from './engine.ts'
@@ -39,10 +39,5 @@ export function checkEach<Key, Proof>(
 }
 
 function decodeOrUndefined<Key, Proof>(engine: Groth16Engine<Key, Proof>, bytes: Uint8Array): Proof | undefined {
-  try {
-    return engine.decodeProof(bytes)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
+  return unlessThrown(DecodeError, () => engine.decodeProof(bytes))
 }

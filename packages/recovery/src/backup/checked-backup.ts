@@ -17,7 +17,7 @@ import { CipherlogError, errorCode, plainBytes, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import { costOfCut, lostBodyRemedy } from '@cipherlog/format'
 import { Ledger } from '@cipherlog/machine'
-import { openPolicyChain, originOfGroup } from '@cipherlog/registry'
+import { openPolicyChain, originOfGroup, policyOfCluster } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/storage/backup-folder'
 import { unlessRejected } from '../follow/nodes.ts'
@@ -30,13 +30,7 @@ import { readableManifest } from './kept-backups.ts'
 import type { LogMembers } from './losses/accepted-losses.ts'
 import { reviewLosses, UnsettledLoss, type Found, type Reviewed, type ReviewOptions } from './losses/review-losses.ts'
 import { requireExtends } from './series.ts'
-import {
-  policyOf,
-  rebuildBackup,
-  UnusableBackupError,
-  type RebuildOptions,
-  type RebuiltBackup,
-} from './rebuild-backup.ts'
+import { rebuildBackup, UnusableBackupError, type RebuildOptions, type RebuiltBackup } from './rebuild-backup.ts'
 
 const retriesMax = 3
 
@@ -217,7 +211,7 @@ async function basesOf(
   options: SingleBasesOptions,
 ): Promise<SingleBases | undefined> {
   const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
-  const policy = unlessRejected(() => openPolicyChain(chain, policyOf(cluster)))
+  const policy = unlessRejected(() => openPolicyChain(chain, policyOfCluster(cluster)))
   return policy && SingleBases.open(folder, (await readManifest(folder))!, policy, options)
 }
 
@@ -261,7 +255,7 @@ export async function checkBackup(
   { onProgress, cluster, store: kept, onBatch, review }: CheckOptions,
 ): Promise<Omit<Completed, 'filesLacking'>> {
   if (groups !== undefined && groups.missing.length > 0) return { checked: 'nothing' }
-  const trustPolicy = cluster && policyOf(cluster)
+  const trustPolicy = cluster && policyOfCluster(cluster)
   const options = {
     name: folder,
     onProgress,

@@ -3,11 +3,11 @@ import type { AuditProgress, AuditRemark, AuditReport, RebuiltGroup } from '@cip
 import { trailDirectory } from '@cipherlog/audit/node'
 import { rebuildInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
-import { costOfCut, group0, parsePosition, type TrustPolicy } from '@cipherlog/format'
+import { costOfCut, parsePosition, type TrustPolicy } from '@cipherlog/format'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { State, StateMachine } from '@cipherlog/machine'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
-import { clusterOfSigned } from '@cipherlog/registry'
+import { clusterOfSigned, policyOfCluster } from '@cipherlog/registry'
 import type { Backup } from '@cipherlog/server'
 import { indexWraps } from './wraps-index.ts'
 import { machinesOf } from './named-files.ts'
@@ -97,7 +97,7 @@ export async function rebuildBackup(
   backup: Backup,
   options: RebuildOptions,
 ): Promise<RebuiltBackup> {
-  const { name, onProgress, checksOnly, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
+  const { name, onProgress, checksOnly, trustPolicy = policyOfCluster(clusterOfSigned(backup.signedGenesis)) } = options
   const machines = await (options.trustPolicy ? machinesOf(backup, trustPolicy.cluster) : ownMachines())
   const { report, state, policyChain, groups } = await replayBackup(store, backup, {
     checksOnly,
@@ -135,9 +135,4 @@ export async function replayBackup(
   } finally {
     await verifier.close()
   }
-}
-
-/** Trusts every generation of a cluster, without witnesses. */
-export function policyOf(cluster: Uint8Array): TrustPolicy {
-  return { version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
 }

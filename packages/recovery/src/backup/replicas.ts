@@ -6,7 +6,7 @@ import { peersAddress } from '@cipherlog/cluster/node-files'
 import { readBytes } from '@cipherlog/common/files'
 import { errorCode, fromHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { openGenesis, clusterOfSigned } from '@cipherlog/registry'
+import { openGenesis, clusterOfSigned, policyOfCluster } from '@cipherlog/registry'
 import {
   configuredAddresses,
   connectCluster,
@@ -17,7 +17,6 @@ import {
   type ClusterClient,
   type ClusterClientOptions,
 } from '@cipherlog/server'
-import { policyOf } from './rebuild-backup.ts'
 
 /** The keys of a node's folder. */
 export async function keysOf(configFile: string): Promise<NodeKeys> {
@@ -52,7 +51,7 @@ export async function logOf(configFile: string, registryMaxAgeMs?: number): Prom
   const { cluster } = openGenesis(await readBytes(config.genesisFile))
   return Cipherlog.connect({
     endpoints: [configuredAddresses(config).localApi, ...config.peers.map(({ api }) => api)],
-    trustPolicy: policyOf(cluster),
+    trustPolicy: policyOfCluster(cluster),
     memory: inMemory(),
     registryMaxAgeMs,
   })

@@ -8,12 +8,13 @@ import {
   openLastBatch,
   openPolicyChain,
   originOfGroup,
+  policyOfCluster,
   verifyCheckpointOrEnd,
   type PolicyView,
   type VerifiedCheckpoint,
 } from '@cipherlog/registry'
 import { groupTrailName, olderTrailName, rootTrailName } from '@cipherlog/storage/backup-folder'
-import { policyOf } from '../backup/rebuild-backup.ts'
+import { descendantsOf } from '../rescued-logs/rebuilt-log.ts'
 import { faulty, unlessRejected, type Claim, type Nodes } from './nodes.ts'
 
 export interface KnownLog {
@@ -100,7 +101,7 @@ export class ClusterViewer {
   #open(claim: Claim) {
     const name = toBase64(claim.policyChain)
     if (this.#refused.get(name)) throw faulty('Its policy chain names other leaves than the log has')
-    const policy = this.#policies.get(name) ?? openPolicyChain(claim.policyChain, policyOf(this.#cluster))
+    const policy = this.#policies.get(name) ?? openPolicyChain(claim.policyChain, policyOfCluster(this.#cluster))
     this.#policies.set(name, policy)
     const text = claim.trails.find(({ folder }) => folder === rootTrailName)?.checkpoint ?? ''
     const rootNote = { ...policy.verifyCheckpoint(text), text }
@@ -171,14 +172,6 @@ export const headOf = ({ trails }: Claim, { folder }: KnownLog) => trails.find((
 
 export const isMember = ({ node }: Claim, { members }: KnownLog): boolean =>
   members.members.some(({ tlsKey }) => equalBytes(tlsKey, node.tlsKey))
-
-/** The log itself, and all that have inherited from it. */
-export function descendantsOf(log: KnownLog): Set<KnownLog> {
-  const logs = new Set([log])
-  // A set's iterator also visits what is added meanwhile.
-  for (const each of logs) for (const next of each.successors) logs.add(next)
-  return logs
-}
 
 /** The logs that have the data of a log now. */
 export const ownersOf = (log: KnownLog): KnownLog[] =>

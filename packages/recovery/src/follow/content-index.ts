@@ -31,7 +31,8 @@ import {
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { rangeContains, routingKeyOf, type BodyFacts } from '@cipherlog/registry'
-import { descendantsOf, ownersOf, type KnownLog } from './cluster-view.ts'
+import { descendantsOf } from '../rescued-logs/rebuilt-log.ts'
+import { ownersOf, type KnownLog } from './cluster-view.ts'
 import { sortable, type IndexStore } from './index-store.ts'
 import type { WrapsAt } from './wrap-files.ts'
 

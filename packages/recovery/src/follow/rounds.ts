@@ -5,11 +5,11 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { policyOfCluster } from '@cipherlog/registry'
 import { chainAsLogged } from '../rescued-logs/index.ts'
 import { filesOfCircuit, findFiles, pathsOf } from '@cipherlog/cluster/named-files'
 import { equalBytes } from '@cipherlog/core'
 import { inParallel } from '../backup/fetch-backup.ts'
-import { policyOf } from '../backup/rebuild-backup.ts'
 import {
   headOf,
   isMember,
@@ -110,7 +110,7 @@ export class Rounds {
     const { folder, viewer, warn } = this.#options
     if (this.#chain !== undefined && equalBytes(this.#chain, claimed)) return claimed
     let isWhole = true
-    const logged = await chainAsLogged(claimed, policyOf(policy.cluster), async (origin, leaf) => {
+    const logged = await chainAsLogged(claimed, policyOfCluster(policy.cluster), async (origin, leaf) => {
       const log = logs.find((each) => each.origin === origin)
       const trail = log && (await folder.copyOf(log)).trail
       if (trail !== undefined && leaf < trail.size) return trail.readSigned(leaf)

@@ -7,12 +7,11 @@ import { folderSource, writeFiles, type FileSource, type FoundFile } from '@ciph
 import { errorCode } from '@cipherlog/core'
 import { keyEventsOfBase } from '@cipherlog/machine'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
-import { clusterOfSigned } from '@cipherlog/registry'
+import { clusterOfSigned, policyOfCluster } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { rootTrailName, trailsIn } from '@cipherlog/storage/backup-folder'
 import type { BaseFile } from '../backup/bases/base-files.ts'
 import { modulesNamedBy, withModules } from '../backup/named-files.ts'
-import { policyOf } from '../backup/rebuild-backup.ts'
 import { openSource, type SourceFolder } from './sources.ts'
 
 export interface ToolOptions {
@@ -60,7 +59,7 @@ export async function withRescueTools<T>(
     const verifier = createLazyVerifier({ threads: 2 })
     closers.push(() => verifier.close())
     return await use(
-      { sources, gaps, trustPolicy: policyOf(cluster), tools: { machines, verifier, onBatch } },
+      { sources, gaps, trustPolicy: policyOfCluster(cluster), tools: { machines, verifier, onBatch } },
       scratch,
       files,
     )

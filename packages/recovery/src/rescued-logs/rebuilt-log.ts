@@ -77,7 +77,7 @@ export interface Lineage {
 }
 
 /** The log itself, and all that have inherited from it. */
-export function descendantsOf(log: Lineage): Set<Lineage> {
+export function descendantsOf<Log extends { readonly successors: readonly Log[] }>(log: Log): Set<Log> {
   const logs = new Set([log])
   // A set's iterator also visits what is added meanwhile.
   for (const each of logs) for (const next of each.successors) logs.add(next)

@@ -25,7 +25,7 @@ import {
   tornTransactions,
   type RescuePlan,
 } from './plan.ts'
-import { descendantsOf, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
+import { descendantsOf, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
 import { Restart } from './restart.ts'
 import { openSources, unusable, type OpenedSources, type RescueSource } from './sources.ts'
 import { unlessInvalid } from './trail-copy.ts'
@@ -206,7 +206,7 @@ async function checkBeforeBases(cluster: ClusterReplay, bases: BaseChoice, until
   for (const part of transactions.applied) {
     if (groups.has(part.group) || (part.logTime < since && transactions.lacking(part, groups).length === 0)) continue
     const skipped = [...cluster.skipped.values()].find(({ name }) => name.group === part.group)!
-    const later = cluster.based.find((log) => descendantsOf(skipped).has(log))
+    const later = cluster.based.find((log) => descendantsOf<Lineage>(skipped).has(log))
     throw (
       later?.base!.rejected('a transaction before it may not be whole') ??
       bases.allRejected('a transaction before them may not be whole')

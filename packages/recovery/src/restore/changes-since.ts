@@ -14,7 +14,14 @@ import { unlessMissing } from '@cipherlog/core/files'
 import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
-import { clusterOfSigned, openPolicyChain, originOfGroup, policyChainBytesMax, Registry } from '@cipherlog/registry'
+import {
+  clusterOfSigned,
+  openPolicyChain,
+  originOfGroup,
+  policyChainBytesMax,
+  policyOfCluster,
+  Registry,
+} from '@cipherlog/registry'
 import {
   copyFolderWithHoles,
   createScratch,
@@ -24,7 +31,6 @@ import {
 } from '@cipherlog/storage'
 import { trailsIn } from '@cipherlog/storage/backup-folder'
 import { hasGroups } from '../backup/backup-barrier.ts'
-import { policyOf } from '../backup/rebuild-backup.ts'
 import { joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 
 /** Returns the number of leaves that a backup has of a log. A search of a trail begins there. */
@@ -215,7 +221,10 @@ export async function changesInTrails(root: string, trails: readonly string[], e
 async function rescuesOf(root: string): Promise<Map<string, string>> {
   try {
     const chain = plainBytes(await readFile(join(root, 'policy-chain')))
-    const policy = openPolicyChain(chain, policyOf(clusterOfSigned(decode(policyChain, chain, policyChainBytesMax)[0])))
+    const policy = openPolicyChain(
+      chain,
+      policyOfCluster(clusterOfSigned(decode(policyChain, chain, policyChainBytesMax)[0])),
+    )
     return new Map(
       policy.groupStarts.flatMap(({ start: { rescue, generation } }) =>
         (rescue?.logs ?? []).map(({ origin }) => [origin, policy.originOf(generation)] as const),

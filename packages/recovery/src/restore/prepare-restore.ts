@@ -17,10 +17,16 @@ import { readTrustPolicy } from '@cipherlog/common/files'
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import type { KeyQuorum } from '@cipherlog/format'
 import { baseStream, digestOfStream, Ledger } from '@cipherlog/machine'
-import { openPolicyChain, originOfGroup, signersOf, rulesAfterStart, type OperatorSigner } from '@cipherlog/registry'
+import {
+  openPolicyChain,
+  originOfGroup,
+  policyOfCluster,
+  signersOf,
+  rulesAfterStart,
+  type OperatorSigner,
+} from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { readIdentity } from '@cipherlog/storage'
-import { policyOf } from '../backup/rebuild-backup.ts'
 import { chooseCarrier, type Carriers } from './carriers.ts'
 import { doubtWarnings, roomBeside } from './erasure-list.ts'
 import { withinScope } from './erasure-scope.ts'
@@ -175,7 +181,7 @@ async function describeOrdinary(rebuilt: Rebuilt): Promise<FoundInRescue> {
     ({ group, end, logTime: time }) =>
       [originOfGroup(registry, directory!.present(group)!), { held: end.treeSize, logTime: time }] as const,
   )
-  const copy = describeCopy(root, openPolicyChain(rebuilt.policyChain, policyOf(registry.cluster)), {
+  const copy = describeCopy(root, openPolicyChain(rebuilt.policyChain, policyOfCluster(registry.cluster)), {
     ends: new Map([[origin, { held: treeSize, logTime }], ...groups]),
     serving: directory === undefined ? [origin] : groups.map(([each]) => each),
   })
@@ -209,7 +215,9 @@ async function unknownTo(
 }
 
 function countLeaves({ treeSize, registry, directory }: Ledger, { groups, policyChain }: Rebuilt): number {
-  const olderRoots = openPolicyChain(policyChain, policyOf(registry.cluster)).groupStarts.map(({ start }) => start.end)
+  const olderRoots = openPolicyChain(policyChain, policyOfCluster(registry.cluster)).groupStarts.map(
+    ({ start }) => start.end,
+  )
   const ended = directory?.entries.slice(1).map(({ successors, recorded }) => successors && recorded) ?? []
   return [...olderRoots, ...ended, ...groups.map(({ end }) => end)].reduce(
     (sum, end) => sum + (end?.treeSize ?? 0),

@@ -21,12 +21,7 @@ import {
   type Seen,
   type SignedGroupStart,
 } from '@cipherlog/format'
-import {
-  checkSignedByOperators,
-  signAsOperator,
-  type OperatorSignature,
-  type OperatorSigner,
-} from '../model/operator-signatures.ts'
+import { checkSignedByOperators, signAsOperator, type OperatorSigner } from '../model/operator-signatures.ts'
 import { usesOfCosignerSet } from '../model/key-uses.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import type { RegistryState } from '../registry-state.ts'
@@ -102,22 +97,10 @@ export function buildGroupStart(parts: {
   })
 }
 
-/** One operator's signature over a group start, with the operator's index. */
-export function groupStartSignature(startBytes: Uint8Array, signer: OperatorSigner): OperatorSignature {
-  return signAsOperator(labels.groupStart, startBytes, signer)
-}
-
-/** CBOR [group start bytes, signatures]. Nothing is checked here. */
-export function assembleGroupStart(startBytes: Uint8Array, signatures: readonly OperatorSignature[]): Uint8Array {
-  return encode(signedGroupStart, [startBytes, [...signatures]])
-}
-
 /** A group start signed by operators whose keys are available. */
 export function signGroupStart(startBytes: Uint8Array, signers: readonly OperatorSigner[]): Uint8Array {
-  return assembleGroupStart(
-    startBytes,
-    signers.map((signer) => groupStartSignature(startBytes, signer)),
-  )
+  const signatures = signers.map((signer) => signAsOperator(labels.groupStart, startBytes, signer))
+  return encode(signedGroupStart, [startBytes, signatures])
 }
 
 /** Decodes a signed group start, which is attacker-controlled; checks nothing but its form. @throws DecodeError. */

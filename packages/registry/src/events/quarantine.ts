@@ -12,12 +12,7 @@ import {
   type KeyQuorum,
   type Quarantine,
 } from '@cipherlog/format'
-import {
-  checkSignedByOperators,
-  signAsOperator,
-  type OperatorSignature,
-  type OperatorSigner,
-} from '../model/operator-signatures.ts'
+import { checkSignedByOperators, signAsOperator, type OperatorSigner } from '../model/operator-signatures.ts'
 import { refuse } from '../model/refusal.ts'
 
 /** The group and its operators. A `Registry` has the operators. */
@@ -52,22 +47,10 @@ export function buildQuarantine(
   })
 }
 
-/** One operator's signature over a quarantine, with the operator's index. */
-export function quarantineSignature(quarantineBytes: Uint8Array, signer: OperatorSigner): OperatorSignature {
-  return signAsOperator(labels.quarantine, quarantineBytes, signer)
-}
-
-/** CBOR [quarantine bytes, signatures]. Nothing is checked here. */
-export function assembleQuarantine(quarantineBytes: Uint8Array, signatures: readonly OperatorSignature[]): Uint8Array {
-  return encode(signedQuarantine, [quarantineBytes, [...signatures]])
-}
-
 /** A quarantine signed by operators whose keys are available. */
 export function signQuarantine(quarantineBytes: Uint8Array, signers: readonly OperatorSigner[]): Uint8Array {
-  return assembleQuarantine(
-    quarantineBytes,
-    signers.map((signer) => quarantineSignature(quarantineBytes, signer)),
-  )
+  const signatures = signers.map((signer) => signAsOperator(labels.quarantine, quarantineBytes, signer))
+  return encode(signedQuarantine, [quarantineBytes, signatures])
 }
 
 /**

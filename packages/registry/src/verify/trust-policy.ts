@@ -5,11 +5,16 @@
  * Nothing here has a default. An empty list of witnesses is a decision; docs/reference/threat-model.md says what it costs.
  */
 import { CipherlogError, decode, encode, PolicyError, refuseUnknownOptions, toHex } from '@cipherlog/core'
-import { trustPolicy as trustPolicyCodec, type TrustPolicy } from '@cipherlog/format'
+import { group0, trustPolicy as trustPolicyCodec, type TrustPolicy } from '@cipherlog/format'
 import { cosignatureKeyType, parseVkey, type VerifierKey } from '@cipherlog/merkle/verify'
 
 /** Bytes of an encoded trust policy. */
 export const trustPolicyBytesMax = 16_384
+
+/** Trusts every generation of a cluster, without witnesses. */
+export function policyOfCluster(cluster: Uint8Array): TrustPolicy {
+  return { version: 1, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
+}
 
 /** @throws RangeError or {@link PolicyError} `ERR_POLICY_WITNESSES` on a policy that {@link decodeTrustPolicy} would refuse. */
 export function encodeTrustPolicy(policy: TrustPolicy): Uint8Array {

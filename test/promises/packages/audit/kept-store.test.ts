@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { auditTrail, trailFiles, type AuditOptions, type AuditReport } from '@cipherlog/audit'
 import { auditInto, ReplayStore } from '@cipherlog/audit/store'
+import { policyOfCluster } from '@cipherlog/registry'
 import { LevelTables } from '@cipherlog/storage'
 import { FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
-import { policyOf } from '../../../../packages/recovery/src/backup/rebuild-backup.ts'
 import { withReplayStore } from '../../../../packages/auditor/src/kept-store.ts'
 import { LedgerDriver } from '../../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { keyIn, ledgerWithTenants } from '../../../../packages/machine/src/fixtures/partitions.fixture.ts'
@@ -29,7 +29,7 @@ let warnings: string[]
 
 beforeAll(async () => {
   const cluster = await FixtureCluster.build()
-  options = { trustPolicy: policyOf(cluster.id), verifier }
+  options = { trustPolicy: policyOfCluster(cluster.id), verifier }
   const grow = async (name: string): Promise<Files[]> => {
     const [driver, alice] = [await LedgerDriver.start(cluster), new Writer(cluster)]
     const envelope = alice.envelope()
@@ -141,7 +141,7 @@ testUnless(needsUnix('the file modes'))(
     await expect(audit(early)).rejects.toThrow('holds other files')
     await rm(join(folder, 'kept'))
     await audit(early)
-    await expect(audit(early, { trustPolicy: policyOf(new Uint8Array(32)) })).rejects.toThrow('another cluster')
+    await expect(audit(early, { trustPolicy: policyOfCluster(new Uint8Array(32)) })).rejects.toThrow('another cluster')
     await chmod(folder, 0o777)
     await expect(audit(early)).rejects.toThrow('every user')
   },
@@ -149,7 +149,7 @@ testUnless(needsUnix('the file modes'))(
 
 test('a store continues with groups and across a restore', async () => {
   const { before, root, lower, upper } = await restored()
-  const trustPolicy = policyOf(before.cluster.id)
+  const trustPolicy = policyOfCluster(before.cluster.id)
   const [older, ...olderGroups] = await Promise.all(
     [before.root, before.group, ...before.halves].map((log) => published(log)),
   )
@@ -175,7 +175,7 @@ test('a store continues with groups and across a restore', async () => {
 
 test('a rescue that a later restore leaves out is no fork, but other cosigned leaves still are', async () => {
   const cluster = await FixtureCluster.build()
-  const trustPolicy = policyOf(cluster.id)
+  const trustPolicy = policyOfCluster(cluster.id)
   const start = async () => {
     const [driver, alice] = [await LedgerDriver.start(cluster), new Writer(cluster)]
     const envelope = alice.envelope()
@@ -214,7 +214,7 @@ test('a rescue that a later restore leaves out is no fork, but other cosigned le
 
 test('a kept store accepts the zeros of a partition that was erased since, and no others', async () => {
   const { cluster, driver, put, append, erase, write } = await ledgerWithTenants()
-  const more = { trustPolicy: policyOf(cluster.id) }
+  const more = { trustPolicy: policyOfCluster(cluster.id) }
   const first = driver.leaves.length
   for (const tenant of ['acme', 'zenith']) await write(put(keyIn(tenant, 'a')), append(tenant))
   await driver.mark()

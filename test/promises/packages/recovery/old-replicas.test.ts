@@ -4,10 +4,9 @@ import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Profile } from '@cipherlog/client/profile'
-import { encodeTrustPolicy } from '@cipherlog/registry'
+import { encodeTrustPolicy, policyOfCluster } from '@cipherlog/registry'
 import { startTestCluster } from '@cipherlog/testkit/cluster'
 import { expect, onTestFinished, test } from 'vitest'
-import { policyOf } from '../../../../packages/recovery/src/backup/rebuild-backup.ts'
 import { findAnswering } from '../../../../packages/recovery/src/restore/old-replicas.ts'
 
 test('a running node is found beside a silent host, unless it serves another cluster', async () => {
@@ -22,7 +21,7 @@ test('a running node is found beside a silent host, unless it serves another clu
   await once(silent, 'listening')
   const find = async (id: Uint8Array, endpoints: readonly string[]) => {
     const trustPolicyFile = join(directory, 'trust-policy.cbor')
-    await writeFile(trustPolicyFile, encodeTrustPolicy(policyOf(id)))
+    await writeFile(trustPolicyFile, encodeTrustPolicy(policyOfCluster(id)))
     return findAnswering({ directory, endpoints, trustPolicyFile } as Profile)
   }
   const lost = `https://127.0.0.1:${(silent.address() as AddressInfo).port}`

@@ -7,13 +7,13 @@ import { clusterFiles } from '@cipherlog/cluster/layout'
 import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
-import { clusterOfSigned } from '@cipherlog/registry'
+import { clusterOfSigned, policyOfCluster } from '@cipherlog/registry'
 import { openBackup } from '@cipherlog/server'
 import { syncFolder, withScratchTables } from '@cipherlog/storage'
 import { readManifest } from '@cipherlog/storage/backup-folder'
 import { openedBackupAt } from '../decrypted-backup.ts'
 import { makeBackup } from '../kept-backups.ts'
-import { policyOf, rebuildBackup } from '../rebuild-backup.ts'
+import { rebuildBackup } from '../rebuild-backup.ts'
 import { reviewPlan, planSummary } from '../../rescue/review-plan.ts'
 import { nodeSource, type NamedNode } from '../../rescue/source-paths.ts'
 import { writeRescued } from '../../rescue/write-rescued.ts'
@@ -51,7 +51,7 @@ export async function backUpSurvivors(
       reviewPlan(session, written.plan, force ? 'all' : [])
       const check = {
         name: folder,
-        trustPolicy: policyOf(clusterOfSigned(signedGenesis)),
+        trustPolicy: policyOfCluster(clusterOfSigned(signedGenesis)),
         checksOnly: true,
         rescue: written.plan.rescue,
         acceptedLosses: written.plan.holes.map(({ position }) => position),

@@ -119,10 +119,6 @@ async function edgeOf(
 }
 
 function rangeOf(size: number, edge: readonly Hashes[]): CompactRange {
-  const peaks = edge.toReversed().flatMap((hashes) => {
-    const range = new CompactRange()
-    for (const hash of hashes) range.append(hash)
-    return range.peaks
-  })
+  const peaks = edge.toReversed().flatMap((hashes) => CompactRange.of(hashes).peaks)
   return CompactRange.fromPeaks(size, peaks)
 }

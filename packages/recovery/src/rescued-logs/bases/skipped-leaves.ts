@@ -2,7 +2,7 @@
 import { kindOf, Remarks, TransactionCheck, type SeeLeaf } from '@cipherlog/audit/internal'
 import { decode } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { batchRecord, leafKinds, leafRecord, verdicts } from '@cipherlog/format'
+import { leafKinds, leafRecord, recordIn, verdicts } from '@cipherlog/format'
 import { transactionMsMax } from '@cipherlog/format/transaction'
 import { putPrepared } from '@cipherlog/machine'
 import type { ClusterReplay } from '../cluster-replay.ts'
@@ -13,13 +13,10 @@ import type { ProvenLeaves } from './proven-leaves.ts'
 /** The rescue compares the erasures of the last ten minutes. The rest allows for transactions and for clocks that differ. */
 const lookBackMs = 15 * 60_000
 
-const timeOf = (record: Uint8Array): number =>
-  (kindOf(record) === leafKinds.batchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).logTime
-
 /** A base lacks what has expired by its time, so a time in the future would drop live values unnoticed. @throws Restart */
 export async function checkTimeOfBase({ base, held, trail, ledger }: RebuiltLog, now = 0): Promise<void> {
   const { treeSize, time, rejected } = base!
-  const timeMax = held > treeSize ? timeOf(await trail.readEntry(treeSize)) : Math.max(now, ledger.logTime)
+  const timeMax = held > treeSize ? recordIn(await trail.readEntry(treeSize)).logTime : Math.max(now, ledger.logTime)
   if (time > timeMax) throw rejected('its time is later than that of the log')
 }
 
@@ -55,7 +52,7 @@ export async function lookBack(cluster: ClusterReplay, until = Infinity): Promis
 
 /** The first of `end` leaves whose log time is not before a time. */
 async function firstSince(leaves: ProvenLeaves, end: number, time: number): Promise<number> {
-  const isEarlier = async (index: number): Promise<boolean> => timeOf(await leaves.readEntry(index)) < time
+  const isEarlier = async (index: number): Promise<boolean> => recordIn(await leaves.readEntry(index)).logTime < time
   // It steps back from the end, so that it reads no leaf that is far older than those it looks for.
   let [low, high] = [end - 1, end]
   for (let step = 1; low >= 0 && !(await isEarlier(low)); step *= 2) [low, high] = [low - step, low]

@@ -14,8 +14,7 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
 import { Operator, secretOfVersion } from '@cipherlog/operator'
 import { logTimeOf } from '@cipherlog/operator/access'
-import { activeVersionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
-import { policyOf } from '../../backup/rebuild-backup.ts'
+import { activeVersionOf, policyOfCluster, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import type { LostEvent } from './lost-events.ts'
 import { rewrapWarnings } from './lost-rewraps.ts'
 import { planSettings } from './lost-settings.ts'
@@ -129,7 +128,12 @@ async function repeatOnNodes(
   const running = await startNodes(nodes)
   try {
     const endpoints = running.map(({ apiUrl }) => apiUrl)
-    const log = await Cipherlog.connect({ endpoints, trustPolicy: policyOf(cluster), keyring, memory: inMemory() })
+    const log = await Cipherlog.connect({
+      endpoints,
+      trustPolicy: policyOfCluster(cluster),
+      keyring,
+      memory: inMemory(),
+    })
     try {
       return await repeatRevocations(plan, log)
     } finally {

@@ -3,6 +3,7 @@
  * are parsed. A key is on the last statement of the first prefix that has it.
  */
 import { parse, TomlError } from 'smol-toml'
+import { unlessThrown } from '@cipherlog/core'
 
 /**
  * @param text - valid TOML.
@@ -27,12 +28,7 @@ export function linesOfKeys(text: string, paths: readonly string[]): ReadonlyMap
 
 /** Undefined in the middle of a statement. */
 function parsed(text: string): unknown {
-  try {
-    return parse(text)
-  } catch (error) {
-    if (error instanceof TomlError) return undefined
-    throw error
-  }
+  return unlessThrown(TomlError, () => parse(text))
 }
 
 /** The value of a key in nested tables; undefined if there is none. */

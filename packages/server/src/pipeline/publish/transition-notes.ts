@@ -6,7 +6,7 @@
 import { CipherlogError, DecodeError, InvariantViolation, type Logger } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import type { Ledger } from '@cipherlog/machine'
-import { openPolicyChain } from '@cipherlog/registry'
+import { openPolicyChain, policyOfCluster } from '@cipherlog/registry'
 import type { TrailSource, TrailReader } from '@cipherlog/storage'
 import type { MemberStores } from '../snapshots/installation.ts'
 import { resumedFrom, transitionNotesIn, type Resumed } from './publication.ts'
@@ -40,14 +40,7 @@ export async function learnTransitions({
   const needed = ledger.signers.sets.flatMap(({ transitionSize: size }) => (size === undefined ? [] : [size]))
   if (needed.every((size) => known.transitions.some((note) => checkpointIn(note).size === size))) return true
   const { cluster } = ledger.registry
-  const trustPolicy = {
-    version: 1 as const,
-    cluster,
-    group: ledger.group,
-    generation: ledger.generation,
-    witnesses: [],
-    witnessesRequired: 0,
-  }
+  const trustPolicy = { ...policyOfCluster(cluster), group: ledger.group, generation: ledger.generation }
   for (const { peer, trail } of sources) {
     try {
       const file = await trail.file('policy-chain')

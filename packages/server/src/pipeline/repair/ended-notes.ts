@@ -4,8 +4,8 @@
  */
 import { BoundedCache, CipherlogError, toHex, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { group0, type GroupEntry } from '@cipherlog/format'
-import { openPolicyChain, verifyCheckpointOrEnd, type PolicyView } from '@cipherlog/registry'
+import type { GroupEntry } from '@cipherlog/format'
+import { openPolicyChain, policyOfCluster, verifyCheckpointOrEnd, type PolicyView } from '@cipherlog/registry'
 import type { NoteCheck } from '@cipherlog/storage'
 import type { GroupMember } from '../group-member.ts'
 
@@ -45,7 +45,7 @@ export class EndedNotes {
   #open(chain: Uint8Array): PolicyView {
     const digest = toHex(sha256(chain))
     const { cluster } = this.#root().ledger.registry
-    const trust = { version: 1 as const, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
+    const trust = policyOfCluster(cluster)
     const policy = this.#opened.get(digest) ?? openPolicyChain(chain, trust)
     this.#opened.set(digest, policy)
     return policy
