@@ -5,11 +5,10 @@
 import { CipherlogError, decode, isAllZero } from '@cipherlog/core'
 import {
   batchRecord,
-  commandBundle,
+  bundleIn,
   findWrongBody,
   leafKinds,
   LeafMismatch,
-  signedCommandBundle,
   splitBodies,
   trailBodyBytes,
   verdictName,
@@ -108,7 +107,7 @@ export function kindOf(record: Uint8Array): number {
 
 /** Number of bytes in `tile/body` that a bundle announces: ciphertext and proof of each command. */
 export function announcedBodyBytes(signed: Uint8Array): number {
-  return trailBodyBytes(decode(commandBundle, decode(signedCommandBundle, signed)[0]).heads)
+  return trailBodyBytes(bundleIn(signed).heads)
 }
 
 /** The audit checks the records of each tile against the tree, and reports that separately. */

@@ -5,8 +5,8 @@
  * Invariant: this only fills the verifier's cache, whose keys hold all inputs of a check. A wrong guess costs time and
  * changes no verdict, for example if a key changes or a command is rejected earlier.
  */
-import { decode, DecodeError, VerificationError } from '@cipherlog/core'
-import { commandBundle, leafKinds, signedCommandBundle, splitBodies } from '@cipherlog/format'
+import { DecodeError, VerificationError } from '@cipherlog/core'
+import { bundleIn, leafKinds, splitBodies } from '@cipherlog/format'
 import { neededProof } from '@cipherlog/machine'
 import type { ProofCheck, ProofVerifier } from '@cipherlog/proof'
 import type { Registry } from '@cipherlog/registry'
@@ -38,7 +38,7 @@ export async function verifyAhead(
 export function checksOf(registry: Registry, { record, signed, body }: TrailLeaf): ProofCheck[] {
   if (kindOf(record) !== leafKinds.commandBundle || body === undefined) return []
   try {
-    const bundle = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+    const bundle = bundleIn(signed)
     const { heads } = bundle
     if (heads.every(({ proof }) => proof === undefined)) return []
     const bodies = splitBodies(heads, body, ['ciphertext', 'proof'])

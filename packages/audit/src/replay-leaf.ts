@@ -12,12 +12,11 @@ import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import {
   batchRecord,
-  commandBundle,
+  bundleIn,
   keepsProof,
   leafKinds,
   leafRecord,
   registryLeaf,
-  signedCommandBundle,
   splitBodies,
   suites,
   unsignedLeaf,
@@ -289,8 +288,7 @@ export class Replay {
       const body = kind === leafKinds.registry ? this.#eventsSince(ledger, leaf) : (leaf.body ?? emptyBytes)
       erased = needsBodies && !this.trustsVerdicts ? erasedIn(ledger, signed, body) : []
       const isOfRescue = leaf.index >= (this.#start.held ?? Infinity)
-      if ('recorded' in ofHeads)
-        requireVerdicts(decode(commandBundle, decode(signedCommandBundle, signed)[0]), recorded)
+      if ('recorded' in ofHeads) requireVerdicts(bundleIn(signed), recorded)
       const plan = ledger.plan(
         { kind, signed, body, wrapsIncluded: false, erased, isOfRescue, ...onTrust, ...ofHeads },
         stamp,
@@ -368,7 +366,7 @@ export class Replay {
 
   #noteWraps({ record, signed }: TrailLeaf, decided: readonly number[]): void {
     if (kindOf(record) !== leafKinds.commandBundle) return
-    const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+    const { heads } = bundleIn(signed)
     heads.forEach(({ args, wraps }, command) => {
       if (args === undefined || wraps === undefined || decided[command] !== verdicts.applied) return
       this.wrapDigests.put(labelledHash(labels.envelopeId, args), wraps.sha256)
@@ -404,7 +402,7 @@ export class Replay {
  * its bodies.
  */
 export function erasedIn({ registry }: Ledger, signed: Uint8Array, body: Uint8Array): number[] {
-  const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+  const { heads } = bundleIn(signed)
   const zeroed = zeroedCommands(heads, splitBodies(heads, body, ['ciphertext', 'proof']))
   return zeroed.filter((command) => registry.namespace(heads[command]!.namespace)?.application === undefined)
 }

@@ -68,7 +68,7 @@ export function verifyLeaf({ entry, signed, body }: StoredLeaf, inTree: Uint8Arr
   const { kind, logTime, decided } = checkSigned({ entry, signed })
   const isBundle = kind === leafKinds.commandBundle
   if (!isBundle && body !== undefined && body.length > 0) throw new LeafMismatch('body', 'only bundles have bodies')
-  const bundle = isBundle ? decode(commandBundle, decode(signedCommandBundle, signed)[0]) : undefined
+  const bundle = isBundle ? bundleIn(signed) : undefined
   const bodies: readonly BodyState[] = bundle && body ? bodyStates(bundle.heads, body, decided) : []
   return { entry, signed, body, kind, logTime, decided, bundle, bodies } as VerifiedLeaf
 }
@@ -77,6 +77,11 @@ export function verifyLeaf({ entry, signed, body }: StoredLeaf, inTree: Uint8Arr
 export function recordIn(entry: Uint8Array): BatchRecord | LeafRecord {
   // Both formats of records begin with a small map whose first value is the kind.
   return entry[2] === leafKinds.batchRecord ? decode(batchRecord, entry) : decode(leafRecord, entry)
+}
+
+/** Decodes the bundle in its signed bytes, without checking the signature. @throws DecodeError */
+export function bundleIn(signed: Uint8Array): CommandBundle {
+  return decode(commandBundle, decode(signedCommandBundle, signed)[0])
 }
 
 /** The second step of {@link verifyLeaf}, which does not decode the signed bytes. @throws as that function. */

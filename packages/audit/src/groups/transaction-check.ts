@@ -6,7 +6,7 @@
  * verdicts within each log.
  */
 import { decode, toHex } from '@cipherlog/core'
-import { commandBundle, leafKinds, signedCommandBundle, verdicts, type LeafRecord } from '@cipherlog/format'
+import { bundleIn, leafKinds, verdicts, type LeafRecord } from '@cipherlog/format'
 import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
 import type { Ledger } from '@cipherlog/machine'
 import type { AuditedTransactions, Remarks } from '../report.ts'
@@ -120,7 +120,7 @@ export class TransactionCheck {
       parts.isSettled ||= kind === leafKinds.settle
       if (kind !== leafKinds.commandBundle) return
       if (verdict === verdicts.prepared) {
-        const { cluster, client, transaction } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+        const { cluster, client, transaction } = bundleIn(signed)
         if (transaction === undefined) return
         const id = toHex(transactionId(cluster, client, transaction))
         if (parts.prepared.get(toHex(digest)) === undefined) countPrepared(id, 1)

@@ -20,8 +20,8 @@ import { Ledger } from '@cipherlog/machine'
 import { openPolicyChain, originOfGroup, policyOfCluster } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/storage/backup-folder'
-import { unlessRejected } from '../follow/nodes.ts'
 import { ledgerOptions } from '../ledger-options.ts'
+import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
 import { SingleBases, type SingleBasesOptions } from './bases/single-bases.ts'
 import { addNamedFiles } from './named-files.ts'
 import { encryptBackup } from './encrypted-backup.ts'
@@ -211,7 +211,7 @@ async function basesOf(
   options: SingleBasesOptions,
 ): Promise<SingleBases | undefined> {
   const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
-  const policy = unlessRejected(() => openPolicyChain(chain, policyOfCluster(cluster)))
+  const policy = unlessInvalid(() => openPolicyChain(chain, policyOfCluster(cluster)))
   return policy && SingleBases.open(folder, (await readManifest(folder))!, policy, options)
 }
 

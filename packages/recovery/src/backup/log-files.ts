@@ -39,7 +39,7 @@ function* row(size: number, span: number, pathOf: (index: number, width?: number
   for (let index = 0; index * tileWidthMax < items; index++) {
     const width = Math.min(tileWidthMax, items - index * tileWidthMax)
     yield {
-      path: width === tileWidthMax ? pathOf(index) : pathOf(index, width),
+      path: pathOf(index, width),
       isBody: false,
       fullFrom: (index + 1) * tileWidthMax * span,
     }

@@ -15,7 +15,8 @@ import {
 } from '@cipherlog/registry'
 import { groupTrailName, olderTrailName, rootTrailName } from '@cipherlog/storage/backup-folder'
 import { descendantsOf } from '../rescued-logs/rebuilt-log.ts'
-import { faulty, unlessRejected, type Claim, type Nodes } from './nodes.ts'
+import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
+import { faulty, type Claim, type Nodes } from './nodes.ts'
 
 export interface KnownLog {
   /** Predecessors have lower numbers. A number stays the same until the cluster is restored. */
@@ -123,7 +124,7 @@ export class ClusterViewer {
       const text = headOf(claim, log)?.checkpoint
       if (text === undefined) return []
       const verify = () => ({ ...(entry ? verifyCheckpointOrEnd(policy, entry, text) : policy.verifyEnd(text)), text })
-      const note = this.#notes.get(signers + text) ?? unlessRejected(verify)
+      const note = this.#notes.get(signers + text) ?? unlessInvalid(verify)
       if (note?.origin !== origin) return []
       this.#notes.set(signers + text, note)
       return [note]

@@ -29,8 +29,8 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog
 import { changesPolicy, decodeKeyEvent, membersAfter, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { openFileTrail, openMendedTrail, type TileHash, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { z } from 'zod'
+import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
-import { unlessRejected } from './nodes.ts'
 
 /** What the leaves so far say. Bytes are in base64. */
 interface Facts {
@@ -177,7 +177,7 @@ export class CopiedLog {
     if (entry === undefined || note.rescued || note.size > this.tree.size) return true
     const sets = exchange?.map((set) => decode(cosignerSet, fromBase64(set)))
     const own = decode(groupEntry, fromBase64(entry))
-    return unlessRejected(() => verifyGroupCheckpoint(policy, own, note.text, sets)) !== undefined
+    return unlessInvalid(() => verifyGroupCheckpoint(policy, own, note.text, sets)) !== undefined
   }
 
   /** Makes all leaves durable. */

@@ -3,7 +3,6 @@ import {
   CipherlogError,
   decode,
   doubledPause,
-  InvariantViolation,
   limitClock,
   Line,
   majorityOf,
@@ -13,6 +12,7 @@ import {
   type Codec,
 } from '@cipherlog/core'
 import { followHeads, namedFileBytesMax, type ClusterClient, type FollowHeads } from '@cipherlog/server'
+import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
 
 export type FollowedNode = Pick<ClusterClient, 'backup' | 'close' | 'tlsKey'>
 
@@ -166,7 +166,7 @@ export class Nodes {
 
   /** @returns undefined, with a warning, if `check` rejects what the node has sent. */
   verify<T>(node: FollowedNode, check: () => T): T | undefined {
-    return unlessRejected(check, ({ message }) => this.distrust(node, message))
+    return unlessInvalid(check, ({ message }) => this.distrust(node, message))
   }
 
   distrust(node: FollowedNode, why: string): void {
@@ -187,17 +187,6 @@ export class Nodes {
     for (const node of this.all) node.close()
     this.#open.clear()
     await this.#connecting
-  }
-}
-
-/** Undefined if bytes do not decode or verify. */
-export function unlessRejected<T>(check: () => T, onRejected?: (error: CipherlogError) => void): T | undefined {
-  try {
-    return check()
-  } catch (error) {
-    if (!(error instanceof CipherlogError) || error instanceof InvariantViolation) throw error
-    onRejected?.(error)
-    return undefined
   }
 }
 

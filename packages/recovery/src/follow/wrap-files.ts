@@ -6,7 +6,7 @@ import { syncDirectory, unlessMissing } from '@cipherlog/core/files'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, type BackedUpEnvelope } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { BackupFolder, backupFiles, envelopesIn, followedEnvelopesName } from '@cipherlog/storage/backup-folder'
-import { unlessRejected } from './nodes.ts'
+import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
 
 /** Adding or removing an envelope rewrites its file, so files are small. */
 const envelopesPerPart = 256
@@ -99,7 +99,7 @@ export class WrapFiles {
   /** Undefined if the file is damaged or missing. */
   async #read(name: string): Promise<BackedUpEnvelope[] | undefined> {
     const bytes = await unlessMissing(readFile(join(this.#folder, name)))
-    return bytes && unlessRejected(() => decode(backedUpEnvelopes, plainBytes(bytes), backedUpEnvelopesBytesMax))
+    return bytes && unlessInvalid(() => decode(backedUpEnvelopes, plainBytes(bytes), backedUpEnvelopesBytesMax))
   }
 
   async #readForChange(name: string, log: number, tile: number): Promise<BackedUpEnvelope[]> {

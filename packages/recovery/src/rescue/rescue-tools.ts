@@ -9,7 +9,7 @@ import { keyEventsOfBase } from '@cipherlog/machine'
 import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { clusterOfSigned, policyOfCluster } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
-import { rootTrailName, trailsIn } from '@cipherlog/storage/backup-folder'
+import { olderTrailsIn, rootTrailName } from '@cipherlog/storage/backup-folder'
 import type { BaseFile } from '../backup/bases/base-files.ts'
 import { modulesNamedBy, withModules } from '../backup/named-files.ts'
 import { openSource, type SourceFolder } from './sources.ts'
@@ -91,8 +91,5 @@ async function findModules(
 }
 
 async function rootTrailsIn(folder: string, signedGenesis: Uint8Array) {
-  const olderTrails = (await trailsIn(folder)).flatMap(({ name, generation }) =>
-    generation === undefined ? [] : { generation, path: join(folder, name) },
-  )
-  return { signedGenesis, trail: join(folder, rootTrailName), olderTrails }
+  return { signedGenesis, trail: join(folder, rootTrailName), olderTrails: await olderTrailsIn(folder) }
 }

@@ -2,6 +2,7 @@
 import { kindOf } from '@cipherlog/audit/internal'
 import { decode, fromHex, toHex } from '@cipherlog/core'
 import {
+  bundleIn,
   erasuresOf,
   leafKinds,
   successorStart,
@@ -20,7 +21,7 @@ import type { RebuiltLog, TrailSink } from './rebuilt-log.ts'
 import { describeCopy, type CopiedLog, type Copy } from './repeats/copy.ts'
 import type { Erasure } from './repeats/erasure.ts'
 import { planRepeats, type Repeat } from './repeats/plan-repeats.ts'
-import { bundleIn, unlessInvalid } from './trail-copy.ts'
+import { unlessInvalid } from './trail-copy.ts'
 
 /** The facts about erasures that a rescue has before it repeats any. */
 export interface FoundInRescue {

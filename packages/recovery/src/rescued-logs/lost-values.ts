@@ -6,6 +6,7 @@ import { ErasedBodies, type Tables, type UnexplainedBody as Missing } from '@cip
 import { decode, fromHex, toHex } from '@cipherlog/core'
 import {
   appendOperation,
+  bundleIn,
   isBodyGone,
   leafRecord,
   parsePosition,
@@ -19,7 +20,6 @@ import type { BaseChoice } from './bases/base-choice.ts'
 import { judgeByStates, type StoredCommand } from './bases/state-verdicts.ts'
 import type { ClusterReplay } from './cluster-replay.ts'
 import type { RebuiltLog } from './rebuilt-log.ts'
-import { bundleIn } from './trail-copy.ts'
 
 export interface LostValue {
   /** The origin of the log that had its name. */

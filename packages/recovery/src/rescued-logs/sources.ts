@@ -4,6 +4,7 @@ import { Remarks, TrailReader, type Tables } from '@cipherlog/audit/internal'
 import { CipherlogError, decode, emptyBytes, encode, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
+  bundleIn,
   entryKinds,
   group0,
   logEntry,
@@ -26,7 +27,7 @@ import {
 } from '@cipherlog/registry'
 import type { BackupEnds } from './backup-ends.ts'
 import { chainAsLogged } from './logged-chain.ts'
-import { bundleIn, checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
+import { checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
 
 /** The entries of one log in a write-ahead log, committed or not. */
 export interface HeldEntries {

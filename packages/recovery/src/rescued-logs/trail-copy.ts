@@ -12,15 +12,12 @@ import {
 import { openPack, readRun } from '@cipherlog/audit/packs'
 import { CipherlogError, decode, equalBytes, InvariantViolation } from '@cipherlog/core'
 import {
-  commandBundle,
   commandsWith,
   leafKinds,
   leafRecord,
-  signedCommandBundle,
   verifyLeaf,
   withBestBodies,
   splitOrigin,
-  type CommandBundle,
   type CommandHead,
   type VerifiedLeaf,
 } from '@cipherlog/format'
@@ -215,15 +212,13 @@ export function zeroedHeads({ verified: { bundle, bodies } }: IntactLeaf): Comma
 export const checkpointIn = (note = ''): Checkpoint | undefined =>
   unlessInvalid(() => parseCheckpoint(parseNote(note).text))
 
-export const bundleIn = (signed: Uint8Array): CommandBundle =>
-  decode(commandBundle, decode(signedCommandBundle, signed)[0])
-
-/** Undefined if bytes of a source do not decode or verify. The plan names what no other source supplies. */
-export function unlessInvalid<T>(read: () => T): T | undefined {
+/** Undefined if bytes of a source do not decode or verify. The plan of a rescue names what no other source supplies. */
+export function unlessInvalid<T>(read: () => T, onInvalid?: (error: CipherlogError) => void): T | undefined {
   try {
     return read()
   } catch (error) {
-    if (error instanceof CipherlogError && !(error instanceof InvariantViolation)) return undefined
-    throw error
+    if (!(error instanceof CipherlogError) || error instanceof InvariantViolation) throw error
+    onInvalid?.(error)
+    return undefined
   }
 }

@@ -9,7 +9,7 @@ import { replaceContent } from '@cipherlog/common/files'
 import { CipherlogError, decode, fromBase64 } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import { baseStatement, type BaseStatement } from '@cipherlog/format/base'
-import { unlessRejected } from '../follow/nodes.ts'
+import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
 
 /** Each line has the generation that rests on a base, and the base's statement in base64. */
 export const uncheckedFile = (directory: string): string => join(directory, 'unchecked-bases')
@@ -36,7 +36,7 @@ export const forgetBases = (directory: string): Promise<void> => rm(uncheckedFil
 /** @throws CipherlogError `ERR_FILE` */
 export async function uncheckedBases(directory: string): Promise<BaseStatement[]> {
   return (await linesIn(directory)).map((line) => {
-    const statement = unlessRejected(() => decode(baseStatement, fromBase64(line.split(' ')[1] ?? '')))
+    const statement = unlessInvalid(() => decode(baseStatement, fromBase64(line.split(' ')[1] ?? '')))
     if (statement !== undefined) return statement
     const message = `${uncheckedFile(directory)} is damaged. Remove it, and test the backup from which the cluster was restored.`
     throw new CipherlogError('ERR_FILE', message)

@@ -11,6 +11,7 @@ export {
   groupTrailName,
   isBackup,
   olderTrailName,
+  olderTrailsIn,
   parseTrailName,
   rootTrailName,
   seriesPattern,

@@ -79,3 +79,10 @@ export function baseName(origin: string, treeSize: number): string {
 
 export const isBackup = (folder: string): boolean =>
   existsSync(join(folder, backupFiles.genesis)) || existsSync(join(folder, backupFiles.manifest))
+
+/** The trails of the generations before a restore, oldest first. */
+export async function olderTrailsIn(folder: string): Promise<{ generation: number; path: string }[]> {
+  return (await trailsIn(folder)).flatMap(({ name, generation }) =>
+    generation === undefined ? [] : { generation, path: join(folder, name) },
+  )
+}

@@ -188,8 +188,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
   const from = trailFromOf(treeSize)
   const tile = from / tileWidthMax
   const count = treeSize - from
-  const widthOf = (width: number): number | undefined => (width === tileWidthMax ? undefined : width)
-  const path = entriesPath(tile, widthOf(count))
+  const path = entriesPath(tile, count)
   const copy = new Copy(source)
   const bytes = await readAll(copy, path, count * (2 + entryBytesMax))
   const entries = parse(path, () => parseEntryBundle(bytes))
@@ -222,7 +221,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
   let last: SnapshotLeaf
   const pairs = trailEdge(
     {
-      readTile: (level, index, width) => readAll(copy, hashRow(level).path(index, widthOf(width)), tileBytes),
+      readTile: (level, index, width) => readAll(copy, hashRow(level).path(index, width), tileBytes),
       readEntry: (leaf) => Promise.resolve(entries[leaf - from]!),
       readSigned: async (leaf) => (last = await bestLeaf(leaf - from)).signed,
       readBody: () => Promise.resolve(last.body),

@@ -237,10 +237,9 @@ export async function installTrail(
     await body.seal()
     await bundle.finish()
     await body.finish()
-    const width = (count: number): number | undefined => (count === tileWidthMax ? undefined : count)
-    await files.replace(entriesRow.path(tile, width(edge.entries.length)), entriesRow.format(edge.entries))
+    await files.replace(entriesRow.path(tile, edge.entries.length), entriesRow.format(edge.entries))
     for (const each of edge.tiles) {
-      await files.replace(hashRow(each.level).path(each.index, width(each.width)), each.hashes)
+      await files.replace(hashRow(each.level).path(each.index, each.width), each.hashes)
     }
     await files.sync()
     await writeTrailFrom(disk, edge.from)

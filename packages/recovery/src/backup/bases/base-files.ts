@@ -11,7 +11,7 @@ import { sha256Stream } from '@cipherlog/crypto/hash'
 import { baseStatement, signedBase, type BaseStatement, type SignedBase } from '@cipherlog/format/base'
 import { baseStream, digestOfStream } from '@cipherlog/machine'
 import { BackupFolder, backupFiles, baseName } from '@cipherlog/storage/backup-folder'
-import { unlessRejected } from '../../follow/nodes.ts'
+import { unlessInvalid } from '../../rescued-logs/trail-copy.ts'
 
 const headerBytesMax = 8192
 
@@ -29,8 +29,8 @@ export async function basesIn(backup: string): Promise<BaseFile[]> {
   for (const path of names.map((name) => join(folder, name))) {
     const head = await unlessUnreadable(readHead(path))
     const end = head === undefined || head.length < 4 ? 4 : 4 + readU32(head, 0)
-    const signed = head && unlessRejected(() => decode(signedBase, head.subarray(4, end)))
-    const claimed = signed && unlessRejected(() => decode(baseStatement, signed.statement))
+    const signed = head && unlessInvalid(() => decode(signedBase, head.subarray(4, end)))
+    const claimed = signed && unlessInvalid(() => decode(baseStatement, signed.statement))
     const { statement = emptyBytes, signatures = [] } = signed ?? {}
     found.push({ path, name: shown(path), statement, signatures, claimed, stream: () => streamOf(path, end) })
   }

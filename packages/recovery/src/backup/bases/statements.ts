@@ -3,7 +3,8 @@ import { signersOfBase } from '../../rescued-logs/index.ts'
 import { decode, toHex } from '@cipherlog/core'
 import { splitOrigin, type CosignerSet } from '@cipherlog/format'
 import { baseStatement, baseStatements, type SignedBase } from '@cipherlog/format/base'
-import { unlessRejected, type Nodes } from '../../follow/nodes.ts'
+import { type Nodes } from '../../follow/nodes.ts'
+import { unlessInvalid } from '../../rescued-logs/trail-copy.ts'
 
 /** A shorter log is replayed within seconds, so nobody asks it for a snapshot. */
 const worthwhileLeaves = 10_000
@@ -35,11 +36,11 @@ export class Statements {
   static async fetch(origin: string, nodes: Nodes): Promise<Statements> {
     const answers = await Promise.all(nodes.all.map((node) => nodes.request(node, pathOf(origin))))
     const all = answers.flatMap(
-      (answer) => (answer?.status === 200 && unlessRejected(() => decode(baseStatements, answer.bytes))) || [],
+      (answer) => (answer?.status === 200 && unlessInvalid(() => decode(baseStatements, answer.bytes))) || [],
     )
     const claims = [...Map.groupBy(all, ({ statement }) => toHex(statement)).values()].flatMap((equal) => {
       const { statement } = equal[0]!
-      const claimed = unlessRejected(() => decode(baseStatement, statement))
+      const claimed = unlessInvalid(() => decode(baseStatement, statement))
       const signatures = equal.map(({ signatures: [own] }) => own!)
       return claimed?.origin === origin ? { ...claimed, statement, signatures } : []
     })

@@ -19,7 +19,14 @@ import {
   type DataDirectory,
   type StateStore,
 } from '@cipherlog/storage'
-import { BackupFolder, backupFiles, EnvelopeFiles, envelopesIn, olderTrailName } from '@cipherlog/storage/backup-folder'
+import {
+  BackupFolder,
+  backupFiles,
+  EnvelopeFiles,
+  envelopesIn,
+  olderTrailName,
+  olderTrailsIn,
+} from '@cipherlog/storage/backup-folder'
 import {
   badTrail,
   copyTrailToPoint,
@@ -30,7 +37,7 @@ import {
   readRootBackupPoint,
   type CopiedGroups,
 } from './group-backups.ts'
-import { olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
+import { publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../replace-file.ts'
 
 /** The contents of a backup. */

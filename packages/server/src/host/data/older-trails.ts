@@ -5,20 +5,13 @@
 import { join } from 'node:path'
 import { errorCode, utf8ToString } from '@cipherlog/core'
 import { archivedDisk, beginFileTrail, openEndedTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
-import { olderTrailName, trailsIn } from '@cipherlog/storage/backup-folder'
+import { olderTrailName, olderTrailsIn } from '@cipherlog/storage/backup-folder'
 import { erasable, type ErasableTrail } from '../../pipeline/erase/erasable-trail.ts'
 import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
 import type { TrailHolders } from '../../pipeline/repair/trail-holders.ts'
 import { readIfThere } from '../replace-file.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
-
-/** The older trails in `directory`, oldest first. */
-export async function olderTrailsIn(directory: string): Promise<{ generation: number; path: string }[]> {
-  return (await trailsIn(directory)).flatMap(({ name, generation }) =>
-    generation === undefined ? [] : { generation, path: join(directory, name) },
-  )
-}
 
 /** Size of the published tree. Undefined if no checkpoint was published. */
 export async function publishedSizeOf(trailDirectory: string): Promise<number | undefined> {

@@ -6,15 +6,7 @@
  */
 import type { CommandPosition, KeyHistory, ProvenCommand, ProvenLeaf } from '@cipherlog/api'
 import { CipherlogError, decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
-import {
-  commandBundle,
-  leafRecord,
-  readCalls,
-  signedCommandBundle,
-  storedValue,
-  verdicts,
-  type CommandBundle,
-} from '@cipherlog/format'
+import { bundleIn, leafRecord, readCalls, storedValue, verdicts, type CommandBundle } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { HistoryRequest } from '../../node-api.ts'
 import type { NodeJudge } from '../bodies/node-judge.ts'
@@ -121,7 +113,7 @@ export class HistoryReads {
         const end = index === next.leaf ? next.command : Infinity
         const leaf = await cache.readLeaf(tree.trail, index)
         let proven: ProvenLeaf | undefined
-        const bundle = decode(commandBundle, decode(signedCommandBundle, await cache.readSigned(leaf))[0])
+        const bundle = bundleIn(await cache.readSigned(leaf))
         const erased = ledger.erasures.of(index, bundle)
         const commands = commandsOf(leaf, bundle, namespace, key).filter((command) => command < end)
         for (const command of commands) {

@@ -7,16 +7,7 @@ import { CipherlogError, decode, encode, equalBytes, InvariantViolation } from '
 import type { Connection, Dial } from '@cipherlog/client'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
-import {
-  applied,
-  commandBundle,
-  entryKinds,
-  groupEntry,
-  signedApplied,
-  signedCommandBundle,
-  verdicts,
-  type GroupEntry,
-} from '@cipherlog/format'
+import { applied, bundleIn, entryKinds, groupEntry, signedApplied, verdicts, type GroupEntry } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { namespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
@@ -122,8 +113,7 @@ async function madeUpAnswer(
   { kind, signed }: Parameters<Connection['propose']>[0],
 ): ReturnType<Connection['propose']> {
   const { origin } = parseCheckpoint(parseNote((await group.checkpoint()).checkpoint).text)
-  const count =
-    kind === entryKinds.commandBundle ? decode(commandBundle, decode(signedCommandBundle, signed)[0]).heads.length : 1
+  const count = kind === entryKinds.commandBundle ? bundleIn(signed).heads.length : 1
   const statement = encode(applied, {
     version: 1,
     origin,

@@ -6,9 +6,9 @@
  * Each commit costs several entries on every replica. So tellers work in rounds that begin at the same times: few transactions
  * then meet each other's locks. An observer reads the keys of a commit as soon as it is acknowledged, while they are still locked.
  */
-import { decode, errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import type { Cipherlog, Connection, Kv } from '@cipherlog/client'
-import { commandBundle, entryKinds, signedCommandBundle } from '@cipherlog/format'
+import { bundleIn, entryKinds } from '@cipherlog/format'
 import type { Prng } from '../../prng.ts'
 import { TransactionHistory, type AppliedWrite, type RecordedAttempt } from '../checkers/transaction-history.ts'
 import { tellersNamespaces } from '../world/blueprint.ts'
@@ -294,5 +294,5 @@ export class Tellers {
 function stepOf({ kind, signed }: Proposal): 'prepare' | 'decide' | undefined {
   if (kind === entryKinds.decide) return 'decide'
   if (kind !== entryKinds.commandBundle) return undefined
-  return decode(commandBundle, decode(signedCommandBundle, signed)[0]).transaction && 'prepare'
+  return bundleIn(signed).transaction && 'prepare'
 }

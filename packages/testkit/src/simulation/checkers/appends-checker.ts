@@ -3,7 +3,7 @@
  * which a restored log begins, must equal that count. A partition of the permanent log is erased exactly if its term is over.
  */
 import { decode, invariant, toHex } from '@cipherlog/core'
-import { commandBundle, leafKinds, leafRecord, signedCommandBundle, splitOrigin, verdicts } from '@cipherlog/format'
+import { bundleIn, leafKinds, leafRecord, splitOrigin, verdicts } from '@cipherlog/format'
 import { storedAppendCounter } from '@cipherlog/format/state'
 import type { State } from '@cipherlog/machine'
 import { numberedAppendsSince, rangeContains, routingKeyOf, type KeyRange } from '@cipherlog/registry'
@@ -53,7 +53,7 @@ export class AppendsChecker {
     const { kind, logTime, verdicts: decided, numbers } = decode(leafRecord, record)
     this.#isNumbering ||= numbers !== undefined
     if (kind !== leafKinds.commandBundle || !this.#isNumbering) return
-    const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+    const { heads } = bundleIn(signed)
     for (const [command, { op, namespace, key }] of heads.entries()) {
       const [verdict, routingKey] = [decided![command], routingKeyOf(namespace, key)]
       const { count = this.#isFromStart ? 0 : 1, lastAt } = this.#appended.get(toHex(routingKey)) ?? {}

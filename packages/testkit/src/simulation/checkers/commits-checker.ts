@@ -3,7 +3,7 @@
  * committed, each of its groups has prepared its part and applied it exactly once. Otherwise none has applied it.
  */
 import { decode, invariant, toHex } from '@cipherlog/core'
-import { commandBundle, leafKinds, leafRecord, signedCommandBundle, verdictName, verdicts } from '@cipherlog/format'
+import { bundleIn, leafKinds, leafRecord, verdictName, verdicts } from '@cipherlog/format'
 import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
 import type { Counts } from '../world/counts.ts'
 
@@ -29,7 +29,7 @@ export function checkCommits(
     }
     if (kind !== leafKinds.commandBundle) continue
     if (given.includes(verdicts.locked)) counts.add('bundle met a lock')
-    const { cluster, client, transaction } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+    const { cluster, client, transaction } = bundleIn(signed)
     if (transaction === undefined) continue
     const part = `${toHex(transactionId(cluster, client, transaction))} ${toHex(group)}`
     if (given[0] === verdicts.prepared) prepared.add(part)

@@ -3,16 +3,7 @@
  * leaves alone, and never asks the product's judge. The audits of a run find zeros in any other body.
  */
 import { decode, invariant, isAllZero, toHex } from '@cipherlog/core'
-import {
-  batchRecord,
-  commandBundle,
-  leafKinds,
-  leafRecord,
-  signedCommandBundle,
-  splitBodies,
-  suites,
-  verdicts,
-} from '@cipherlog/format'
+import { batchRecord, bundleIn, leafKinds, leafRecord, splitBodies, suites, verdicts } from '@cipherlog/format'
 import type { TrailReader } from '@cipherlog/storage'
 import type { Counts } from '../world/counts.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
@@ -42,7 +33,7 @@ export async function checkDiscarded(
 ): Promise<void> {
   /** Requires zeros for some commands of a leaf. */
   async function requireGone(leaf: number, kind: string, isDiscarded: (command: number) => boolean): Promise<void> {
-    const { heads } = decode(commandBundle, decode(signedCommandBundle, await trail.readSigned(leaf))[0])
+    const { heads } = bundleIn(await trail.readSigned(leaf))
     const bodies = splitBodies(heads, await trail.readBody(leaf), ['ciphertext', 'proof'])
     for (const [command, { ciphertext }] of bodies.entries()) {
       if (ciphertext === undefined || heads[command]!.suite !== suites.hpkeXwing || !isDiscarded(command)) continue

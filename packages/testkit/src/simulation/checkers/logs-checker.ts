@@ -11,10 +11,9 @@
  */
 import { compareBytes, decode, emptyBytes, equalBytes, invariant, toHex } from '@cipherlog/core'
 import {
-  commandBundle,
+  bundleIn,
   leafKinds,
   leafRecord,
-  signedCommandBundle,
   successorStart,
   unsignedLeaf,
   verdicts,
@@ -85,7 +84,7 @@ export class LogsChecker {
         if (kind !== leafKinds.commandBundle) continue
         const where = { log: origin, leaf: i }
         invariant(i < (ends.get(origin) ?? Infinity), 'A log accepted a bundle after its successors had begun.', where)
-        const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+        const { heads } = bundleIn(signed)
         for (const [at, { op, namespace, key, commandId }] of heads.entries()) {
           // Each group that uses an envelope has it.
           if (given?.[at] !== verdicts.applied || op === 'envelope') continue

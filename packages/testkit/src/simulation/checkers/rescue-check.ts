@@ -5,16 +5,7 @@
 import { trailFiles } from '@cipherlog/audit'
 import { rebuildInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { decode, equalBytes, errorCode, invariant, toHex } from '@cipherlog/core'
-import {
-  commandBundle,
-  entryKinds,
-  group0,
-  leafKinds,
-  leafRecord,
-  signedCommandBundle,
-  verdicts,
-  splitOrigin,
-} from '@cipherlog/format'
+import { bundleIn, entryKinds, group0, leafKinds, leafRecord, verdicts, splitOrigin } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
 import {
@@ -250,10 +241,7 @@ async function checkLeaves(
     for (const [leaf, record] of kept.get(origin)!.entries()) {
       if (record[2] !== leafKinds.commandBundle || decode(leafRecord, record).verdicts![0] !== verdicts.applied)
         continue
-      const { cluster, client, transaction } = decode(
-        commandBundle,
-        decode(signedCommandBundle, await trail.readSigned(leaf))[0],
-      )
+      const { cluster, client, transaction } = bundleIn(await trail.readSigned(leaf))
       if (transaction === undefined) continue
       const id = toHex(transactionId(cluster, client, transaction))
       open.set(

@@ -2,9 +2,9 @@
  * The workload's own record of each body that it has written, replaced or erased. It says which bodies a user may expect, from the
  * calls alone, and never asks the product's judge.
  */
-import { decode, equalBytes, invariant, toHex } from '@cipherlog/core'
+import { equalBytes, invariant, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { commandBundle, group0, signedCommandBundle } from '@cipherlog/format'
+import { bundleIn, group0 } from '@cipherlog/format'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { readSlot, type MemoryDisk } from '@cipherlog/storage'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
@@ -88,10 +88,7 @@ export class BodyRecord {
       const files = trailsOn(holder).get(group)!
       const [bundles, pack] = [(await files.readFile(bundlePath(tile)))!, (await files.readFile(bodyPath(tile)))!]
       const slot = readSlot(bundles, leaf % tileWidthMax)
-      const { heads } = decode(
-        commandBundle,
-        decode(signedCommandBundle, bundles.slice(slot.offset, slot.offset + slot.length))[0],
-      )
+      const { heads } = bundleIn(bundles.slice(slot.offset, slot.offset + slot.length))
       const offset = heads
         .slice(0, command)
         .reduce((sum, head) => sum + (head.ciphertext?.bytes ?? 0), readSlot(pack, leaf % tileWidthMax).offset)
