@@ -1,7 +1,7 @@
 /** The one decoder of what a leaf erases. It takes only a verified leaf, because a damaged one could hide or invent an erasure. */
 import { decode, tryDecode } from '@cipherlog/core'
 import { commandArguments, expiryTime, type CommandArguments } from './command-arguments.ts'
-import { type CommandHead } from './command-bundle.ts'
+import type { CommandHead } from './command-bundle.ts'
 import { unsignedLeaf } from './group-leaves.ts'
 import { groupStart, signedGroupStart } from './group-start.ts'
 import { keyEvent, signedKeyEvent } from './key-event.ts'

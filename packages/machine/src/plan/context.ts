@@ -4,7 +4,7 @@
  */
 import { DecodeError, encode, RefusedError } from '@cipherlog/core'
 import { leafRecord, type LeafRecord } from '@cipherlog/format'
-import { type ClientEntry, type KeyRange, type Registry } from '@cipherlog/registry'
+import type { ClientEntry, KeyRange, Registry } from '@cipherlog/registry'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Cells } from '../cells/cells.ts'
 import type { Admission, Effect, LeafContent, NeededProof, Proposal } from '../state/entry.ts'

@@ -3,7 +3,7 @@ import { signersOfBase } from '../../rescued-logs/index.ts'
 import { decode, toHex } from '@cipherlog/core'
 import { splitOrigin, type CosignerSet } from '@cipherlog/format'
 import { baseStatement, baseStatements, type SignedBase } from '@cipherlog/format/base'
-import { type Nodes } from '../../follow/nodes.ts'
+import type { Nodes } from '../../follow/nodes.ts'
 import { unlessInvalid } from '../../rescued-logs/trail-copy.ts'
 
 /** A shorter log is replayed within seconds, so nobody asks it for a snapshot. */
