@@ -7,7 +7,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openKeyringFile } from '@cipherlog/client'
-import { listGroups } from '@cipherlog/operator'
+import { listGroups } from '@cipherlog/client/operator'
 import { Folder } from '../../harness/kit.ts'
 
 const [data, out] = process.argv.slice(2) as [string, string]
