@@ -21,13 +21,14 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import {
   policyChain as policyChainCodec,
+  splitOrigin,
   trustPolicy as trustPolicyCodec,
   type Seen,
   type TrustPolicy,
 } from '@cipherlog/format'
+import type { Rescue } from '@cipherlog/format/rescue'
 import { fillWraps, type State, type StateMachine } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
-import type { Rescue } from '@cipherlog/format/rescue'
 import type { Restores } from '@cipherlog/registry'
 import { AcceptedLosses } from './losses/accepted-losses.ts'
 import { checkAge, checkpointAge } from './checkpoint-age.ts'
@@ -415,11 +416,9 @@ function nameOf({ policy, signedGenesis }: TrustedTree): string {
 }
 
 function noteIfBehind(store: ReplayStore, trusted: TrustedTree, remarks: Remarks): void {
-  const size = store.sizeOf(nameOf(trusted))
-  if (size <= trusted.checkpoint.size) return
-  store.isBehind = true
-  const message = `An earlier audit saw ${size} leaves, and this trail has only ${trusted.checkpoint.size}. The store was not used, and stays as it is.`
-  remarks.finding('older than the store', 'checkpoint', message)
+  const { origin, size } = trusted.checkpoint
+  const message = store.noteEnd(nameOf(trusted), splitOrigin(origin).generation, size)
+  if (message !== undefined) remarks.finding('older than the store', 'checkpoint', message)
 }
 
 function noteWraps(digests: State[], log: ReplayResult, groups: AuditedGroups | undefined): void {

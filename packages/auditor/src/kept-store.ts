@@ -36,6 +36,7 @@ export interface StoreOptions {
 interface Contents {
   /** Other software may replay differently, so it does not use this store. */
   readonly version: string
+  readonly generation: number
   readonly logs: readonly (readonly [string, KeptLog])[]
   readonly files: Readonly<Record<string, string>>
 }
@@ -60,17 +61,18 @@ export async function withReplayStore(
     const [kept, copy] = [join(folder, 'kept'), join(work, 'next')]
     const tables = new LevelTables(() => Promise.resolve(copy))
     try {
-      const logs = new Map(await copyKept(kept, copy, options))
+      const earlier = await copyKept(kept, copy, options)
+      const logs = new Map(earlier?.logs)
       return await withScratchTables(async (scratch) => {
         await tables.flush()
-        const store = new ReplayStore(scratch, { tables, logs, replaysAll })
+        const store = new ReplayStore(scratch, { tables, logs, generation: earlier?.generation, replaysAll })
         const report = await audit(store)
         if (!store.isRestorable || store.isBehind) return report
         const used = idsOf(tablesOf(store.logs))
         for (const id of idsOf([...tablesOf(logs), ...store.opened])) if (!used.has(id)) await tables.drop(id)
         await tables.flush()
         await tables.close()
-        await writeContents(copy, [...store.logs])
+        await writeContents(copy, store)
         requireHeld()
         await unlessMissing(rename(kept, join(work, 'old')))
         await rename(copy, kept)
@@ -102,13 +104,12 @@ export async function claimStore({ folder, cluster }: StoreOptions): Promise<voi
   await writeFile(join(folder, marker), '')
 }
 
-/** @returns the logs in the copy. There is no copy if the store cannot be used. */
-async function copyKept(kept: string, copy: string, { folder, warn }: StoreOptions): Promise<Contents['logs']> {
-  if (!existsSync(kept)) return []
-  const unusable = async (why: string): Promise<[]> => {
+/** @returns what the copy holds. There is no copy if the store cannot be used. */
+async function copyKept(kept: string, copy: string, { folder, warn }: StoreOptions): Promise<Contents | undefined> {
+  if (!existsSync(kept)) return undefined
+  const unusable = async (why: string): Promise<undefined> => {
     warn(`The store in ${folder} ${why}, so every leaf is replayed again.`)
     await remove(copy)
-    return []
   }
   const [digest, text = ''] = (await unlessMissing(readFile(join(kept, 'contents'), 'utf8')))?.split('\n') ?? []
   if (digest !== hash('sha256', text)) return unusable('is damaged')
@@ -123,13 +124,13 @@ async function copyKept(kept: string, copy: string, { folder, warn }: StoreOptio
     await (name.endsWith('.ldb') ? link(from, to).catch(() => copyFile(from, to)) : copyFile(from, to))
     if ((await hashFile(to)) !== expected) return unusable('is damaged')
   }
-  return contents.logs
+  return contents
 }
 
-async function writeContents(folder: string, logs: Contents['logs']): Promise<void> {
+async function writeContents(folder: string, { generation, logs }: ReplayStore): Promise<void> {
   const files: Record<string, string> = {}
   for (const name of await readdir(folder)) files[name] = await hashFile(join(folder, name))
-  const text = JSON.stringify({ version, logs, files } satisfies Contents)
+  const text = JSON.stringify({ version, generation, logs: [...logs], files } satisfies Contents)
   await writeFile(join(folder, 'contents'), `${hash('sha256', text)}\n${text}`)
 }
 

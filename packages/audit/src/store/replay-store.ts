@@ -41,6 +41,8 @@ export interface KeptTables {
   }
   /** The logs of the earlier audit, by name. */
   readonly logs: ReadonlyMap<string, KeptLog>
+  /** The newest generation of the earlier audit. */
+  readonly generation?: number | undefined
   /** Every leaf is replayed again. The trails must still have the earlier roots. */
   readonly replaysAll?: boolean | undefined
 }
@@ -56,6 +58,8 @@ export class ReplayStore {
   readonly logs = new Map<string, KeptLog>()
   /** The number of leaves, in all logs, that were not replayed again. */
   leavesSkipped = 0
+  /** The newest generation of the audited trail. */
+  generation = 0
   /** The audited trail is older than that of the earlier audit, whose tables are therefore the ones to keep. */
   isBehind = false
   /** The audit was valid, and the state of each log may be restored. */
@@ -81,9 +85,19 @@ export class ReplayStore {
     await this.#kept?.tables.settle()
   }
 
-  /** The number of leaves that an earlier audit has replayed. */
-  sizeOf(name: string): number {
-    return this.#kept?.logs.get(name)?.treeSize ?? 0
+  /**
+   * Compares the end of the audited trail with that of the earlier audit. An older trail must not replace the store, or a host could
+   * make it forget the newest root.
+   * @returns a sentence if the trail is older.
+   */
+  noteEnd(name: string, generation: number, size: number): string | undefined {
+    this.generation = generation
+    const [knownGeneration, knownSize] = [this.#kept?.generation ?? 0, this.#kept?.logs.get(name)?.treeSize ?? 0]
+    this.isBehind = generation < knownGeneration || size < knownSize
+    if (!this.isBehind) return undefined
+    return generation < knownGeneration
+      ? `An earlier audit saw generation ${knownGeneration}, and this trail has only generation ${generation}. The store stays as it is.`
+      : `An earlier audit saw ${knownSize} leaves, and this trail has only ${size}. The store was not used, and stays as it is.`
   }
 
   /**

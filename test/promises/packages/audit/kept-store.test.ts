@@ -164,6 +164,8 @@ test('a store continues with groups and across a restore', async () => {
     complete && [leavesReplayed, ...groups!.map((group) => group.leavesReplayed)]
   expect(replayed(await audit(newer, all))).toEqual([2, 0, 0, 0, 2, 2])
   expect(replayed(await audit(newer, { ...all, groups: all.groups.slice(1) }))).toBe(false)
+  const { findings } = await audit(older, { trustPolicy, groups: olderGroups.map(trailFiles) })
+  expect(findings.map(({ code }) => code)).toContain('older than the store')
   expect(replayed(await audit(newer, all))).toEqual([0, 0, 0, 0, 0, 0])
 
   const withoutMemory = new LevelTables(() => Promise.resolve(join(folder, 'tables')), 0)
@@ -209,7 +211,13 @@ test('a rescue that a later restore leaves out is no fork, but other cosigned le
     problems: [{ code: 'ERR_AUDIT_FORK', where: 'the store' }],
   })
   const whole = await published(own.driver)
-  expect(await audit(whole, { trustPolicy })).toEqual({ ...(await inMemory(whole, { trustPolicy })), complete: true })
+  expect(await audit(whole, { trustPolicy })).toMatchObject({
+    complete: true,
+    findings: [{ code: 'older than the store' }],
+  })
+  expect(await rescues[1]!.audit({}, withStore)).toMatchObject({ complete: true, leavesReplayed: 0 })
+  const restoredWhole = await rescue(cluster, [await backup(own.driver)])
+  expect(await restoredWhole.audit({}, withStore)).toMatchObject({ complete: true })
 })
 
 test('a kept store accepts the zeros of a partition that was erased since, and no others', async () => {
