@@ -2,7 +2,8 @@
  * Homomorphic cells: one slice per key epoch. `storedCell` is the form in which a replica keeps a cell. The other
  * arrays below are hashed: into cell digests (label `cell`) and into contribution chains (label `cell-chain`).
  */
-import { array, bytes, record, tuple, uint, type TypeOf } from '@cipherlog/core'
+import { array, bytes, encode, record, tuple, uint, type TypeOf } from '@cipherlog/core'
+import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { digest, namespaceName } from './common.ts'
 import { keyBytesMax } from './command-bundle.ts'
 
@@ -55,3 +56,22 @@ export const cellProof = record('cell-proof', {
   path: [3, array(digest, 64)],
 })
 export type CellProof = TypeOf<typeof cellProof>
+
+/** SHA-256(label `cell` ‖ 00 ‖ CBOR [number, namespace, key, slices]), 32 bytes. */
+export function cellDigest({ number, namespace, key, slices }: StoredCell): Uint8Array {
+  return labelledHash(
+    labels.cell,
+    encode(cellDigestInput, [
+      number,
+      namespace,
+      key,
+      slices.map(({ keyEpoch, count, sum, chain, bound }): [number, number, Uint8Array, Uint8Array, number] => [
+        keyEpoch,
+        count,
+        sha256(sum),
+        chain,
+        bound,
+      ]),
+    ]),
+  )
+}

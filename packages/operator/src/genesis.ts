@@ -7,7 +7,6 @@ import { majorityOf, refuseUnknownOptions, systemClock, type Clock, type Options
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import {
   formatVersion,
-  group0,
   modes,
   roles,
   type Circuit,
@@ -22,11 +21,12 @@ import {
   clusterOf,
   defaultLimits,
   openGenesis,
-  possessionOf,
   partitionErasuresSince,
+  policyOfCluster,
+  possessionOf,
   rulesVersionMax,
-  type Possession,
   writesSince,
+  type Possession,
 } from '@cipherlog/registry'
 
 export { defaultLimits } from '@cipherlog/registry'
@@ -123,15 +123,7 @@ export async function createGenesis(options: GenesisOptions): Promise<CreatedGen
     ...answers,
   ])
   openGenesis(signedGenesis)
-  const trustPolicy: TrustPolicy = {
-    version: formatVersion,
-    cluster,
-    group: group0,
-    generation: 0,
-    witnesses: [],
-    witnessesRequired: 0,
-  }
-  return { signedGenesis, genesis, cluster, trustPolicy }
+  return { signedGenesis, genesis, cluster, trustPolicy: policyOfCluster(cluster) }
 }
 
 /** @throws RangeError unless a new cluster may begin under these rules. */

@@ -24,7 +24,7 @@ export {
 export type { AddedKit } from './kit/add-kit.ts'
 export type { KitGap } from './kit/coverage.ts'
 export type { IndexProgress, IndexReport, IndexWorkOptions, NewIndex } from './indexes.ts'
-export type { Duplicate } from '@cipherlog/client/internal'
+export type { Duplicate } from '@cipherlog/client/indexes'
 export type { EnsuredNamespace, WantedNamespace } from './schema/namespaces.ts'
 export type { NewPoll } from './polls.ts'
 export { beginTrusteesKey, contributeToTrusteesKey, type TrusteesOptions, type TrusteesProgress } from './trustees.ts'

@@ -6,16 +6,18 @@
  */
 import {
   definitionsPartition,
-  findNamespace,
-  groupsSynced,
-  isProblemOfValue,
   kvAt,
-  requireRulesForWrites,
   scanEntries,
   scanRecords,
   unknownIndex,
   type Definitions,
   type Duplicate,
+} from '@cipherlog/client/indexes'
+import {
+  findNamespace,
+  groupsSynced,
+  isProblemOfValue,
+  requireRulesForWrites,
   type EventSender,
   type FieldIndex,
   type Indexes,

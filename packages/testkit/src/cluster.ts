@@ -18,9 +18,16 @@ import {
   type OptionsOf,
 } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
-import { group0, modes, type Circuit, type Limits, type TrustPolicy } from '@cipherlog/format'
+import { modes, type Circuit, type Limits, type TrustPolicy } from '@cipherlog/format'
 import { limits as limitsCodec } from '@cipherlog/format/genesis'
-import { defaultLimits, rulesVersionMax, signGenesis, clusterOf, type OperatorSigner } from '@cipherlog/registry'
+import {
+  clusterOf,
+  defaultLimits,
+  policyOfCluster,
+  rulesVersionMax,
+  signGenesis,
+  type OperatorSigner,
+} from '@cipherlog/registry'
 import {
   cosignerMemberOf,
   createLogger,
@@ -166,14 +173,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     get endpoints() {
       return replicas.flatMap(({ node }) => (node === undefined ? [] : [node.apiUrl]))
     },
-    trustPolicy: {
-      version: 1,
-      cluster: clusterOf(genesis),
-      group: group0,
-      generation: 0,
-      witnesses: [],
-      witnessesRequired: 0,
-    },
+    trustPolicy: policyOfCluster(clusterOf(genesis)),
     operator: { index: 0, secretKey: operatorKey.secretKey },
     replicas,
     stop,

@@ -5,7 +5,7 @@
  * erased record back. No progress is stored, because the records show what is left.
  */
 import type { Attribution, Cipherlog, Listed, Value } from '@cipherlog/client'
-import { isProblemOfValue, Kv, withDeadline } from '@cipherlog/client/internal'
+import { isProblemOfValue, Kv, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
 import { checkArgument, checkOptions } from '@cipherlog/operator/schema'
 import { encodedAlone } from '@cipherlog/value/content'

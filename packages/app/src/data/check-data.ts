@@ -1,6 +1,6 @@
 /** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
 import type { CallOptions, Cipherlog, Value, WatchEntry } from '@cipherlog/client'
-import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/internal'
+import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'
 import { checkOptions, type OptionKinds } from '@cipherlog/operator/schema'
 import { resolveName, shownMachine, shownName } from '@cipherlog/registry'

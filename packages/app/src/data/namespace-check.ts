@@ -1,6 +1,6 @@
 /** Judges the stored records of one namespace, each as it is and as its backfill would leave it. A new version meets both forms. */
 import type { Cipherlog, Listed, Value } from '@cipherlog/client'
-import { declaredSubjectOf, indexedRowsOf, isIdOfSubject } from '@cipherlog/client/internal'
+import { declaredSubjectOf, indexedRowsOf, isIdOfSubject } from '@cipherlog/client/stored-data'
 import { cellsOf, type Column } from '@cipherlog/operator/schema'
 import { plainKv } from '../handle.ts'
 import { checkRecord, InvalidValueError, pathText, requireStored, strippedOf } from '../schema/check-record.ts'

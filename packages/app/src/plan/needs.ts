@@ -59,7 +59,7 @@ async function lacksOlderValues(log: Cipherlog, namespace: string): Promise<bool
       if ((await findSecret(log.keyring, log.cluster, keyset, version)) === undefined) lacking.push(version.keyEpoch)
   }
   if (lacking.length === 0) return false
-  const { hasEnvelopesOnlyUnder, withDeadline } = await import('@cipherlog/client/internal')
+  const { hasEnvelopesOnlyUnder, withDeadline } = await import('@cipherlog/client/stored-data')
   try {
     return await withDeadline(log.clock, { timeoutMs: sampleMsMax }, () =>
       hasEnvelopesOnlyUnder(log, keyset.id, lacking, 1),

@@ -1,6 +1,6 @@
 /** The obvious programs, with and without the declarations that keep them right. */
 import type { Cipherlog, Value, Warning } from '@cipherlog/client'
-import { isIdOfSubject } from '@cipherlog/client/internal'
+import { isIdOfSubject } from '@cipherlog/client/stored-data'
 import { testWorld } from '@cipherlog/client/test-world'
 import * as v from 'valibot'
 import { expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'

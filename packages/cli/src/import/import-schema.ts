@@ -31,7 +31,7 @@ export async function loadImportSchema(
 ): Promise<ImportSchema> {
   const schema = await loadSchema(file)
   const { Cipherlog } = await import('@cipherlog/client')
-  const { declaredSubjectOf, forRestoring, isIdOfSubject } = await import('@cipherlog/client/internal')
+  const { declaredSubjectOf, forRestoring, isIdOfSubject } = await import('@cipherlog/client/stored-data')
   const { InvalidValueError, pathText } = await import('@cipherlog/app/schema/check-record')
   const { checkSchema } = await import('@cipherlog/app/schema/define-schema')
   const { declarationsOf } = await import('@cipherlog/app/schema/declarations')

@@ -10,7 +10,7 @@ import type { ClusterAdmin, PeerStatus } from '@cipherlog/cluster/members/admin'
 import { heldAt, type Held } from '@cipherlog/cluster/members/group-survey'
 import { removeReplica } from '@cipherlog/cluster/members/local-members'
 import { readStatus, type ReplicaRow } from '@cipherlog/cluster/members/replica-rows'
-import { CipherlogError, fromHex, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, majorityOf, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { listNodes, Operator, type NodeInfo } from '@cipherlog/operator'
 import { changeCluster } from '../session/admin-session.ts'
 import type { Context } from '../session/context.ts'
@@ -133,7 +133,7 @@ export function unfinishedOf(
     const holder = leaving.find(({ peerId }) => members.includes(peerId) || held.get(peerId)?.serving.includes(group))
     if (holder !== undefined) return `group ${group} is still on node ${holder.peerId}`
     const whole = members.filter((peerId) => held.get(peerId)?.whole.includes(group))
-    if (2 * whole.length <= members.length) return `the members of group ${group} are still fetching its history`
+    if (whole.length < majorityOf(members.length)) return `the members of group ${group} are still fetching its history`
   }
   return undefined
 }

@@ -4,11 +4,10 @@
  *
  * A cell that a server merely returned is never opened, because one crafted ciphertext could cost the reader its key.
  */
-import { decode, DecodeError, encode, equalBytes, VerificationError } from '@cipherlog/core'
-import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
+import { decode, DecodeError, equalBytes, VerificationError } from '@cipherlog/core'
 import {
   batchRecord as batchRecordCodec,
-  cellDigestInput,
+  cellDigest,
   cellProof as cellProofCodec,
   group0,
   stateRootAlgorithm,
@@ -46,25 +45,6 @@ export interface CellState {
 export interface WantedCell {
   readonly namespace: string
   readonly key: Uint8Array
-}
-
-/** SHA-256(label `cell` ‖ 00 ‖ CBOR [number, namespace, key, slices]), 32 bytes. */
-export function cellDigest({ number, namespace, key, slices }: StoredCell): Uint8Array {
-  return labelledHash(
-    labels.cell,
-    encode(cellDigestInput, [
-      number,
-      namespace,
-      key,
-      slices.map(({ keyEpoch, count, sum, chain, bound }): [number, number, Uint8Array, Uint8Array, number] => [
-        keyEpoch,
-        count,
-        sha256(sum),
-        chain,
-        bound,
-      ]),
-    ]),
-  )
 }
 
 /**

@@ -1,9 +1,10 @@
 import { bigintToBytes, bytesToBigint, decode, encode, toHex } from '@cipherlog/core'
-import { addElgamal, elgamalIdentity } from '@cipherlog/crypto/evaluate/elgamal'
 import { loadBfvEvaluator } from '@cipherlog/crypto/evaluate/bfv'
+import { addElgamal, elgamalIdentity } from '@cipherlog/crypto/evaluate/elgamal'
 import { bn254ScalarOrder, labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { loadBfvClient, openElgamal } from '@cipherlog/crypto/seal'
 import {
+  cellDigest,
   cellDigestInput,
   cellProof,
   chainInput,
@@ -18,8 +19,6 @@ import {
   type StoredCell,
 } from '@cipherlog/format'
 import { leafHash, nodeHash, rootFromInclusionProof } from '@cipherlog/merkle/verify'
-import { describe, expect, test } from 'vitest'
-import { cellDigest, Cells, type CellEvaluator } from './cells.ts'
 import {
   amount,
   freshElgamalKey,
@@ -30,6 +29,8 @@ import {
   Writer,
 } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
+import { describe, expect, test } from 'vitest'
+import { Cells, type CellEvaluator } from './cells.ts'
 import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import type { Leaf } from '../state/entry.ts'
 import { createMemoryState } from '../state/state.ts'

@@ -10,10 +10,10 @@
  * the batch record, makes cells readable and writes them. Before that a cell is neither persisted nor read.
  */
 import { compareBytes, emptyBytes, encode, invariant } from '@cipherlog/core'
-import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { addElgamal, elgamalIdentity } from '@cipherlog/crypto/evaluate/elgamal'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
-  cellDigestInput,
+  cellDigest,
   chainInput,
   storedCell,
   suites,
@@ -77,25 +77,6 @@ export interface MovedSlice {
   readonly moved: (sum: Uint8Array) => Contribution | undefined
   /** The most contributions that a slice can have. Default: no limit. */
   readonly countMax?: number | undefined
-}
-
-/** Digest of a cell: label `cell` over CBOR [number, namespace, key, slices]. */
-export function cellDigest(cell: StoredCell): Uint8Array {
-  return labelledHash(
-    labels.cell,
-    encode(cellDigestInput, [
-      cell.number,
-      cell.namespace,
-      cell.key,
-      cell.slices.map((slice): [number, number, Uint8Array, Uint8Array, number] => [
-        slice.keyEpoch,
-        slice.count,
-        sha256(slice.sum),
-        slice.chain,
-        slice.bound,
-      ]),
-    ]),
-  )
 }
 
 export class Cells {

@@ -1,5 +1,5 @@
 /** Proofs, notes, checkpoints, cosignatures and trail paths: pure, for Node and browsers alike. */
-export { verifyTlogProof, parseTlogProof, formatTlogProof } from './tlog-proof.ts'
+export { parseTlogProof, formatTlogProof } from './tlog-proof.ts'
 export { openCheckpoint, type OpenedCheckpoint } from './open-checkpoint.ts'
 export { rootFromInclusionProof, verifyInclusion } from './inclusion-proof.ts'
 export { verifyConsistency } from './consistency-proof.ts'

@@ -1,8 +1,8 @@
 import { errorCode, toBase64, utf8 } from '@cipherlog/core'
 import { describe, expect, test } from 'vitest'
-import { buildLog, keys, logKey, signedNote } from '../log.fixture.ts'
+import { buildLog, signedNote } from '../log.fixture.ts'
 import { recursivePath } from '../recursive-twin.fixture.ts'
-import { formatTlogProof, parseTlogProof, proofExtraBytesMax, type TlogProof, verifyTlogProof } from './tlog-proof.ts'
+import { formatTlogProof, parseTlogProof, proofExtraBytesMax, type TlogProof } from './tlog-proof.ts'
 
 const log = buildLog(13)
 const checkpoint = signedNote(log.checkpointAt(13))
@@ -38,7 +38,6 @@ describe('.tlog-proof', () => {
     const note = signedNote(log.checkpointAt(1))
     const one = formatTlogProof({ index: 0, proof: [], checkpoint: note })
     expect(one).toBe(`c2sp.org/tlog-proof@v1\nindex 0\n\n${note}`)
-    expect(verifyTlogProof(one, log.leaves[0]!, keys).checkpoint.size).toBe(1)
   })
 
   const rejected: Record<string, string> = {
@@ -81,35 +80,5 @@ describe('.tlog-proof', () => {
     expect(codeOf(() => parseTlogProof(file.replace('index', `extra ${longExtra}\nindex`)))).toBe('ERR_DECODE_LIMIT')
     expect(codeOf(() => parseTlogProof('x'.repeat(1_000_000)))).toBe('ERR_DECODE_LIMIT')
     expect(codeOf(() => parseTlogProof(new Uint8Array(1_000_000)))).toBe('ERR_DECODE_LIMIT')
-  })
-})
-
-describe('verifyTlogProof()', () => {
-  test('proves the leaf under the size and root of the checkpoint inside', () => {
-    const verified = verifyTlogProof(file, log.leaves[5]!, keys)
-    expect(verified.index).toBe(5)
-    expect(verified.checkpoint).toEqual(log.checkpointAt(13))
-    expect(verified.cosignatures).toHaveLength(3)
-    expect(verifyTlogProof(proof, log.leaves[5]!, keys).logSignatures).toEqual([{ key: logKey.key }])
-  })
-
-  test('rejects another leaf, another index and a checkpoint of another size', () => {
-    expect(codeOf(() => verifyTlogProof(file, log.leaves[6]!, keys))).toBe('ERR_VERIFY_INCLUSION')
-    expect(codeOf(() => verifyTlogProof({ ...proof, index: 4 }, log.leaves[5]!, keys))).toBe('ERR_VERIFY_INCLUSION')
-    expect(codeOf(() => verifyTlogProof({ ...proof, index: 13 }, log.leaves[5]!, keys))).toBe('ERR_VERIFY_INCLUSION')
-    for (const size of [6, 8, 12]) {
-      const other = { ...proof, checkpoint: signedNote(log.checkpointAt(size)) }
-      expect(codeOf(() => verifyTlogProof(other, log.leaves[5]!, keys))).toBe('ERR_VERIFY_INCLUSION')
-    }
-  })
-
-  test('proves nothing about a leaf until the signatures of the checkpoint are verified', () => {
-    const forged = checkpoint.replace('\n13\n', '\n14\n')
-    expect(codeOf(() => verifyTlogProof({ ...proof, checkpoint: forged }, log.leaves[5]!, keys))).toBe(
-      'ERR_VERIFY_NOTE_SIGNATURE',
-    )
-    expect(codeOf(() => verifyTlogProof(file, log.leaves[5]!, { log: [], cosigners: [] }))).toBe(
-      'ERR_VERIFY_NOTE_UNSIGNED',
-    )
   })
 })

@@ -6,9 +6,7 @@
 import { DecodeError, fromBase64, toBase64, utf8, utf8ToString } from '@cipherlog/core'
 import { formatDecimal, parseDecimal } from './decimal.ts'
 import { hashBytes } from './hashing.ts'
-import { verifyInclusion } from './inclusion-proof.ts'
 import { noteBytesMax, parseNote } from './note.ts'
-import { type CheckpointKeys, openCheckpoint, type OpenedCheckpoint } from './open-checkpoint.ts'
 import { decodePart } from './decode-part.ts'
 
 /** Hashes of an inclusion proof. A tree of 2^63 leaves, the largest in C2SP, takes 63. */
@@ -73,30 +71,6 @@ export function parseTlogProof(file: string | Uint8Array): TlogProof {
   if (proof.some((hash) => hash.length !== hashBytes)) throw malformed('has a hash that is not 32 bytes')
   parseNote(checkpoint)
   return { ...(extra === undefined ? {} : { extra }), index, proof, checkpoint }
-}
-
-/**
- * Opens the checkpoint inside a proof and verifies that the leaf is in its tree, at the proof's index.
- * @param proof - as parsed, or the file itself.
- * @param leafHash - hash of the leaf, 32 bytes, computed by the caller.
- * @returns the opened checkpoint. The caller decides whether enough cosigners signed it.
- * @throws as {@link parseTlogProof} and {@link openCheckpoint}, and {@link VerificationError} `ERR_VERIFY_INCLUSION`.
- */
-export function verifyTlogProof(
-  proof: TlogProof | string | Uint8Array,
-  leafHash: Uint8Array,
-  keys: CheckpointKeys,
-): OpenedCheckpoint & { readonly index: number } {
-  const parsed = typeof proof === 'string' || proof instanceof Uint8Array ? parseTlogProof(proof) : proof
-  const opened = openCheckpoint(parsed.checkpoint, keys)
-  verifyInclusion({
-    leafIndex: parsed.index,
-    treeSize: opened.checkpoint.size,
-    rootHash: opened.checkpoint.rootHash,
-    leafHash,
-    proof: parsed.proof,
-  })
-  return { ...opened, index: parsed.index }
 }
 
 function fileString(file: string | Uint8Array): string {

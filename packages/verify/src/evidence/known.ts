@@ -8,8 +8,6 @@ import { decode, toHex, VerificationError } from '@cipherlog/core'
 import {
   appendOperation,
   erasesPartition,
-  formatVersion,
-  group0,
   partitionIdBytes,
   policyChain,
   verdicts,
@@ -17,7 +15,14 @@ import {
 } from '@cipherlog/format'
 import { beginsAsDisclosure, decodeDisclosure } from '@cipherlog/format/disclosure'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-import { checkApplied, clusterOfSigned, decodeReceipt, openReceipt, type VerifiedReceipt } from '@cipherlog/registry'
+import {
+  checkApplied,
+  clusterOfSigned,
+  decodeReceipt,
+  openReceipt,
+  policyOfCluster,
+  type VerifiedReceipt,
+} from '@cipherlog/registry'
 import { verifyDisclosure } from '../disclosure/verify-disclosure.ts'
 import { earlierOf, type EarlierCheckpoint } from './earlier.ts'
 
@@ -91,9 +96,4 @@ function scopeOf({ head }: VerifiedReceipt): Pick<Known, 'namespace' | 'partitio
 function trustOf(receipt: Uint8Array): TrustPolicy {
   const [genesis] = decode(policyChain, decodeReceipt(receipt).policyChain, policyChainBytesMax)
   return policyOfCluster(clusterOfSigned(genesis))
-}
-
-/** Trusts every generation of the cluster with this hash, and demands no witnesses. */
-export function policyOfCluster(cluster: Uint8Array): TrustPolicy {
-  return { version: formatVersion, cluster, group: group0, generation: 0, witnesses: [], witnessesRequired: 0 }
 }

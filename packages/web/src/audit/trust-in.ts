@@ -2,8 +2,7 @@
 import { CipherlogError, decode, toHex, unlessThrown } from '@cipherlog/core'
 import { policyChain, type TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-import { clusterOfSigned } from '@cipherlog/registry'
-import { policyOfCluster } from '@cipherlog/verify/evidence'
+import { clusterOfSigned, policyOfCluster } from '@cipherlog/registry'
 
 export const unknownCluster = ({ cluster }: Pick<TrustPolicy, 'cluster'>): string =>
   `It names the cluster ${toHex(cluster)}. Anyone can create a cluster, so add your own file under “You trust”, or compare this hash with that of your cluster.`

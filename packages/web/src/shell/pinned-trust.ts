@@ -6,8 +6,7 @@
  */
 import { fromHex, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
-import { policyOfCluster } from '@cipherlog/verify/evidence'
+import { decodeTrustPolicy, encodeTrustPolicy, policyOfCluster } from '@cipherlog/registry'
 
 export interface PinnedTrust {
   readonly policy: TrustPolicy

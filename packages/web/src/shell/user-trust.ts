@@ -5,8 +5,8 @@
  * Invariants: an item stays until the user removes it, and a file that conflicts with an item is refused.
  */
 import { equalBytes, fromHex, toHex } from '@cipherlog/core'
-import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
-import { policyOfCluster, type Known } from '@cipherlog/verify/evidence'
+import { decodeTrustPolicy, encodeTrustPolicy, policyOfCluster } from '@cipherlog/registry'
+import type { Known } from '@cipherlog/verify/evidence'
 import type { EarlierCheckpoint } from '@cipherlog/verify/evidence/earlier'
 import type { PinnedTrust, TextStore, TrustStore } from './pinned-trust.ts'
 

@@ -11,10 +11,11 @@ import {
   utf8,
 } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
-import { publicKeyOf, verifyLabelled } from '@cipherlog/crypto/signature'
 import { openElgamal } from '@cipherlog/crypto/seal'
+import { publicKeyOf, verifyLabelled } from '@cipherlog/crypto/signature'
 import {
   batchRecord,
+  cellDigest,
   cellProof,
   entryKinds,
   group0,
@@ -26,7 +27,7 @@ import {
   wraps,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { cellDigest, type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'

@@ -36,7 +36,7 @@ export async function readReplaced(log: Cipherlog, kv: Kv, name: string, options
   if (ifAbsent === true || log.view.current.registry.rulesVersion >= omissionsSince) return
   if ((subject ?? withoutSubject) !== undefined && (expiresIn ?? withoutExpiry) !== undefined) return
   await kv.get(name).catch(async (error: unknown) => {
-    const { isProblemOfValue } = await import('@cipherlog/client/internal')
+    const { isProblemOfValue } = await import('@cipherlog/client/stored-data')
     // A put needs neither the right nor the key to read.
     if (isProblemOfValue(error) || ['ERR_POLICY_READ', 'ERR_KEY_MISSING'].includes(errorCode(error)!)) return
     if (!(error instanceof CipherlogError)) throw error

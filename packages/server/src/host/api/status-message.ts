@@ -1,7 +1,7 @@
 /** Converts the status of a node to its Protobuf message. A field with the same name and type in both is copied as it is. */
 import { create } from '@bufbuild/protobuf'
-import { ConfigurationSchema, StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
-import type { DiskStatus, NodePeerStatus, NodeStatus, TrailHealth } from '../../node-api.ts'
+import { ConfigurationSchema, StatusResponseSchema, type DiskStatus, type StatusResponse } from '@cipherlog/api'
+import type { NodePeerStatus, NodeStatus, TrailHealth } from '../../node-api.ts'
 import type { Configuration } from '../../replicator.ts'
 
 export function statusMessage(status: NodeStatus): StatusResponse {

@@ -3,10 +3,10 @@
  */
 import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { DiskStatus } from '@cipherlog/api'
 import type { Clock } from '@cipherlog/core'
 import { groupFolders, spaceOfDisk } from '@cipherlog/storage'
 import type { Registry } from 'prom-client'
-import type { DiskStatus } from '../../node-api.ts'
 import type { DiskUse } from '../../pipeline/placement/own-report.ts'
 import { DiskReserve, inMegabytes, type DiskSpace } from '../../pipeline/space/disk-reserve.ts'
 import type { Problem } from '../../problem.ts'

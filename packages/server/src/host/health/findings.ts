@@ -2,9 +2,10 @@
  * Collects the problems that the parts of this node report, and tracks how long each has lasted. `/findings`,
  * `/readyz`, the status, the log and the metrics all read from here.
  */
+import type { DiskStatus } from '@cipherlog/api'
 import type { Clock, Logger } from '@cipherlog/core'
 import { Gauge, type Registry } from 'prom-client'
-import type { ClusterApi, DiskStatus, NodeApi, NodeStatus, Readiness, TrailHealth } from '../../node-api.ts'
+import type { ClusterApi, NodeApi, NodeStatus, Readiness, TrailHealth } from '../../node-api.ts'
 import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, type Severity } from '../../problem.ts'
 import { RolloutGate } from './rollout-gate.ts'
 
