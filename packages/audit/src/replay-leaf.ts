@@ -7,9 +7,9 @@
  * roots from the leaves, and so trusts the cosigners for them. A replay of heads takes only the verdicts that bodies decide.
  */
 import { decode, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
+import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
-import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import {
   batchRecord,
   bundleIn,
@@ -27,7 +27,7 @@ import {
   type ListedErasures,
 } from '@cipherlog/format'
 import { followedEvents } from '@cipherlog/format/group-leaves'
-import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
+import { settleLeaf } from '@cipherlog/format/rescue'
 import {
   Ledger,
   type CellEvaluator,
@@ -39,9 +39,9 @@ import {
   type StateMachine,
   type Successor,
 } from '@cipherlog/machine'
+import { checkpointIn, parseTlogProof } from '@cipherlog/merkle/verify'
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openGroupStart } from '@cipherlog/registry'
-import { settleLeaf } from '@cipherlog/format/rescue'
 import { describeDifference } from './difference.ts'
 import { announcedBodyBytes, kindOf } from './leaf-check.ts'
 import { byTheRules, LeafProblem } from './leaf-problem.ts'
@@ -132,7 +132,7 @@ export interface Attestation {
 /** Nothing is verified here. @throws DecodeError */
 export function attestationIn(signed: Uint8Array): Attestation {
   const { rootBatchRecord, tlogProof } = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
-  const { size, rootHash } = parseCheckpoint(parseNote(parseTlogProof(tlogProof).checkpoint).text)
+  const { size, rootHash } = checkpointIn(parseTlogProof(tlogProof).checkpoint)
   return { size, rootHash, registryHead: decode(batchRecord, rootBatchRecord).registryHead }
 }
 

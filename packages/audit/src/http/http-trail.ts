@@ -10,9 +10,8 @@ import { BoundedCache, utf8, utf8ToString } from '@cipherlog/core'
 import {
   bodyPath,
   bundlePath,
+  checkpointIn,
   entriesPath,
-  parseCheckpoint,
-  parseNote,
   parseTilePath,
   tilePath,
   tileWidthMax,
@@ -236,7 +235,7 @@ class HttpTrail implements TrailSource {
 }
 
 function sizeOfNote(note: Uint8Array, { leavesMax = browserLeavesMax }: HttpTrailOptions): number {
-  const { size } = parseCheckpoint(parseNote(utf8ToString(note)).text)
+  const { size } = checkpointIn(utf8ToString(note))
   if (size <= leavesMax) return size
   throw sourceError(
     `The trail has ${size} leaves, and at most ${leavesMax} are read over HTTP here; use cipherlog audit verify on a copy`,

@@ -5,7 +5,7 @@
  */
 import { CipherlogError, decode, fromBase64, toHex, utf8ToString } from '@cipherlog/core'
 import { groupEntry, splitOrigin, type TrustPolicy } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { openPolicyChain } from '@cipherlog/registry'
 import type { TrailSource } from '../trail-source.ts'
 import { boundedAnswer } from './bounded-answer.ts'
@@ -41,7 +41,7 @@ export async function trailsBeside(
   const none = { olderGenerations: [], groups: [] }
   if (!url.endsWith('/trail/') || note === undefined || chain === undefined) return none
   try {
-    const { origin } = parseCheckpoint(parseNote(utf8ToString(note)).text)
+    const { origin } = checkpointIn(utf8ToString(note))
     const { groupStarts } = openPolicyChain(chain, trustIn(chain))
     const olderGenerations: TrailsBeside['olderGenerations'][number][] = []
     for (const { start } of groupStarts) {
@@ -107,7 +107,7 @@ async function trailAt(
   for (const url of new Set(urls)) {
     const note = await fetched(`${url}${path}checkpoint`, options)
     if (note === undefined) continue
-    const isLongEnough = parseCheckpoint(parseNote(utf8ToString(note)).text).size >= sizeMin
+    const isLongEnough = checkpointIn(utf8ToString(note)).size >= sizeMin
     if (isLongEnough || found === undefined) found = url
     if (isLongEnough) break
   }

@@ -2,11 +2,11 @@
 import { toHex } from '@cipherlog/core'
 import { splitOrigin, type NodeKeys } from '@cipherlog/format'
 import { assembleNote, cosignCheckpoint, signCheckpoint } from '@cipherlog/merkle/tree'
-import { cosignerName, formatCheckpoint, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn, cosignerName, formatCheckpoint } from '@cipherlog/merkle/verify'
 
 /** @param note - its origin and size are kept, and its root is replaced. */
 export function signOwnCheckpoint(note: string, rootHash: Uint8Array, keys: NodeKeys, timeSeconds: number): string {
-  const { origin, size } = parseCheckpoint(parseNote(note).text)
+  const { origin, size } = checkpointIn(note)
   const text = formatCheckpoint({ origin, size, rootHash })
   const clusterName = splitOrigin(origin).name
   return assembleNote(text, [

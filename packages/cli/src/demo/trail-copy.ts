@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { openFileTrail } from '@cipherlog/storage'
 
 /** A copy succeeds if it falls between two publications, and a node publishes a few times a second. */
@@ -72,7 +72,7 @@ export async function readCheckpoint(directory: string): Promise<string> {
 
 /** The tree size of a checkpoint note. */
 export function sizeOf(note: string): number {
-  return parseCheckpoint(parseNote(note).text).size
+  return checkpointIn(note).size
 }
 
 async function copyFiles(from: string, to: string): Promise<void> {

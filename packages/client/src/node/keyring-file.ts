@@ -7,6 +7,7 @@ import {
   CipherlogError,
   hasLostBytes,
   refuseUnknownOptions,
+  SerialQueue,
   systemRandom,
   type OptionsOf,
   type Random,
@@ -122,7 +123,7 @@ class KeyringFile {
    * The file's scrypt cost. Saving with the default instead would weaken a keyring that was created with a higher cost.
    */
   #logN: number | undefined
-  #last: Promise<void> = Promise.resolve()
+  readonly #saves = new SerialQueue()
   /** A check for each lock that is held now. */
   readonly #locks = new Set<() => void>()
 
@@ -162,7 +163,7 @@ class KeyringFile {
 
   /** Resolves to undefined if the file has not changed. */
   readonly readChanged: LoadKeyring = async () => {
-    await this.#last
+    await this.#saves.idle
     const isSame = await this.#stamp().then(
       (stamp) => stamp === this.#known,
       // Not there yet, or not any more.
@@ -182,7 +183,7 @@ class KeyringFile {
 
   saveUnder(passphrase: string, content: Uint8Array): Promise<void> {
     const { random = systemRandom, logN = this.#logN } = this.#options
-    const next = this.#last.then(async () => {
+    return this.#saves.run(async () => {
       const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, logN })
       const path = await followLinks(this.#path)
       for (const requireHeld of this.#locks) requireHeld()
@@ -191,9 +192,6 @@ class KeyringFile {
       await replaceFile(path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)
       this.#known = await this.#stamp()
     })
-    // The caller of a failed save gets its error. The next save is not affected by it.
-    this.#last = next.catch(() => undefined)
-    return next
   }
 
   async #stamp(): Promise<string> {

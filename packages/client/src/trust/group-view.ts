@@ -13,7 +13,7 @@ import {
   type GroupEntry,
   type SuccessorStart,
 } from '@cipherlog/format'
-import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
+import { checkpointIn, parseTlogProof } from '@cipherlog/merkle/verify'
 import {
   receiptBytesMax,
   isLostLeaf,
@@ -195,7 +195,7 @@ export class GroupView implements LogView {
   }
 
   open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
-    const { origin } = parseCheckpoint(parseNote(note).text)
+    const { origin } = checkpointIn(note)
     const log = this.logAt(origin)
     if (log === undefined || isSameLog(log, this)) return this.accept(connection, note)
     let opened = this.#opened.get(note)

@@ -26,7 +26,7 @@ import {
   type CosignerSet,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import {
   openPolicyChain,
   verifyRegistryProof,
@@ -236,7 +236,7 @@ export class RegistryView implements LogView {
 
   /** A log before a restore is proven by the checkpoint from which the cluster was restored. */
   open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
-    const isOlder = parseCheckpoint(parseNote(note).text).origin !== this.trusted.origin
+    const isOlder = checkpointIn(note).origin !== this.trusted.origin
     return isOlder ? Promise.resolve(this.current.policy.verifyEnd(note)) : this.accept(connection, note)
   }
 
@@ -246,7 +246,7 @@ export class RegistryView implements LogView {
    */
   async openInherited(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
     const { trustPolicy } = this.#options
-    const { origin, size } = parseCheckpoint(parseNote(note).text)
+    const { origin, size } = checkpointIn(note)
     if (trustPolicy.witnessesRequired === 0 || origin !== this.trusted.origin) return this.open(connection, note)
     const {
       policyChain,

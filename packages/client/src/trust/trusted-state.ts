@@ -12,7 +12,7 @@
  */
 import { array, bytes, constant, decode, encode, majorType, record, text, uint, type Codec } from '@cipherlog/core'
 import { digest, namespaceName, type Seen } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { Connection } from '../transport/connection.ts'
 import { RecentKeys, type Position } from './recent-keys.ts'
 import type { KnownTree } from './consistency.ts'
@@ -147,7 +147,7 @@ export class TrustedState {
     const { registryNumber, registryDigest, treeSize, rootHash } = stored
     const [checkpoint = '', ofTip] = stored.checkpoint.split(noteSeparator)
     if (ofTip !== undefined) {
-      const tip = parseCheckpoint(parseNote(ofTip).text)
+      const tip = checkpointIn(ofTip)
       trusted.#tip = new Tip({ treeSize: tip.size, rootHash: tip.rootHash, checkpoint: ofTip })
     }
     if (treeSize > 0) trusted.#head = { number: registryNumber, digest: registryDigest, treeSize, rootHash, checkpoint }

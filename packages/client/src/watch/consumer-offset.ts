@@ -5,7 +5,7 @@
  * that this process wrote last. So a process that has lost its name finds out before it stores anything.
  * The owner also answers the knocks of a [standby](./standby.ts).
  */
-import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, errorCode, SerialQueue, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
 import { parsePosition } from '@cipherlog/format'
 import type { Read } from '../read/reader.ts'
 import { isTransient } from '../transport/read-retries.ts'
@@ -56,7 +56,7 @@ export class ConsumerOffset {
   #storedAfter: string | undefined
   #savedAt = 0
   /** Settles when the last save has. Saves must not overlap, because each names the position of the one before. */
-  #saving: Promise<unknown> = Promise.resolve()
+  readonly #saves = new SerialQueue()
   #cancelTimer: (() => void) | undefined
   readonly #lost = new AbortController()
   #hasEnded = false
@@ -144,7 +144,7 @@ export class ConsumerOffset {
   /** Stores the last offset. Nothing is stored afterwards. */
   async end(): Promise<void> {
     this.#stopListening?.()
-    if (this.#hasEnded || this.lost.aborted) return void (await this.#saving)
+    if (this.#hasEnded || this.lost.aborted) return void (await this.#saves.idle)
     this.#hasEnded = true
     this.#cancelTimer?.()
     try {
@@ -190,13 +190,10 @@ export class ConsumerOffset {
   }
 
   #saveIf(isDue: () => boolean): Promise<void> {
-    const saved = this.#saving.then(async () => {
+    return this.#saves.run(async () => {
       this.lost.throwIfAborted()
       if (isDue()) await this.#save()
     })
-    // The caller gets the error. The next save is not affected by it.
-    this.#saving = saved.catch(() => undefined)
-    return saved
   }
 
   async #save(): Promise<void> {

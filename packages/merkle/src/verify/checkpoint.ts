@@ -6,7 +6,7 @@
 import { DecodeError, equalBytes, fromBase64, toBase64 } from '@cipherlog/core'
 import { formatDecimal, parseDecimal } from './decimal.ts'
 import { emptyRoot, hashBytes } from './hashing.ts'
-import { isNoteText } from './note.ts'
+import { isNoteText, parseNote } from './note.ts'
 import { decodePart } from './decode-part.ts'
 
 export interface Checkpoint {
@@ -40,6 +40,9 @@ export function parseCheckpoint(text: string): Checkpoint {
   if (extensions.includes('')) throw malformed('has an empty extension line')
   return { origin, size, rootHash, ...(extensions.length > 0 ? { extensions } : {}) }
 }
+
+/** The checkpoint that a signed note claims. It verifies no signature. */
+export const checkpointIn = (note: string): Checkpoint => parseCheckpoint(parseNote(note).text)
 
 /** The text of a checkpoint. @throws RangeError on fields that {@link parseCheckpoint} would refuse. */
 export function formatCheckpoint({ origin, size, rootHash, extensions = [] }: Checkpoint): string {

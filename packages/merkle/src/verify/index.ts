@@ -3,7 +3,7 @@ export { parseTlogProof, formatTlogProof } from './tlog-proof.ts'
 export { openCheckpoint, type OpenedCheckpoint } from './open-checkpoint.ts'
 export { rootFromInclusionProof, verifyInclusion } from './inclusion-proof.ts'
 export { verifyConsistency } from './consistency-proof.ts'
-export { formatCheckpoint, parseCheckpoint, type Checkpoint } from './checkpoint.ts'
+export { checkpointIn, formatCheckpoint, parseCheckpoint, type Checkpoint } from './checkpoint.ts'
 export { openNote, verifyNoteSignature } from './open-note.ts'
 export {
   formatNote,

@@ -25,7 +25,7 @@ import {
   utf8,
 } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, policyChain } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { BackupAnswer, BackupPlan, ClusterClient, PlannedLog } from '@cipherlog/server'
 import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
 import {
@@ -168,7 +168,7 @@ async function fetchRound(first: Source, copy: Copy, options: FetchOptions, last
       folder: logFolder,
       size,
       origin: originOf(checkpoint),
-      ...((group !== undefined || logFolder === rootTrailName) && { root: toHex(treeOf(checkpoint).rootHash) }),
+      ...((group !== undefined || logFolder === rootTrailName) && { root: toHex(checkpointIn(checkpoint).rootHash) }),
     })),
   }
   const treeSizes = new Map(manifest.logs.map(({ origin, size }) => [origin, size]))
@@ -229,8 +229,7 @@ function* filesOfAll<Log extends SourcedLog>(
 
 type SourcedLog = PlannedLog & { readonly source: Source }
 
-const treeOf = (checkpoint: string) => parseCheckpoint(parseNote(checkpoint).text)
-const originOf = (checkpoint: string): string => treeOf(checkpoint).origin
+const originOf = (checkpoint: string): string => checkpointIn(checkpoint).origin
 const groupOf = ({ folder }: PlannedLog): string[] => (folder.startsWith('groups/') ? [folder.split('/')[1]!] : [])
 
 async function planOf(source: Source): Promise<BackupPlan> {

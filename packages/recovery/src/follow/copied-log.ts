@@ -25,7 +25,7 @@ import {
   type VerifiedLeaf,
 } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
-import { leafHash, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
+import { checkpointIn, leafHash, parseTlogProof } from '@cipherlog/merkle/verify'
 import { changesPolicy, decodeKeyEvent, membersAfter, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { openFileTrail, openMendedTrail, type TileHash, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { z } from 'zod'
@@ -149,7 +149,7 @@ export class CopiedLog {
       facts.files = [...facts.files, ...filesOf(operation)]
     } else if (kind === leafKinds.registry) {
       const { tlogProof, entries = [] } = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
-      facts.rootSize = parseCheckpoint(parseNote(parseTlogProof(tlogProof).checkpoint).text).size
+      facts.rootSize = checkpointIn(parseTlogProof(tlogProof).checkpoint).size
       for (const { entry } of entries) {
         const own = decode(groupEntry, entry)
         if (toHex(own.group) !== group) continue

@@ -47,7 +47,7 @@ import {
 } from './rebuilt-log.ts'
 import type { Erasure } from './repeats/erasure.ts'
 import { unusable } from './sources.ts'
-import { checkpointIn } from './trail-copy.ts'
+import { checkpointIfValid } from './trail-copy.ts'
 import { RescuedTransactions } from './transactions.ts'
 
 export interface ReplayOptions extends Omit<LogContext, 'onLeaf'> {
@@ -323,7 +323,7 @@ export class ClusterReplay {
     const { kind, signed, decided, logTime, bundle } = leaf
     if (kind === leafKinds.checkpoints) {
       for (const { group, checkpoint } of decode(groupCheckpoints, decode(unsignedLeaf, signed)[0]).checkpoints) {
-        this.#recorded.add({ group: toHex(group), size: checkpointIn(checkpoint)!.size, logTime })
+        this.#recorded.add({ group: toHex(group), size: checkpointIfValid(checkpoint)!.size, logTime })
       }
     }
     this.transactions.see(log.name.group, { kind, leafIndex, signed, verdicts: decided }, logTime, bundle)

@@ -27,7 +27,7 @@ import {
 } from '@cipherlog/registry'
 import type { BackupEnds } from './backup-ends.ts'
 import { chainAsLogged } from './logged-chain.ts'
-import { checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
+import { checkpointIfValid, TrailCopy, unlessInvalid } from './trail-copy.ts'
 
 /** The entries of one log in a write-ahead log, committed or not. */
 export interface HeldEntries {
@@ -164,7 +164,7 @@ export async function openSources(
       const note = rescued ? rescued.checkpoint : own
       const isPublished = source.entries === undefined && rescued === undefined
       const origin =
-        at === 0 && group === toHex(group0) ? newest.policy.originOf(generation) : checkpointIn(own)?.origin
+        at === 0 && group === toHex(group0) ? newest.policy.originOf(generation) : checkpointIfValid(own)?.origin
       copies.push(
         new TrailCopy(reader, {
           source: source.name,

@@ -21,7 +21,7 @@ import {
   type CommandHead,
   type VerifiedLeaf,
 } from '@cipherlog/format'
-import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
+import { checkpointIn, leafHash, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
 
 interface CopyOf {
   readonly source: string
@@ -64,7 +64,7 @@ export class TrailCopy {
     const { note, held, isPublished } = of
     this.of = of
     this.#reader = reader
-    this.claimed = checkpointIn(note)
+    this.claimed = checkpointIfValid(note)
     this.limit = held ?? (isPublished ? (this.claimed?.size ?? Infinity) : Infinity)
   }
 
@@ -209,8 +209,7 @@ export function zeroedHeads({ verified: { bundle, bodies } }: IntactLeaf): Comma
   return commandsWith(bodies, 'zeros').map((command) => bundle!.heads[command]!)
 }
 
-export const checkpointIn = (note = ''): Checkpoint | undefined =>
-  unlessInvalid(() => parseCheckpoint(parseNote(note).text))
+export const checkpointIfValid = (note = ''): Checkpoint | undefined => unlessInvalid(() => checkpointIn(note))
 
 /** Undefined if bytes of a source do not decode or verify. The plan of a rescue names what no other source supplies. */
 export function unlessInvalid<T>(read: () => T, onInvalid?: (error: CipherlogError) => void): T | undefined {

@@ -6,14 +6,13 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { erasuresInList, type Erasure } from '../rescued-logs/index.ts'
 import { clusterFiles } from '@cipherlog/cluster/layout'
 import { readBytes, readText } from '@cipherlog/common/files'
 import { decode, errorCode, majorityOf, plainBytes } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import { leafKinds, policyChain, splitOrigin } from '@cipherlog/format'
 import { groupsIn } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { checkpointIn, type Checkpoint } from '@cipherlog/merkle/verify'
 import {
   clusterOfSigned,
   openPolicyChain,
@@ -30,6 +29,7 @@ import {
   unreadInAll,
 } from '@cipherlog/storage'
 import { trailsIn } from '@cipherlog/storage/backup-folder'
+import { erasuresInList, type Erasure } from '../rescued-logs/index.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
 import { joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 
@@ -244,7 +244,7 @@ const isDamage = (error: unknown): boolean =>
 export const originOfTrail = async (trail: string): Promise<string> => (await checkpointOfTrail(trail)).origin
 
 export async function checkpointOfTrail(trail: string): Promise<Checkpoint> {
-  return parseCheckpoint(parseNote(await readFile(join(trail, 'checkpoint'), 'utf8')).text)
+  return checkpointIn(await readFile(join(trail, 'checkpoint'), 'utf8'))
 }
 
 /** The first leaf of each log that no searched trail has intact. It may be an erasure or a revocation. */

@@ -1,8 +1,8 @@
 /** A running node acknowledges an erasure a moment before the files of its trail have it. */
 import { existsSync } from 'node:fs'
-import { checkpointIn } from '../rescued-logs/index.ts'
 import { pollUntil, systemClock } from '@cipherlog/core'
 import { rootTrailName } from '@cipherlog/storage/backup-folder'
+import { checkpointIfValid } from '../rescued-logs/index.ts'
 import { replicaOf } from '../backup/replicas.ts'
 import { Nodes, type Claim } from '../follow/nodes.ts'
 
@@ -34,7 +34,7 @@ export async function untilPublished(configFiles: readonly string[]): Promise<st
     await pollUntil(systemClock, limits, async () => {
       const now = Map.groupBy(trailsOf(await nodes.claims()), ({ folder }) => folder)
       behind = behind.filter(({ folder, size }) =>
-        now.get(folder)?.every(({ checkpoint }) => (checkpointIn(checkpoint)?.size ?? 0) < size),
+        now.get(folder)?.every(({ checkpoint }) => (checkpointIfValid(checkpoint)?.size ?? 0) < size),
       )
       return behind.length === 0
     })

@@ -25,7 +25,7 @@ import {
   type EntryProof,
   type GroupEntry,
 } from '@cipherlog/format'
-import { leafHash, origin, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
+import { checkpointIn, leafHash, origin, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
 import type { PolicyView } from './policy-chain.ts'
 import { checkNotReplaced, openRescuedEnd, type Restores } from './rescued-end.ts'
@@ -157,7 +157,7 @@ function openEndOfLostGroup(log: GroupLog, entry: GroupEntry, note: string): Ver
   // The restore of the whole cluster has ended these, together with the directory that names their members.
   const ended = log.groupStarts.flatMap(({ start: { groups = [] } }) => groups)
   if (ended.some((each) => equalBytes(each.group, group))) return undefined
-  const { origin: claimed, size, rootHash } = parseCheckpoint(parseNote(note).text)
+  const { origin: claimed, size, rootHash } = checkpointIn(note)
   if (claimed !== originOfGroup(log, entry) || size !== recorded.treeSize || !equalBytes(rootHash, recorded.rootHash))
     return undefined
   const cosignedAtSeconds = Math.floor(endedAt / 1000)

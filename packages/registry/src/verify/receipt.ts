@@ -27,14 +27,7 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-import {
-  formatTlogProof,
-  leafHash,
-  parseCheckpoint,
-  parseNote,
-  parseTlogProof,
-  verifyInclusion,
-} from '@cipherlog/merkle/verify'
+import { checkpointIn, formatTlogProof, leafHash, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import type { VerifiedCheckpoint } from './checkpoint-policy.ts'
 import { openEntry, openRootAttestation, verifyCheckpointOrEnd } from './group-directory.ts'
 import { ownCopy } from '../model/own-copy.ts'
@@ -234,7 +227,7 @@ function openGroupReceipt(
  * generation.
  */
 function isEnd(policy: PolicyView, note: string): boolean {
-  const { origin, size } = parseCheckpoint(parseNote(note).text)
+  const { origin, size } = checkpointIn(note)
   return policy.groupStarts.some(({ start }) => start.oldOrigin === origin && start.end.treeSize === size)
 }
 

@@ -14,7 +14,7 @@ import {
   type GroupEntry,
   type RegistryLeaf,
 } from '@cipherlog/format'
-import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
+import { checkpointIn, leafHash, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
 import { openEntry } from './group-directory.ts'
 import { changesPolicy } from '../events/operator-sets.ts'
@@ -145,7 +145,7 @@ function syncEvent(
 function checkpointOf(registry: Registry, note: string): VerifiedCheckpoint {
   const { origin, genesis } = registry
   // Attacker-controlled until it is verified below. Here it only selects the sets.
-  const { size } = parseCheckpoint(parseNote(note).text)
+  const { size } = checkpointIn(note)
   return verifyCheckpoint(note, {
     origin,
     clusterName: genesis.name,

@@ -9,6 +9,7 @@ import type { Proposal, ProposalAnswer } from '@cipherlog/api'
 import { errorCode, majorityOf, silentLogger, systemRandom, toHex, type Logger } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { entryKinds, modes, roles, type Genesis, type KeyOperation, type NodeKeys } from '@cipherlog/format'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import {
   buildKeyEvent,
   clusterOf,
@@ -26,7 +27,6 @@ import type { NodeConfig } from './config/config.ts'
 import { freePorts } from './net/listen.ts'
 import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from './config/keys.ts'
 import { startNode, type NodeOptions, type RunningNode } from './node.ts'
-import { checkpointIn } from '../pipeline/publish/notes.ts'
 
 export interface NodePlace {
   readonly keys: NodeKeys

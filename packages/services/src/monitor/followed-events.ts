@@ -9,14 +9,7 @@ import { Timeline, type TimelineState } from '@cipherlog/audit/timeline'
 import { BoundedCache, fromBase64, toBase64, utf8ToString } from '@cipherlog/core'
 import { splitOrigin, verifyLeaf, type Seen, type VerifiedLeaf } from '@cipherlog/format'
 import { CompactRange, consistencyProof, type ReadTile } from '@cipherlog/merkle/tree'
-import {
-  leafHash,
-  noteBytesMax,
-  parseCheckpoint,
-  parseNote,
-  tileWidthMax,
-  verifyConsistency,
-} from '@cipherlog/merkle/verify'
+import { checkpointIn, leafHash, noteBytesMax, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
 import type { PolicyView } from '@cipherlog/registry'
 import { atOnceMax, fault, recordingFaults, tilesOf, type Faults, type LogToRead } from './followed-log.ts'
 import type { RemoteTrail } from './remote-trail.ts'
@@ -91,7 +84,7 @@ export async function followEvents(
 async function sizeOf(trail: RemoteTrail): Promise<number> {
   const note = await trail.get('checkpoint', noteBytesMax)
   if (note === undefined) throw fault('lacks this log')
-  return parseCheckpoint(parseNote(utf8ToString(note)).text).size
+  return checkpointIn(utf8ToString(note)).size
 }
 
 /** Appends each leaf to `range` once `see` has taken it. @throws CipherlogError if the host lacks a file, or serves a wrong one. */

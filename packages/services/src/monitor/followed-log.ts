@@ -8,7 +8,7 @@
 import { CipherlogError, equalBytes, fromBase64, toBase64, VerificationError } from '@cipherlog/core'
 import type { Seen } from '@cipherlog/format'
 import { CompactRange, consistencyProof, rootFromTiles, tileWidth, type ReadTile } from '@cipherlog/merkle/tree'
-import { leafHash, parseCheckpoint, parseNote, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
+import { checkpointIn, leafHash, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
 import {
   describeSplitView,
   formatSplitView,
@@ -44,7 +44,7 @@ export function logToRead(origin: string, shown: readonly ShownLog[], end: Seen,
 
 /** The tree of a checkpoint that was accepted. */
 export function endOf({ checkpoint }: Pick<SeenLog, 'checkpoint'>): Seen {
-  const { size: treeSize, rootHash } = parseCheckpoint(parseNote(checkpoint).text)
+  const { size: treeSize, rootHash } = checkpointIn(checkpoint)
   return { treeSize, rootHash }
 }
 

@@ -10,6 +10,7 @@ import { CipherlogError, equalBytes, Semaphore, toBase64, type Clock } from '@ci
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { assembleNote, cosignCheckpoint } from '@cipherlog/merkle/tree'
 import {
+  checkpointIn,
   cosignatureKeyType,
   emptyRoot,
   formatSignatureLine,
@@ -116,7 +117,7 @@ export class Witness {
     const { name, secretKey, store, clock, onSplitView } = this.#options
     const { origin, size, rootHash } = checkpoint
     const before = await store.read(origin)
-    const last = before === undefined ? undefined : parseCheckpoint(parseNote(before).text)
+    const last = before === undefined ? undefined : checkpointIn(before)
     if (oldSize !== (last?.size ?? 0)) return reply(409, `${last?.size ?? 0}\n`, 'text/x.tlog.size')
     if (last?.size === size && !equalBytes(last.rootHash, rootHash)) {
       onSplitView(origin, [before!, assembleNote(offered.text, offered.lines)])

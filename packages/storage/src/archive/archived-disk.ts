@@ -11,13 +11,12 @@
  *   this also holds after a move that was interrupted.
  * - Only old files wait for the archive.
  */
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, SerialQueue } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { type Disk, type DiskFile, type DirectoryEntry, parentOf, replaceFileWith, withFile } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
-import { SerialQueue } from '../serial-queue.ts'
 import { tileOf } from '../trail/recover-trail.ts'
 import { readLeavesBeforeGap } from '../trail/trail-from.ts'
 import type { ArchiveFailures } from '../trail/trail-store.ts'

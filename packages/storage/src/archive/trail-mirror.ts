@@ -5,16 +5,8 @@
  * ever written, so an erasure need not reach the bucket. A location has one writer.
  */
 import { utf8, utf8ToString } from '@cipherlog/core'
-import {
-  bundlePath,
-  entriesPath,
-  noteBytesMax,
-  parseCheckpoint,
-  parseNote,
-  tilePath,
-  tileWidthMax,
-} from '@cipherlog/merkle/verify'
 import { splitOrigin } from '@cipherlog/format'
+import { bundlePath, checkpointIn, entriesPath, noteBytesMax, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailStore } from '../trail/trail-store.ts'
 import type { Archive } from './archive.ts'
 
@@ -82,7 +74,7 @@ export class TrailMirror {
 
   /** @returns the notes that the bucket has afterwards. */
   async #copy({ trail, checkpoint, witnessed }: MirroredLog): Promise<Pick<Copy, 'checkpoint' | 'witnessed'>> {
-    const { origin, size } = checkpointOf(checkpoint)
+    const { origin, size } = checkpointIn(checkpoint)
     const { folder } = splitOrigin(origin)
     const copy = this.#copies.get(folder) ?? (await this.#find(folder))
     this.#copies.set(folder, copy)
@@ -125,7 +117,7 @@ export class TrailMirror {
     const bytes = await this.#bucket.size(path)
     if (bytes === undefined) return { size: 0, checkpoint: undefined, partials: new Map() }
     const checkpoint = utf8ToString(await this.#bucket.read(path, 0, Math.min(bytes, noteBytesMax)))
-    return { size: checkpointOf(checkpoint).size, checkpoint, partials: new Map() }
+    return { size: checkpointIn(checkpoint).size, checkpoint, partials: new Map() }
   }
 
   #writeText(path: string, text: string): Promise<void> {
@@ -135,8 +127,6 @@ export class TrailMirror {
     )
   }
 }
-
-const checkpointOf = (note: string) => parseCheckpoint(parseNote(note).text)
 
 const pathsOf = (level: number, index: number, width?: number): string[] => [
   tilePath(level, index, width),

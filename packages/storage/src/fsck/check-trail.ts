@@ -5,15 +5,7 @@
 import { DecodeError, equalBytes, errorCode, utf8ToString } from '@cipherlog/core'
 import { LeafMismatch } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
-import {
-  bodyPath,
-  bundlePath,
-  leafHash,
-  parseCheckpoint,
-  parseNote,
-  tilePath,
-  tileWidthMax,
-} from '@cipherlog/merkle/verify'
+import { bodyPath, bundlePath, checkpointIn, leafHash, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { Disk } from '../disk/disk.ts'
 import { findUnjudged } from '../trail/check-leaf.ts'
 import { PackTable, packTableBytes, readSlot } from '../trail/pack.ts'
@@ -148,7 +140,7 @@ async function checkPublished(
   if (bytes === undefined) return undefined
   let published: { readonly size: number; readonly rootHash: Uint8Array }
   try {
-    published = parseCheckpoint(parseNote(utf8ToString(bytes)).text)
+    published = checkpointIn(utf8ToString(bytes))
   } catch (error) {
     if (errorCode(error)?.startsWith('ERR_DECODE_') !== true) throw error
     report('checkpoint', 'is not a checkpoint')

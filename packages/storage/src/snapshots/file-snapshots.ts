@@ -24,6 +24,7 @@ import {
   invariant,
   InvariantViolation,
   plainBytes,
+  SerialQueue,
   toHex,
   unlessThrown,
   VerificationError,
@@ -52,7 +53,6 @@ import {
   StorageFailedError,
   storageProblemOf,
 } from '../errors.ts'
-import { SerialQueue } from '../serial-queue.ts'
 import {
   snapshotsKept,
   type SnapshotDownload,

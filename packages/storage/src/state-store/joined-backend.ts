@@ -8,8 +8,7 @@
  * Invariant: a part is taken over by one atomic write, which also records the progress. Its changes stay until
  * everything is taken over, because a reader may have begun before.
  */
-import { array, bytes, concatBytes, decode, emptyBytes, encode, plainBytes, tuple } from '@cipherlog/core'
-import { SerialQueue } from '../serial-queue.ts'
+import { array, bytes, concatBytes, decode, emptyBytes, encode, plainBytes, SerialQueue, tuple } from '@cipherlog/core'
 import { bytesOfKey, keyOfBytes } from './keys.ts'
 import type { Change, StateBackend } from './overlay-state-store.ts'
 import { type KeyRange, type StateLocation, stateKeyBytesMax } from './state-store.ts'

@@ -28,11 +28,10 @@ import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
   bodyPath,
   bundlePath,
+  checkpointIn,
   entriesPath,
   entryBytesMax,
-  parseCheckpoint,
   parseEntryBundle,
-  parseNote,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
 import { createDirectory } from '../disk/file-disk.ts'
@@ -130,7 +129,7 @@ async function publicationOf(source: TrailSource, disk: Disk, tree: KnownTree): 
     readAll(copy, path, noteBytesMax[path])
   const bytes = await best('checkpoint')
   const checkpoint = parse('checkpoint', () => utf8ToString(bytes))
-  const { size, rootHash } = parse('checkpoint', () => parseCheckpoint(parseNote(checkpoint).text))
+  const { size, rootHash } = parse('checkpoint', () => checkpointIn(checkpoint))
   if (size !== tree.treeSize || !equalBytes(rootHash, tree.rootHash)) {
     throw noIntactCopy('checkpoint', [], 'belongs to another tree')
   }

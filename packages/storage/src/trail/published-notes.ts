@@ -1,7 +1,7 @@
 /** The signed notes in the folder of a trail. Replicas and witnesses sign again, so a damaged note counts as missing. */
 import { errorCode } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { Disk } from '../disk/disk.ts'
 import type { Copy } from './fill/copies.ts'
 import type { NoteCheck } from './trail-store.ts'
@@ -46,7 +46,7 @@ export async function intactNote(
 /** The size that a note states, or undefined if it is not a checkpoint. */
 export function sizeOf(note: string): number | undefined {
   try {
-    return parseCheckpoint(parseNote(note).text).size
+    return checkpointIn(note).size
   } catch (error) {
     if (errorCode(error)?.startsWith('ERR_DECODE_')) return undefined
     throw error

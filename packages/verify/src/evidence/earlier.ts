@@ -6,7 +6,7 @@
 import { CipherlogError, decodeFileText } from '@cipherlog/core'
 import type { Seen, TrustPolicy } from '@cipherlog/format'
 import { beginsAsDisclosure } from '@cipherlog/format/disclosure'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { verifyReceipt } from '@cipherlog/registry'
 import { checkArgument } from '@cipherlog/value/arguments'
 import { verifyDisclosure } from '../disclosure/verify-disclosure.ts'
@@ -45,7 +45,7 @@ export function keptCheckpointsIn(file: Uint8Array): EarlierCheckpoint[] {
     const json = text.startsWith('<') ? text.split(reportScriptStart, 2)[1]?.split('</script>', 1)[0] : text
     const kept = json?.trimStart().startsWith('{') === true ? (JSON.parse(json) as Kept) : { checkpoint: text }
     return [kept, ...Object.values(kept.groups ?? {})].map((log) =>
-      earlierOf(parseCheckpoint(parseNote(typeof log?.checkpoint === 'string' ? log.checkpoint : '').text)),
+      earlierOf(checkpointIn(typeof log?.checkpoint === 'string' ? log.checkpoint : '')),
     )
   } catch (cause) {
     if (!(cause instanceof CipherlogError || cause instanceof SyntaxError)) throw cause

@@ -16,9 +16,9 @@ import {
   type LeafRecord,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { leafHash, parseCheckpoint, parseNote, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
-import { openPolicyChain, openReceipt, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
+import { checkpointIn, leafHash, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
+import { openPolicyChain, openReceipt, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
 import { countOfText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
 import { trustIn, unknownCluster } from './trust-in.ts'
@@ -88,8 +88,7 @@ export function checkReceipt(bytes: Uint8Array, policy: TrustPolicy | undefined,
     return { ...read(), partitions: partitionsIn(read) }
   })
   const path = parts === undefined ? [] : (attempt(() => pathOf(parts)).verified ?? [])
-  const note =
-    parts && attempt(() => parseCheckpoint(parseNote(parseTlogProof(parts.tlogProof).checkpoint).text)).verified
+  const note = parts && attempt(() => checkpointIn(parseTlogProof(parts.tlogProof).checkpoint)).verified
   const signedRoot = note && toHex(note.rootHash)
   const found = {
     isTrusted: policy !== undefined,
@@ -212,7 +211,7 @@ export function partsOf(bytes: Uint8Array): Parts {
 /** @throws VerificationError if the proof does not fit the index of the record. */
 function pathOf({ record, tlogProof }: Parts): PathNode[] {
   const { index: leafIndex, proof, checkpoint } = parseTlogProof(tlogProof)
-  const { size: treeSize } = parseCheckpoint(parseNote(checkpoint).text)
+  const { size: treeSize } = checkpointIn(checkpoint)
   const hash = leafHash(record)
   const path: PathNode[] = []
   let below = toHex(hash)

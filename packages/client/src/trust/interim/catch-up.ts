@@ -1,7 +1,7 @@
 /** Tells a replica that has yet to publish a verified tree from one that has lost it. */
 import type { PublishedCheckpoint } from '@cipherlog/api'
 import { errorCode } from '@cipherlog/core'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { Connection } from '../../transport/connection.ts'
 import { BehindError } from '../../transport/replicas.ts'
 import type { TrustedState } from '../trusted-state.ts'
@@ -18,7 +18,7 @@ export async function publishedUpTo(
   offered: PublishedCheckpoint,
 ): Promise<PublishedCheckpoint> {
   const isBehind = ({ checkpoint }: PublishedCheckpoint): boolean => {
-    const tree = parseCheckpoint(parseNote(checkpoint).text)
+    const tree = checkpointIn(checkpoint)
     return tree.origin === origin && tree.size < newest!.treeSize
   }
   if (newest === undefined || !isBehind(offered)) return offered

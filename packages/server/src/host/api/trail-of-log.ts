@@ -3,12 +3,12 @@
  * end of its origin: `<cluster>/<group>/<generation>`, or the generation alone.
  */
 import { Semaphore } from '@cipherlog/core'
-import type { TrailReader } from '@cipherlog/storage'
 import { splitOrigin } from '@cipherlog/format'
+import { checkpointIn } from '@cipherlog/merkle/verify'
+import type { TrailReader } from '@cipherlog/storage'
 import type { NodeApi } from '../../node-api.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { GroupMember } from '../../pipeline/group-member.ts'
-import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Reads of older trails at one time, over all clients. Each may hold a piece of a file in memory. */
 const readsAtOnceMax = 4

@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { CipherlogError, decode, encode, toHex, utf8ToString, silentLogger } from '@cipherlog/core'
 import { group0, policyChain } from '@cipherlog/format'
 import { groupsAtBackupPoint, hasDirectory, readBackupPoint } from '@cipherlog/machine'
-import type { Checkpoint } from '@cipherlog/merkle/verify'
+import { checkpointIn, type Checkpoint } from '@cipherlog/merkle/verify'
 import {
   archivedDisk,
   copyFolderWithHoles,
@@ -24,7 +24,6 @@ import { groupTrailName, trailsIn } from '@cipherlog/storage/backup-folder'
 import { openJoinNotes } from '../data/marker-files.ts'
 import { publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../replace-file.ts'
-import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Copies the trail up to its checkpoint, without the leaves that were appended later. */
 export async function copyTrail(from: string, to: string, treeSize: number): Promise<void> {

@@ -22,9 +22,9 @@ import {
   sweepProgressFile,
   type SweepProgress,
 } from '@cipherlog/format/sweep-progress'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { readIfThere, replaceFile } from '../replace-file.ts'
 import type { Marker } from '../../pipeline/marker.ts'
-import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import { damagedTilesMax } from '../../pipeline/repair/trail-repairs.ts'
 import type { ScrubPosition } from '../../pipeline/repair/trail-scrubber.ts'
 import type { MemberStores } from '../../pipeline/snapshots/installation.ts'

@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path'
 import { errorCode, utf8ToString } from '@cipherlog/core'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { archivedDisk, beginFileTrail, openEndedTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { olderTrailName, olderTrailsIn } from '@cipherlog/storage/backup-folder'
 import { erasable, type ErasableTrail } from '../../pipeline/erase/erasable-trail.ts'
@@ -11,7 +12,6 @@ import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
 import type { TrailHolders } from '../../pipeline/repair/trail-holders.ts'
 import { readIfThere } from '../replace-file.ts'
-import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Size of the published tree. Undefined if no checkpoint was published. */
 export async function publishedSizeOf(trailDirectory: string): Promise<number | undefined> {

@@ -5,9 +5,9 @@
 import { BoundedCache, decode, DecodeError, type Clock } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { TrailReader, TrailWriter } from '@cipherlog/storage'
 import type { RootLog } from '../root/root-log.ts'
-import { checkpointIn } from './notes.ts'
 
 /** Number of closed batches for which the time until publication is measured. */
 const timedBatchesMax = 256

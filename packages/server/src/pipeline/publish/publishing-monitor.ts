@@ -7,12 +7,12 @@
  */
 import { toHex } from '@cipherlog/core'
 import type { Ledger } from '@cipherlog/machine'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
 import type { MemberStores } from '../snapshots/installation.ts'
 import type { Problem } from '../../problem.ts'
 import type { Replica } from '../replica.ts'
 import { resumedWith } from './transition-notes.ts'
-import { checkpointIn } from './notes.ts'
 
 /** Milliseconds between two checks. */
 const lookMs = 1_000

@@ -1,9 +1,9 @@
 /** Tells the notes in a replica's own trail from those that its disk has damaged. The replicas sign or send those again. */
 import { CipherlogError, VerificationError, type Logger } from '@cipherlog/core'
 import type { Ledger } from '@cipherlog/machine'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { verifyCheckpoint } from '@cipherlog/registry'
 import type { AppliedState } from '../applied-state.ts'
-import { checkpointIn } from './notes.ts'
 
 export function isIntactNote(note: string, { origin, signers, registry, treeSize }: Ledger): boolean {
   let size = 0

@@ -6,11 +6,11 @@
 import { CipherlogError, DecodeError, InvariantViolation, type Logger } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import type { Ledger } from '@cipherlog/machine'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { openPolicyChain, policyOfCluster } from '@cipherlog/registry'
 import type { TrailSource, TrailReader } from '@cipherlog/storage'
 import type { MemberStores } from '../snapshots/installation.ts'
 import { resumedFrom, transitionNotesIn, type Resumed } from './publication.ts'
-import { checkpointIn } from './notes.ts'
 import { isIntactNote } from './stored-notes.ts'
 
 /** The published state that a restart found, with the notes that this replica received when it joined. */

@@ -11,7 +11,7 @@
 import { CipherlogError, doubledPause, equalBytes, errorCode, type Logger, type TimedClock } from '@cipherlog/core'
 import type { CosignerSet } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
-import { keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn, keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
 import { clusterNow } from '../cluster-time.ts'
 import type { Problem } from '../../problem.ts'
@@ -20,7 +20,6 @@ import { askWitness, type OfferedCheckpoint, type OutsideWitness, type SendToWit
 import { openPublishedNote, type PublishedNote } from './published-note.ts'
 import { linesIn, withLines, type WitnessLine, type WitnessLines } from './witness-lines.ts'
 import type { WitnessedCheckpoint } from './witnessed-checkpoint.ts'
-import { checkpointIn } from './notes.ts'
 
 export interface WitnessSettings {
   readonly witnesses: readonly OutsideWitness[]

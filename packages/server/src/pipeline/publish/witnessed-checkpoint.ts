@@ -4,9 +4,9 @@
  * Invariant: its size is published, so that this replica can prove every leaf under it.
  */
 import type { TimedClock } from '@cipherlog/core'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { TrailStore } from '@cipherlog/storage'
 import { PositionWaiters } from '../position-waiters.ts'
-import { checkpointIn } from './notes.ts'
 
 export class WitnessedCheckpoint {
   readonly #trail: Pick<TrailStore, 'witnessed' | 'publishWitnessed'>

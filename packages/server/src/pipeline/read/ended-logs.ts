@@ -3,10 +3,9 @@
  * to one checkpoint, which proves all its leaves.
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import type { Checkpoint } from '@cipherlog/merkle/verify'
+import { checkpointIn, type Checkpoint } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
 import type { OlderTrails } from '../repair/older-trails.ts'
-import { checkpointIn } from '../publish/notes.ts'
 
 /** The trails of predecessors. More may be added later. */
 export type TrailsByGeneration = Pick<

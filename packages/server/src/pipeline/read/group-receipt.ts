@@ -4,9 +4,8 @@
  */
 import { CipherlogError, decode, encode, equalBytes } from '@cipherlog/core'
 import { cosignerSet, groupEntry, groupReceipt, type CosignerSet } from '@cipherlog/format'
-import { parseTlogProof } from '@cipherlog/merkle/verify'
+import { checkpointIn, parseTlogProof } from '@cipherlog/merkle/verify'
 import type { RootLog } from '../root/root-log.ts'
-import { checkpointIn } from '../publish/notes.ts'
 
 export interface ProvenRecord {
   readonly leafRecord: Uint8Array

@@ -4,8 +4,8 @@
  */
 import { decode, equalBytes, sleep, type TimedClock } from '@cipherlog/core'
 import { groupEntry, type Seen } from '@cipherlog/format'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { RootLog, RootAttestation } from '../root/root-log.ts'
-import { checkpointIn } from '../publish/notes.ts'
 
 const lookMs = 500
 

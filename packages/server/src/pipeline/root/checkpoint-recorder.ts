@@ -11,11 +11,11 @@ import type { GroupCheckpoint, GroupEntry } from '@cipherlog/format'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import { checkpointsProposal } from '@cipherlog/machine'
 import { consistencyProof } from '@cipherlog/merkle/tree'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { checkGroupCheckpoint } from '@cipherlog/registry'
 import type { GroupMember } from '../group-member.ts'
 import { proveLeaf } from '../trail-leaves.ts'
 import { WrongSignatures } from '../publish/wrong-signatures.ts'
-import { checkpointIn } from '../publish/notes.ts'
 
 const recordMs = 60_000
 /** Time until the next try after a failure, and until the next member is asked. */

@@ -14,14 +14,13 @@ import {
   type GroupEntry,
   type Seen,
 } from '@cipherlog/format'
-import { formatCheckpoint, formatTlogProof } from '@cipherlog/merkle/verify'
+import { checkpointIn, formatCheckpoint, formatTlogProof } from '@cipherlog/merkle/verify'
 import { backupAnnouncedMsMax, originOfGroup } from '@cipherlog/registry'
 import type { TrailReader } from '@cipherlog/storage'
 import type { ProvenAnswers } from '../../node-api.ts'
 import type { ReplicaAddress } from '../../replicator.ts'
 import { proveLeaf } from '../trail-leaves.ts'
 import type { GroupMember } from '../group-member.ts'
-import { checkpointIn } from '../publish/notes.ts'
 import { packLeaves } from '../erase/erased-leaves.ts'
 import { RootDecisions } from '../transactions/root-decisions.ts'
 

@@ -1,11 +1,11 @@
 import { errorCode } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { Command } from '@cipherlog/testkit/paper-cluster'
 import { useScheduler } from '@cipherlog/testkit/scheduled'
 import { afterEach, describe, expect, it } from 'vitest'
 import { appliedOf, idOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs, MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { checkpointIn } from '../publish/notes.ts'
 
 useScheduler()
 

@@ -6,11 +6,10 @@
  */
 import { errorCode, type Clock } from '@cipherlog/core'
 import { abortedIn } from '@cipherlog/format/decisions'
-import { tileWidthMax } from '@cipherlog/merkle/verify'
+import { checkpointIn, tileWidthMax } from '@cipherlog/merkle/verify'
 import { zeroedInLeaf, type ErasedBodies, type TrailReader } from '@cipherlog/storage'
 import { transientCodes } from '../erase/earlier-logs.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
-import { checkpointIn } from '../publish/notes.ts'
 import { readLeaf, unlessDamaged } from '../trail-leaves.ts'
 
 /** Each overwrite syncs a pack, so aborts are collected. Each waits a whole round, in which a reader of an older checkpoint can finish. */

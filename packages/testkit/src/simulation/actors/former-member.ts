@@ -3,12 +3,12 @@
  * shows that directory to a client that reaches no other node, and signs answers for commands that no log has. The
  * client must not believe it.
  */
-import { CipherlogError, decode, encode, equalBytes, InvariantViolation } from '@cipherlog/core'
 import type { Connection, Dial } from '@cipherlog/client'
+import { CipherlogError, decode, encode, equalBytes, InvariantViolation } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, bundleIn, entryKinds, groupEntry, signedApplied, verdicts, type GroupEntry } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { namespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
 import type { Fleet } from '../world/fleet.ts'
@@ -112,7 +112,7 @@ async function madeUpAnswer(
   group: Connection,
   { kind, signed }: Parameters<Connection['propose']>[0],
 ): ReturnType<Connection['propose']> {
-  const { origin } = parseCheckpoint(parseNote((await group.checkpoint()).checkpoint).text)
+  const { origin } = checkpointIn((await group.checkpoint()).checkpoint)
   const count = kind === entryKinds.commandBundle ? bundleIn(signed).heads.length : 1
   const statement = encode(applied, {
     version: 1,

@@ -6,7 +6,7 @@ import { rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
 import { decode, encode, fromHex, invariant, majorityOf, toHex, utf8ToString } from '@cipherlog/core'
 import { group0, policyChain, roles, type GroupStart } from '@cipherlog/format'
 import { groupsAtBackupPoint, Ledger, storedEnvelopes, takeRootRegistry } from '@cipherlog/machine'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import { buildGroupStart, cosignerMemberOf, possessionOf, signGroupStart } from '@cipherlog/registry'
 import { createMemoryDisk, createMemoryStateStore, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
 import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts'
@@ -102,7 +102,7 @@ async function cutTrail(
 }
 
 async function copyTrail(from: MemoryDisk, note: string): Promise<CutTrail> {
-  const { origin, size } = parseCheckpoint(parseNote(note).text)
+  const { origin, size } = checkpointIn(note)
   // These cover more leaves than the copy keeps.
   const copy = await diskOf([...(await filesOf(from))].filter(([path]) => !path.startsWith('checkpoint')))
   const [signedGenesis, links] = decode(policyChain, (await copy.readFile('policy-chain'))!)
@@ -123,7 +123,7 @@ async function endedTrail(
     const files = await filesOf(disk.groups.get(toHex(group))?.stores.trail ?? createMemoryDisk())
     const note = files.get('checkpoint')
     if (note === undefined || files.has('trail-from')) continue
-    if (parseCheckpoint(parseNote(utf8ToString(note)).text).size >= size) return { files: trailFiles(files), size }
+    if (checkpointIn(utf8ToString(note)).size >= size) return { files: trailFiles(files), size }
   }
   return undefined
 }

@@ -3,7 +3,7 @@ import { trailFiles } from '@cipherlog/audit'
 import { auditInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { invariant, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { checkpointIn } from '@cipherlog/merkle/verify'
 import type { MemoryDisk, StateMemory } from '@cipherlog/storage'
 import type { Checkers } from './checkers.ts'
 import { checkCommits } from './commits-checker.ts'
@@ -116,7 +116,7 @@ export async function checkTrails(
       const note = await stores.trail.readFile('checkpoint')
       // The replica has published nothing of this log.
       if (note === undefined) continue
-      const { origin, size } = parseCheckpoint(parseNote(utf8ToString(note)).text)
+      const { origin, size } = checkpointIn(utf8ToString(note))
       await checker.read(name, origin, await openCopyOfTrail(size, stores.trail))
       origins.set(group, origin)
     }
