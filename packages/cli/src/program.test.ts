@@ -47,9 +47,9 @@ describe('cipherlog', () => {
     const words = ['--import', `data:text/javascript,${encodeURIComponent(listing)}`, bin, '--help']
     const { stdout, stderr } = await promisify(execFile)(process.execPath, words)
     expect(stdout).toMatch(/^Usage: cipherlog/)
-    // These files choose a folder, read its settings, lock it, find fields, state an age, select members, and show names or a timeline. They need no other part of their packages.
+    // These files choose a folder, read its settings or a checkpoint, find fields, state an age, select members, and show names or a timeline. They need no other part of their packages.
     const shared =
-      /\/packages\/(?:client\/src\/(?:node\/(?:profile|lock|choose-cluster)|fields\/[\w-]+|model\/realm)|api\/src\/members|audit\/src\/(?:checkpoint-age|timeline\/entries)|registry\/src\/model\/(?:statistics-names|grants))\.ts/g
+      /\/packages\/(?:client\/src\/node\/(?:profile|choose-cluster)|value\/src\/(?:fields\/[\w-]+|realm)|auditor\/src\/earlier-checkpoints|api\/src\/members|audit\/src\/(?:checkpoint-age|timeline\/entries)|registry\/src\/model\/(?:statistics-names|grants))\.ts/g
     const packages = [...stderr.replace(shared, '').matchAll(/\/packages\/([a-z]+)\//g)].map(([, name]) => name)
     expect(new Set(packages)).toEqual(new Set(['cli', 'common', 'cluster', 'recovery', 'core', 'crypto', 'format']))
   })
