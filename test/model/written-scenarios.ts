@@ -268,3 +268,14 @@ export const exportedPeople: Scenario = {
     { op: 'provenExport', by: 'fresh', namespace: 'events', partition: 'acme' },
   ],
 }
+
+/** The store of the backups has replayed the end that a restore to a time has signed, and a later restore leaves that end out. */
+export const leftOutRescue: Scenario = {
+  nodes: 1,
+  steps: [
+    put('people', 'cy', { subject: 'bob' }),
+    { op: 'restoreUntil', older: 0 },
+    { op: 'restoreUntil', older: 0 },
+    { op: 'restore', older: 2, survives: 'nothing' },
+  ],
+}

@@ -12,6 +12,7 @@ import {
   exportedPeople,
   followedChanges,
   groupsOnThreeNodes,
+  leftOutRescue,
   lostCopies,
   permanentEvents,
   stoppedConsumers,
@@ -136,6 +137,7 @@ describe('the model', () => {
       exportedPeople,
       tookEachStep,
     ],
+    ['backups go on after a restore has left out an earlier restore to a time', leftOutRescue, tookEachStep],
     ['a follower serves no value from before a split right after its erasure', erasureOnFollower, tookEachStep],
     [
       'changes() misses nothing through erasure, retention, new keys, groups and a restore',
