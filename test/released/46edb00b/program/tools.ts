@@ -110,7 +110,12 @@ export async function withPage<T>(folder: Folder, work: (page: Page) => Promise<
     logLevel: 'error',
     root: import.meta.dirname,
     // In a checkout, the package `cipherlog` has no build for browsers.
-    resolve: { alias: [{ find: /^cipherlog(\/operator)?$/, replacement: '@cipherlog/client$1' }] },
+    resolve: {
+      alias: [
+        { find: /^cipherlog$/, replacement: '@cipherlog/client' },
+        { find: 'cipherlog/operator', replacement: '@cipherlog/operator' },
+      ],
+    },
     build: {
       write: false,
       minify: false,
