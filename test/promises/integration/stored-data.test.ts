@@ -208,9 +208,9 @@ test('a misfit in a log only warns, and a replicated machine is judged by its co
 })
 
 test('the check of a log fails if its connection closes, and reports no part as the whole', async () => {
-  const namespaces = { visits: { machine: 'log', value: z.number() } } as const
+  const namespaces = { views: { machine: 'log', value: z.number() } } as const
   await apply({ namespaces })
-  await Promise.all(Array.from({ length: 3000 }, (_, i) => owner.log('visits').append(i)))
+  await Promise.all(Array.from({ length: 3000 }, (_, i) => owner.log('views').append(i)))
   const log = await Cipherlog.connect({
     endpoints: cluster.profile.endpoints,
     trustPolicy: owner.trustPolicy,
