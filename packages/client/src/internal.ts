@@ -1,4 +1,4 @@
-/** What `operator` takes from the SDK beyond its public names. It loads in browsers too. */
+/** The internal parts of the SDK that the package `operator` imports. This entry must also load in browsers. */
 export { importCeremonyTransfer, importProver } from '#runtime'
 export { openOptionKinds } from './connect-options.ts'
 export { nextClientKey } from './events/client-key.ts'

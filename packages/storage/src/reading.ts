@@ -1,4 +1,4 @@
-/** What an auditor needs to read trails and to keep tables on disk. It loads none of a replica's stores. */
+/** The entry with which an auditor reads trails and keeps tables on disk. It loads none of a replica's stores. */
 export { archiveMarkerPath } from './archive/archive-marker.ts'
 export { isMissingInArchive } from './archive/archived-disk.ts'
 export { archivedDisk } from './archive/open-archive.ts'

@@ -1,4 +1,4 @@
-/** What `operator` takes to build and check indexes. It is loaded on first use. */
+/** The functions with which the package `operator` builds and checks indexes. That package loads this entry on first use. */
 export { unknownIndex, type Definitions } from './definitions.ts'
 export { kvAt } from './entries.ts'
 export { scanEntries, scanRecords, type Duplicate } from './scan.ts'
