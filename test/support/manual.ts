@@ -10,9 +10,23 @@ export interface CodeBlock {
   readonly code: string
 }
 
-/** @param page - a path from the repository's root, or an absolute one. */
-export async function codeBlocksOf(page: string): Promise<CodeBlock[]> {
+/** The text under a heading, with its subsections. Throws if the page has no such heading. */
+export async function sectionOf(page: string, heading: string): Promise<string> {
   const text = await readFile(resolve(root, page), 'utf8')
+  // Blocks are matched too, so that a shell comment in one is not taken for a heading.
+  const headings = [...text.matchAll(/^```[^]*?^```$|^(#+) (.*)$/gm)].filter(([, marks]) => marks !== undefined)
+  const start = headings.find(([, , title]) => title === heading)
+  if (!start) throw new Error(`${page} has no heading "${heading}"`)
+  const end = headings.find((next) => next.index > start.index && next[1]!.length <= start[1]!.length)
+  return text.slice(start.index, end?.index)
+}
+
+/**
+ * @param page - a path from the repository's root, or an absolute one.
+ * @param heading - without its `#` marks. Selects the blocks of that section and its subsections.
+ */
+export async function codeBlocksOf(page: string, heading?: string): Promise<CodeBlock[]> {
+  const text = heading === undefined ? await readFile(resolve(root, page), 'utf8') : await sectionOf(page, heading)
   return [...text.matchAll(/^```(\w*)\n([^]*?)^```$/gm)].map(([, language, code]) => ({
     language: language!,
     code: code!,
