@@ -1,6 +1,7 @@
 /**
- * Repeats the experiment of Raft (extended paper) fig. 16 with the real core on virtual time, and writes the plot and
- * its table: `npm run election-times` (`-- --check` compares what is committed with a fresh run).
+ * Repeats the experiment of Raft (extended paper) fig. 16 with the real core on virtual time, from fixed seeds. It writes the plot
+ * and prints its table: `npm run election-times` (`-- --check` compares the committed plot with a fresh run).
+ * docs/internals/design.md "The Raft core" links the plot, and quotes two figures of the table.
  */
 import { type ElectionTimeouts, timeWithoutLeader } from '@cipherlog/testkit'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -10,9 +11,6 @@ import { type Line, plot } from './election-times/plot.ts'
 
 const root = join(import.meta.dirname, '..')
 const figureFile = join(root, 'docs/figures/election-times.svg')
-const pageFile = join(root, 'docs/internals/election-times.md')
-const begin = '<!-- election-times writes from here -->'
-const end = '<!-- election-times to here -->'
 const limitMs = 100_000
 
 interface Series extends ElectionTimeouts {
@@ -45,12 +43,7 @@ const panels = [
   { title: 'How short a timeout, with pre-vote and check-quorum', lines: withAdditions(shortest).map(measure) },
 ]
 write(figureFile, plot(panels, { title: 'time without a leader, ms', from: 10, to: 100_000 }))
-const page = readFileSync(pageFile, 'utf8')
-const [before, rest] = page.split(begin)
-const after = rest?.split(end)[1]
-if (before === undefined || after === undefined)
-  throw new Error(`docs/internals/election-times.md lacks "${begin}" or "${end}"`)
-write(pageFile, `${before}${begin}\n\n${table()}\n${end}${after}`)
+console.log(table())
 
 function measure(series: Series): Line {
   const { minMs, maxMs, trials } = series

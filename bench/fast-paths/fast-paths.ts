@@ -2,6 +2,15 @@
  * The CPU that each fast path saves. One system runs as it is, and one without that path. They run at the same time,
  * because the speed of a shared machine drifts by more than a path saves. Both are new for each path, because an older
  * process has better compiled code and a larger log.
+ *
+ * `--only node-tables,64/64` chooses paths, loads or both. The loads are puts (identities/proposers), 16 concurrent gets, and pages.
+ * A cell is the CPU per call of the client and three nodes with the path, as a ratio to that without it, with two standard errors.
+ * The row `none` compares two equal systems. Processes differ by chance, which the standard errors do not include, so the load `1/1`
+ * needs many rounds.
+ *
+ * Other benches show the gain of `compiled-records` (`audit`), of `cached-reads` (`million`), of the native check of public keys
+ * (`starts`), and of the shortcuts for pages of values (`million --only pages`) and of appends (`tenants --only warm`).
+ * `transient-map` shows no clear gain, and stays because `TransientMap` is a released export.
  */
 import { join } from 'node:path'
 import { alone, type Bench, type BenchContext } from '../bench.ts'

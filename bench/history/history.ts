@@ -1,4 +1,16 @@
-/** Compares a short history with one that is ten times longer and has equal live data. */
+/**
+ * Compares a short history with one that is ten times longer and has equal live data. `--only` chooses among these rows:
+ *
+ * - `nodes`: a start, a return and a replacement.
+ * - `first-copy`: the first run of a continuous backup, with one replay, and the bytes and files of the backup and of a node.
+ * - `follow`: a later run, after 5,000 new leaves and a snapshot, without scrubbing.
+ * - `fast`: `restore --fast` until a put and a get of the oldest live value, without the backfill.
+ * - `backfill`: the nodes after `restore --fast`, until they have the history.
+ * - `restore`: the default restore of the continuous backup, with two replays.
+ * - `single`, `restore-single`: a single backup, and its default restore, with one replay each.
+ *
+ * `first-copy` and `single` replace the backup that `--out` keeps. The other rows make it only if it is missing.
+ */
 import type { Bench } from '../bench.ts'
 import { nodeTables } from './node-costs.ts'
 import { recoveryRows, recoveryTables } from './recovery-costs.ts'

@@ -1,6 +1,10 @@
 /**
- * The files in which a replica records the newest trees that its keys have signed (docs/internals/checkpoints.md "Signed heads").
+ * The files in which a replica records the newest trees that its keys have signed (docs/internals/design.md "Interim checkpoints").
  * A record is the size (u64, big-endian), the root, and the SHA-256 of both. Size 0 means that nothing was signed.
+ *
+ * `signed-head` is one record, that of the newest signed batch record, and is replaced as a whole. `signed-head.interim` has the newest
+ * interim tree in two areas of 8 KiB, which are overwritten in turn. Each area has its record at the start of both of its 4 KiB blocks,
+ * and the largest whole record counts. A missing file means that nothing interim was signed. Sizes increase within each file.
  */
 import { equalBytes, readU64, writeU64 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'

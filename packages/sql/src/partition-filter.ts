@@ -1,5 +1,5 @@
 /**
- * Confines a statement to one partition (docs/internals/sql-parameters.md#partitions).
+ * Confines a statement to one partition (docs/internals/design.md "SQL views").
  *
  * An authorizer could not filter rows. But SQLite looks for a name among the common tables first,
  * unless the name has a schema. So each word of the statement becomes a common table: a namespace has the rows of the partition,

@@ -1,6 +1,18 @@
 /**
- * The records of files in a `kv` namespace (docs/internals/files.md). Any writer of the namespace can write them, so
+ * The records of files in a `kv` namespace (docs/internals/design.md "Files"). Any writer of the namespace can write them, so
  * their shapes are checked when they are read.
+ *
+ * ID is 16 bytes that are new for each upload. FILE is SHA-256(SHA-256(partition) ‖ name), of the texts in NFC. Both are in hex, and a
+ * missing partition is the empty text. Only the first three records have the file's subject.
+ *
+ * | record                | partition                                | name       | value                                  |
+ * | --------------------- | ---------------------------------------- | ---------- | -------------------------------------- |
+ * | manifest              | cipherlog/files/PARTITION                | the file's | { version: 1, id, size, sha256, meta } |
+ * | part                  | cipherlog/parts/FILE/ID                  | 0, 1, …    | 523,776 bytes; the last may be shorter |
+ * | lease                 | cipherlog/parts/FILE/ID                  | lease      | null, which expires after an hour      |
+ * | loose upload          | cipherlog/loose                          | ID         | { file, id, parts }                    |
+ * | upload of a name      | cipherlog/uploads/FILE                   | ID         | the same                               |
+ * | upload of a partition | cipherlog/uploads/of/SHA-256(partition)  | ID         | the same, as it was at first           |
  *
  * Invariant: an upload has a lease only until it commits or is abandoned, and never gets one again. Parts and the manifest
  * are written only under that lease, or all in one transaction. So the parts of a loose upload without a lease can be deleted.

@@ -1,5 +1,9 @@
 /**
- * Erases the files of a partition, whose parts have partitions of their own (docs/internals/files.md "Erasing a partition").
+ * Erases the files of a partition, whose parts have partitions of their own (files/layout.ts). A confirmed list finds the uploads.
+ *
+ * 1. For each upload, the parts and the lease are erased, and then its other records.
+ * 2. The partition of the manifests is erased. Until then, a repetition finds all names.
+ * 3. The uploads are listed again, and those without a lease or a manifest are erased.
  *
  * Invariant: a record that leads to an upload is erased after its parts, so a repetition finds what is left.
  */

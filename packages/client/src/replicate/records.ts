@@ -1,4 +1,14 @@
-/** The records that the instances of a machine append (docs/internals/replicated-machines.md). Any writer can append others. */
+/**
+ * The records that the instances of a machine append (docs/internals/design.md "Replicated machines"). Any writer can append others.
+ *
+ * - `['propose', id, command, key?]` is a command with its idempotency key. It is appended as JSON text if JSON can express it.
+ * - `['compare', id, version, count]` requests a comparison. It makes a cut at the end of its leaf, if `count` is above that of the
+ *   version's last cut.
+ * - `['report', id, version, count, hash]` has the hash of the sender's state and idempotency keys at a cut.
+ *
+ * Every record without the tag of a request or report counts as a command, even if it is skipped. The highest version so far governs
+ * a command, and the first record of that version fixes the life of the idempotency keys, so a replay repeats the same decisions.
+ */
 import { parseJson } from '@cipherlog/core'
 import { isPlain } from '@cipherlog/value/realm'
 import { isCount, keyLifeMsDefault } from './definition.ts'

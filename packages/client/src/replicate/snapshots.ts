@@ -1,6 +1,10 @@
 /**
  * The snapshots and bookmarks of one machine, as files. Each has a name of its own, so a slow instance never replaces a newer one.
  *
+ * A snapshot is the file `VERSION-COUNT` in the partition `replicate/NAMESPACE/PARTITION_ID`. It holds the state at a cut, the cut's
+ * position, the idempotency keys with their life, and the skipped positions. A bookmark is an empty file `.bookmark-ID`, whose `meta`
+ * has the version, count and hash of a snapshot and a later proven cursor.
+ *
  * Invariants: a file counts only if its writer was granted to append the machine's commands. An older snapshot is deleted only
  * after a quorum has listed a newer one, and that one has been read back.
  */

@@ -1,6 +1,16 @@
 /**
- * The text of a machine's state (docs/internals/replicated-machines.md). JSON and the encoding of values would change
- * a state in silence: they lose maps, undefined fields, shared objects or the order of fields.
+ * The text of a machine's state. JSON and the encoding of values would change a state in silence: they lose maps, undefined fields,
+ * shared objects or the order of fields.
+ *
+ * Each line is a JSON array of up to 4,096 tokens. Strings, finite numbers, booleans and `null` stand for themselves. The markers are:
+ *
+ * - `["undefined"]`, `["number", "NaN"]`, `["bigint", "5"]`, `["date", "0"]` and `["bytes", "00ff"]`, for what JSON lacks;
+ * - `["array", n]` and `["set", n]`, before n values;
+ * - `["object", n]` and `["map", n]`, before n pairs of key and value;
+ * - `["dictionary", n]` and `["sparse", n]`, likewise, for an object without a prototype and an array with holes or named fields;
+ * - `["same", i]`, for the object that began as number i, counted from 0.
+ *
+ * Instances of different releases compare their hashes, so neither {@link hashState} (hash 1) nor {@link digestState} (hash 2) may change.
  *
  * Invariants: data comes back as it was, or is refused with a TypeError that gives its path. No function is recursive, because a
  * state can be deeper than the stack.

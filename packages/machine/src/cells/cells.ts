@@ -1,5 +1,5 @@
 /**
- * Homomorphic cells and state root algorithm 1 (docs/internals/design.md "Cells").
+ * Homomorphic cells and state root algorithm 1.
  *
  * Invariants: cell numbers count from 0 in order of creation and are never reused. Slices are in ascending order of key
  * epoch. Cells and slices are replaced and never changed in place, because a proof may have handed them out. Leaf i of

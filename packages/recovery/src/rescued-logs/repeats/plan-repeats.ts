@@ -1,5 +1,21 @@
 /**
- * Decides which erasures a restore repeats: that of a cluster, that of a group, and a rescue (docs/internals/repeated-erasures.md).
+ * Decides which erasures a restore repeats: that of a cluster, that of a group, and a rescue (docs/internals/design.md "Repeated
+ * erasures"). It compares the copy with the evidence: the erasures in old nodes, newer backups, lists and the files `repeated-erasures.N`.
+ *
+ * 1. A repetition stands for its originals, whose positions `repeated-erasures.N` records. A `settle` leaf counts as leaf 0 of the
+ *    generation that its restore began, because its own position also names a lost leaf.
+ * 2. The copy has an erasure that lies below the end of one of its logs. Root logs precede all groups.
+ * 3. It also has an erasure that an earlier restore abandoned, if it has erased the same target since that restore. Positions show
+ *    that an erasure was abandoned. For a log that the copy does not know, the erasure's time must be before that of the restore.
+ * 4. A client erases a subject in every group, and the copy may end one group before its part. Within a minute of that end, the group
+ *    lacks the part if it has fewer recent erasures of the subject than the other group.
+ * 5. A running cluster has lost nothing since its last restore. So for `erase --list`, only a group that was restored alone can lack
+ *    its part of a call.
+ * 6. Everything else is repeated: a name or partition in the log with its key, and a subject in the logs that lack it.
+ *
+ * The evidence cannot tell in four cases. An earlier restore did not know the erasure, so the target may have old and new values. A
+ * repetition has no record, so its original may lie in the copy. Only a list, which has no times, has a subject's erasure in another
+ * group. Or another group erased the subject in the copy's last second or later, and the numbers of erasures agree.
  *
  * Invariants: every erasure in the evidence takes effect on the data that was written before it. An erasure that the copy has is
  * not repeated, because its target may have been written again. Where the evidence cannot tell, the erasure is repeated and named.

@@ -1,6 +1,14 @@
 /**
  * The marker file `trail-open`: the tiles of a node's trail whose bodies are not known to be right, and the losses that an operator
- * has accepted (docs/internals/trail-repair.md "Open tiles"). Without an intact marker, every tile counts as unchecked.
+ * has accepted (docs/internals/design.md "Repair of trails"). Without an intact marker, every tile counts as unchecked.
+ *
+ * The file is the SHA-256 of a CBOR map, followed by that map. Key 0 is the version, and key 1 the number of unchecked tiles from the
+ * first on. Key 2 has pairs of a tile and its state (0 open, 1 unjudged, 2 intact). Key 3 has pairs of a leaf and the commands whose
+ * loss is accepted. Version 2 adds key 4, with pairs of an open tile and the leaves for which it is open. A node reads both versions,
+ * and writes version 2.
+ *
+ * Open, unchecked and unjudged tiles hold up changes of members and the deletion of other copies, and open ones also rollouts. A node
+ * reports them to its peers as part of `trailFrom`.
  *
  * Invariant: a tile is durably marked before a pack with unexplained zeros gets its name.
  */
