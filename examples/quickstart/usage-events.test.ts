@@ -41,6 +41,8 @@ describe('readUsageEvents() reads the same events', () => {
   test.each<[string, string | Uint8Array]>([
     ['plain', table()],
     ['without a last line feed', table().trimEnd()],
+    // Reported elsewhere: the first column of a CSV file saved by Excel was unknown.
+    // https://github.com/dotCMS/core/issues/36508 https://github.com/baserow/baserow/issues/483
     ['as "CSV UTF-8" of Excel', `\ufeff${table(',', '\r\n')}`],
     ['with semicolons', table(';', '\r\n')],
     ['as "Unicode text" of Excel: tabs, UTF-16', utf16(table('\t', '\r\n'))],
@@ -101,6 +103,8 @@ test('account names that differ only in Unicode normalization or spaces are one 
 describe('readUsageEvents() says what is wrong, and where', () => {
   const withField = (column: number, value: string) => table(',', '\n', [names, rows[1]!, rows[0]!.with(column, value)])
   test.each<[string, string | Uint8Array, string | RegExp]>([
+    // Reported elsewhere: events moved by hours with the time zone of the reader.
+    // https://github.com/cozy/cozy-ical/issues/59 https://github.com/covidatlas/li/issues/118
     [
       'a time without a zone',
       withField(0, '2026-03-29 00:59:58'),
@@ -155,6 +159,8 @@ describe('readUsageEvents() says what is wrong, and where', () => {
   })
 })
 
+// Reported elsewhere: amounts that were fine line by line overflowed as a sum.
+// https://github.com/killbill/killbill/issues/1325
 test('a sum beyond 32 bits is split into parts that each fit a proof', async () => {
   const large = rows[0]!.with(4, '3000000000')
   const sums = sumByAccountAndHour(await read(table(',', '\n', [names, large, large, large, rows[1]!])))

@@ -34,6 +34,8 @@ test('leadership goes to a node whose last acknowledged record has a flipped bit
   await load.finish()
 })
 
+// Reported elsewhere: a client never got through again after its server had restarted.
+// https://github.com/connectrpc/connect-es/issues/680 https://github.com/tulios/kafkajs/issues/47
 test('a rolling restart causes no outage if the leader goes last and transfers leadership first', async () => {
   load = await Load.start(cluster, { seed, name: 'rolling' })
   await load.progress()

@@ -143,6 +143,8 @@ describe('append --lines', () => {
     return found
   }
 
+  // Reported elsewhere: messages that a producer resent after a crash counted twice.
+  // https://github.com/IBM/sarama/issues/1965 https://github.com/polarsource/polar-ingestion/issues/2
   test.each([
     ['with --key-field', ['--key-field', 'source', '--key-field', 'id']],
     ['without keys of its own', []],

@@ -43,6 +43,8 @@ describe('kv', () => {
     })
   })
 
+  // Reported elsewhere: an empty string came back as a missing value.
+  // https://github.com/hashicorp/vault/issues/6140
   test('get() distinguishes empty values from each other and from a missing value', async () => {
     const log = await world().connect()
     const empty = ['', new Uint8Array(0), null, [], {}, false, 0, -0, NaN, [''], [[]]]
@@ -51,6 +53,8 @@ describe('kv', () => {
     expect(read).toStrictEqual(empty)
   })
 
+  // Reported elsewhere: an option given as `undefined` meant something other than an omitted one.
+  // https://github.com/Level/classic-level/issues/106
   test('an option that is undefined means the same as one that is left out', async () => {
     const { connect, identity } = world()
     const none = <Name extends string>(...names: Name[]) =>
@@ -89,6 +93,8 @@ describe('kv', () => {
     expect(verified).toMatchObject({ position: done.position, verdict: 0 })
   })
 
+  // Reported elsewhere: valid entries no longer verified after a change of the server.
+  // https://github.com/codenotary/immudb-py/issues/33 https://github.com/codenotary/immudb-client-examples/issues/24
   test('a receipt stays valid, and the value readable, after its key was replaced and its writer revoked', async () => {
     const { testLog, operator, keyring, keyset, connect } = await testWorld()
     const log = await connect()
@@ -481,6 +487,8 @@ describe('watch', () => {
     }
   })
 
+  // Reported elsewhere: a watcher missed what was written while its server restarted.
+  // https://github.com/shubhamranjan/dotnet-etcd/issues/310 https://github.com/microsoft/etcd3/issues/31
   test('continues with another replica when one is lost, and rejects omitted or altered leaves', async () => {
     const { connect, testLog } = await testWorld()
     const log = await connect()

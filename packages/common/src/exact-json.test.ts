@@ -38,6 +38,8 @@ test.each([
   expect(parseExactJson(text)).toBe(Number(text))
 })
 
+// Reported elsewhere: numbers were rounded on the way in, silently.
+// https://github.com/upstash/redis-js/issues/497 https://github.com/RedisJSON/RedisJSON/issues/887
 test.each([
   '0.30000000000000001',
   '3.14159265358979323846',

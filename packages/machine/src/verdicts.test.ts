@@ -349,6 +349,8 @@ describe('limit', () => {
 })
 
 describe('vectors', () => {
+  // Reported elsewhere: encrypted sums were wrong after too many additions, silently.
+  // https://github.com/microsoft/SEAL/issues/251 https://github.com/microsoft/SEAL/issues/742
   test('are rejected if malformed; a slice is full and rotation is due at maxCount, without affecting other cells', async () => {
     const { cluster, driver, alice } = await started(await FixtureCluster.build({ vectors: true }))
     const good = await vector(cluster, [1, 2, 3, -4])

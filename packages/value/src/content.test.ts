@@ -52,6 +52,8 @@ test('decodeContent() reads strings and bytes as the general decoder does, also 
   }
 })
 
+// Reported elsewhere: −0 came back as 0.
+// https://github.com/hildjj/node-cbor/issues/76
 test('decodeContent() returns what encodeContent() was given', async () => {
   await fc.assert(
     fc.property(fc.string({ unit: 'grapheme' }), value, fc.string({ unit: 'grapheme' }), (name, given, partition) => {

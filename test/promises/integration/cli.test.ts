@@ -172,6 +172,8 @@ describe('cipherlog', () => {
     expect(await cipherlog('get', 'orders', 'c')).toMatchObject({ out: 'ff00fe\n' })
   })
 
+  // Reported elsewhere: a file with a byte order mark came back altered.
+  // https://github.com/mattosaurus/PgpCore/issues/262 https://github.com/joshuaswarren/remnic/issues/1144
   test('a file comes back byte for byte, as text and as bytes', async () => {
     const invoice = join(folder, 'invoice.csv')
     const content = Buffer.from('\ufeffitem;price\r\nbolt;0.10\r\n')

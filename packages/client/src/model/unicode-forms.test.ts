@@ -41,6 +41,9 @@ describe('names of values', () => {
     expect([await read(typed), await read(fromMacOs)]).toEqual([undefined, undefined])
   })
 
+  // Reported elsewhere: names with slashes, `%` or a non-breaking space were refused or mixed up.
+  // https://github.com/hashicorp/consul/issues/3476 https://github.com/hashicorp/consul/issues/13236
+  // https://github.com/hashicorp/consul/issues/13838 https://github.com/hashicorp/consul/issues/15933
   test('names that paths, URLs or object keys would confuse stay distinct', async () => {
     const names = [
       'a/b',

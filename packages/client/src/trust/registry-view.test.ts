@@ -46,6 +46,8 @@ describe('connecting', () => {
       expect(message).toContain(`the clock of this machine is ${how} those of 3 replicas; set it`)
     })
 
+    // Reported elsewhere: a clock that was some minutes off made good signatures fail, without a hint at the clock.
+    // https://github.com/notaryproject/notation-go/issues/513 https://github.com/affinidi/affinidi-tdk-rs/issues/666
     test('which replica has a wrong clock, if another one is down', async () => {
       const log = await TestLog.create(await testGenesis({ replicas: 3 }))
       log.clocksAhead = [0, hour, 0]

@@ -23,6 +23,8 @@ const valuesUntilEnd = async (options: WatchOptions): Promise<unknown[]> => {
 }
 
 describe('watch of a namespace that does not exist', () => {
+  // Reported elsewhere: a subscription to a topic that does not exist waited forever without an error.
+  // https://github.com/confluentinc/librdkafka/issues/1201 https://github.com/redpanda-data/redpanda/issues/11136
   test('fails with the same error as a read', async () => {
     const code = 'ERR_POLICY_NAMESPACE'
     await expect(log.kv('order').get('a')).rejects.toMatchObject({ code })

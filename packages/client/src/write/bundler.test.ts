@@ -266,6 +266,8 @@ describe('sessions', () => {
     await two[1].close()
   })
 
+  // Reported elsewhere: producers with one id shut each other out.
+  // https://github.com/confluentinc/librdkafka/issues/3928 https://github.com/spring-projects/spring-kafka/issues/1091
   test('many handles that make their first write concurrently each get their own session', async () => {
     const { testLog } = world
     const { clock } = testLog

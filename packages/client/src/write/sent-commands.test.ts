@@ -35,6 +35,8 @@ async function unanswered(arrives: boolean, write: (log: Cipherlog) => Promise<u
 }
 
 describe('a command without an answer', () => {
+  // Reported elsewhere: the client was told of an error, but the command had been applied. Sent again, it counted twice.
+  // https://github.com/tidwall/summitdb/issues/5
   test.each([true, false])('is sent again as the same bytes and applied once (it had arrived: %s)', async (arrived) => {
     const error = await unanswered(arrived, (handle) => handle.kv('orders').put('order-7', 'paid'))
     expect(error).toBeInstanceOf(ProposalOutcomeUnknownError)

@@ -35,6 +35,8 @@ const withThree = () => {
 }
 
 describe('states of key versions', () => {
+  // Reported elsewhere: leases ended early or late with clocks and leaders. Cipherlog has no leases, and log time decides all expiry.
+  // https://github.com/etcd-io/etcd/issues/9395 https://github.com/etcd-io/etcd/issues/12291
   test('a version is pending, active, in grace until its log time, and then decrypt-only', () => {
     const { registry, example, states, ...act } = withThree()
     expect(states()).toEqual(['pending', 'pending', 'pending'])

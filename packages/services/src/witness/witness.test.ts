@@ -237,6 +237,8 @@ describe('a witness over HTTP', () => {
     expect(warnings.slice(before)).toEqual([])
   })
 
+  // Reported elsewhere: a witness that noticed a forked log could not prove it.
+  // https://github.com/FiloSottile/torchwood/issues/72
   test('keeps two roots of one size as evidence that anybody can check', async () => {
     await post(await request(0, 5))
     // One pair is enough: a hostile log could sign without end.

@@ -160,6 +160,8 @@ describe('vectors', () => {
     },
   )
 
+  // Reported elsewhere: an array with holes passed a check of all its elements.
+  // https://github.com/sinclairzx81/typebox/issues/1675 https://github.com/mcollina/msgpack5/issues/92
   test('a sparse array is refused as not a vector of integers, wherever its hole is', async () => {
     for (const [length, filled] of [
       [2, 1],
@@ -293,6 +295,8 @@ describe('what a replica says of a cell', () => {
 })
 
 describe('amounts that may be negative', () => {
+  // Reported elsewhere: credits, which are negative, were left out of a bill.
+  // https://github.com/Teevity/ice/issues/138
   test('refunds lower the sum, also below 0, and a new process opens it', async () => {
     const counter = log.counter('costs')
     const cell = 'refunds'

@@ -159,6 +159,8 @@ describe('watch across restores', () => {
     return { keyring, logs, lost, log: await logs[2]!.connect({ keyring }) }
   }
 
+  // Reported elsewhere: after a restore, messages that still existed could not be read.
+  // https://github.com/nats-io/nats-streaming-server/issues/834 https://github.com/nats-io/nats-server/issues/7335
   test('begins with the oldest log and continues into the next, with positions and receipts of each', async () => {
     const { log, logs } = await restoredTwice()
     for (const options of [{}, { from: 0 }]) {
@@ -191,6 +193,8 @@ describe('watch across restores', () => {
     }
   })
 
+  // Reported elsewhere: a watcher that stopped inside a revision lost or repeated events.
+  // https://github.com/kragniz/python-etcd3/issues/729
   test('continues within a bundle', async () => {
     const { connect } = await testWorld()
     const log = await connect()
@@ -208,6 +212,8 @@ describe('watch across restores', () => {
     expect(values(await valuesOf(log, { from: leaf + 1 }, 1))).toEqual(['e'])
   })
 
+  // Reported elsewhere: after a restore, a watcher with an old revision waited and missed what was written.
+  // https://github.com/etcd-io/etcd/issues/14303 https://github.com/etcd-io/etcd/issues/16028
   test('reports a position that a restore has discarded, and where to continue', async () => {
     const { log, lost } = await restoredTwice()
     for (const [generation, next] of [

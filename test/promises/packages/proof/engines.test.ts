@@ -86,6 +86,8 @@ const cases: readonly (readonly [name: string, item: BatchItem, expected: boolea
   ['the proof of another statement', { ...good, proof: second.proof }, false],
   ['another statement', withStatement(second.statement), false],
   ['the statement 0', withStatement(new Uint8Array(32)), false],
+  // Reported elsewhere: a proof was accepted for an input beyond the field.
+  // https://github.com/iden3/snarkjs/issues/436
   ['the statement r', withStatement(bigintToBytes(bn254.fields.Fr.ORDER, 32)), 'ERR_PROOF_STATEMENT'],
   ['a statement of 31 bytes', withStatement(good.statement.slice(1)), 'ERR_PROOF_STATEMENT'],
   ['two signals for a key of one', withStatement(concatBytes(good.statement, good.statement)), 'ERR_PROOF_STATEMENT'],

@@ -540,6 +540,8 @@ describe('API server, with clients that do not read', () => {
     expect((await ask(path)).status).toBe(200)
   })
 
+  // Reported elsewhere: slow watchers filled the memory of their server.
+  // https://github.com/etcd-io/etcd/issues/16839
   it('disconnects the longest-stalled client when its buffers are full', async () => {
     const { address, client, node } = await start({
       answerLimits: { bytesMax: 1_000_000, connectionBytesMax: 600_000 },

@@ -202,6 +202,8 @@ test('no witnessed checkpoint is served until enough witnesses have signed the s
   expect([bench.size, bench.signers.sort()]).toEqual([20, ['ada', 'ben']])
 })
 
+// Reported elsewhere: a witness that knew a smaller or larger tree than the log expected stopped signing.
+// https://github.com/transparency-dev/tessera/pull/799 https://github.com/transparency-dev/tessera/pull/509
 test('a witness that knows a different tree size than expected is asked again from that size', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
@@ -275,6 +277,8 @@ test.each(['', 'root mismatch\n'])(
   },
 )
 
+// Reported elsewhere: witnesses were asked again and again for a log that did not grow, or never, so that their signatures looked old.
+// https://github.com/transparency-dev/tessera/issues/965 https://github.com/transparency-dev/witness/pull/283
 test('an unchanged checkpoint stores new replica signatures at once, and new witness signatures every two minutes', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
