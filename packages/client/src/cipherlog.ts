@@ -115,7 +115,7 @@ const answerMsMax = 5_000
 /** Only `kv` and `log` handles have options. For the other handles, the cell is an option of each call. */
 type NoOptions = Readonly<Record<string, never>>
 
-/** A connection to a cluster. Create one with {@link Cipherlog.open} or {@link Cipherlog.connect}. */
+/** A plain connection, from {@link Cipherlog.open}, `fromSecret` or `connect`. `open` of `cipherlog/app` returns one with a schema. */
 export class Cipherlog {
   /** The name of the root log, as it appears in checkpoints and positions. */
   readonly origin: string
@@ -592,8 +592,8 @@ export class Cipherlog {
   }
 
   /**
-   * Yields commands in log order, first the existing ones and then new ones as they arrive, until the caller stops
-   * iterating or `signal` aborts. Each command is proven. If a replica fails or lies, the watch continues on another.
+   * Yields commands in log order, including rejected ones, first the existing ones and then new ones, until the caller stops iterating
+   * or `signal` aborts. Each is proven. If a replica fails or lies, the watch continues on another. `changes()` yields only applied values.
    * @param options.caughtUp - also yields one {@link CaughtUp} among the entries, as soon as every command that was
    *   acknowledged before this call has been yielded.
    */
@@ -625,7 +625,7 @@ export class Cipherlog {
 
   /**
    * Reads one page of the log, from its beginning or, with `backwards`, from its end. The read sees every command that
-   * was acknowledged before the call.
+   * was acknowledged before the call. One replica chooses the entries and states their verdicts, so use `watch` to prove a range.
    * @throws RangeError, TypeError on invalid options; PolicyError `ERR_POLICY_NAMESPACE`; CipherlogError
    *   `ERR_UNAVAILABLE` if no replica answers in time.
    */

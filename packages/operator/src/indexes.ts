@@ -33,13 +33,17 @@ import { checkedFields, shapeOf } from './schema/index-shape.ts'
 const saveEveryMs = 2_000
 const duplicatesMax = 100
 
-/** The fields of a new index. */
+/**
+ * The fields of a new index. Only values of the same type are equal, so `2019` does not find `'2019'`, and Unicode forms of a text are
+ * equal. A record is not listed if its field is missing, empty text, null or an object. Fields in the same array, such as `owners.id`
+ * and `owners.since`, count together only within one element. The entries are stored in the namespace `NAME.indexes`.
+ */
 export interface NewIndex {
   /** 1 to 8 paths, such as `email` or `owner.id`. An array gives one entry for each of its elements. */
   readonly fields: readonly string[]
   /** If true, no two records of a partition may have the same values. */
   readonly unique?: boolean | undefined
-  /** If true, texts that differ only in letter case are equal. */
+  /** If true, texts that differ only in letter case are equal, as are `Straße` and `STRASSE`. For `unique`, so are `ı` and `i`. */
   readonly ignoreCase?: boolean | undefined
   /** If true, the index is created although some writers cannot read the namespace, and so can no longer write it. */
   readonly lockOutWriters?: boolean | undefined
@@ -55,11 +59,15 @@ export interface IndexWorkOptions {
   readonly onProgress?: ((progress: IndexProgress) => void) | undefined
 }
 
-/** What a scan has found. After a repair, the missing entries are written and the stale ones deleted. */
+/** The work of a call on indexes. A check without `repair` only counts entries, and the other calls also write or delete them. */
 export interface IndexReport {
   readonly records: number
   /** The records that have the fields of an index. */
   readonly indexed: number
+  /**
+   * The entries that were missing when the call scanned their records. `createIndex`, `rebuildIndex` and a repair have **written** them,
+   * so a new index over three records succeeds with `missing: 3`. Only after a check without `repair` are they still missing.
+   */
   readonly missing: number
   /** Entries of erased records or of dropped indexes. They change no result. */
   readonly stale: number

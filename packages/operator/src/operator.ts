@@ -575,6 +575,7 @@ export class Operator {
    * early, repeat it: it continues. It also succeeds if the index exists with the same fields and options.
    * The log's client must be able to read and write the namespace. Requires rules 5.
    * In a draft, the call ends at the first event that it needs.
+   * @returns once the index is ready. `missing` counts the entries that this call has written, and is no fault.
    * @throws CipherlogError `ERR_NOT_UNIQUE` with `details.duplicates` if existing records break a unique index;
    *   `ERR_INDEX_EXISTS`, `ERR_INDEX_WRITERS`.
    */

@@ -5,7 +5,8 @@ import { Operator } from '@cipherlog/operator'
 import type { OperatorSigner } from '@cipherlog/registry'
 
 /**
- * Creates namespaces in a new test cluster, and connects as a client that may read, write and erase all of them.
+ * Creates namespaces in a new test cluster, and connects as a client that may read, write and erase all of them. For other namespaces,
+ * act as the operator with `new Operator(log, { signers: [cluster.operator] })`.
  * @param namespaces - the machine of each namespace, as in `{ orders: 'kv', revenue: 'counter' }`.
  */
 export async function connectToNewCluster(

@@ -40,7 +40,8 @@ const codesOfRecord = new Set([
 
 /**
  * Writes the result of a namespace's `backfill` to every record that it changes. Each keeps its subject and its lifetime, as in `update`.
- * Run it once the old version has stopped. If the call ends early, repeat it.
+ * Run it once the old version has stopped. If the call ends early, repeat it. A backfill is no erasure: a removed field stays in the history
+ * until a retention drops it. Each rewritten record gets a new writer, time and position, so an earlier `ifPosition` fails.
  * @param log - a connection that can read and write the namespace. Consumers see each rewrite as a put of its client.
  * @throws RangeError if the namespace declares no backfill; otherwise as `list` and `update`. A refused record is only reported.
  */

@@ -54,7 +54,9 @@ export const isOfFile = ({ partition = '' }: { readonly partition?: string }): b
 
 /**
  * Reads every record of the declared `kv` and `log` namespaces, and reports those that do not fit the schema. The report has counts,
- * paths and positions, but no names and no values.
+ * paths and positions, but no names and no values. Each value is judged as it is stored, and as the backfill would leave it. In a log, only
+ * a missing key or grant is a problem, because nobody can correct an appended record. Files are not checked. The check is no lock, so a
+ * duplicate that is written afterwards can still stop the build of an index.
  * @param log - any connection that can read the namespaces, such as that of the service.
  */
 export async function checkData(log: Cipherlog, schema: Schema, options: DataOptions = {}): Promise<DataReport> {

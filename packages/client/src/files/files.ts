@@ -19,7 +19,10 @@ import type { FileStore } from './file-store.ts'
 import type { FileHost } from './layout.ts'
 import { requireUnread } from './unread-source.ts'
 
-/** The bytes of a file, at once or in chunks of any size. A `File` is a `Blob`, and a stream of Node.js is an iterable. */
+/**
+ * The bytes of a file, at once or in chunks of any size. A `File` is a `Blob`, and a stream of Node.js is an iterable. Bytes or a `Blob`
+ * of up to 256 KiB usually take one write, and a stream at least three. An exhausted generator is stored as an empty file.
+ */
 export type FileSource =
   | Uint8Array
   | ArrayBuffer
@@ -28,7 +31,10 @@ export type FileSource =
   | Iterable<Uint8Array>
   | AsyncIterable<Uint8Array>
 
-/** `timeoutMs` applies to each step of the upload, and `expiresIn` counts from its start. */
+/**
+ * `timeoutMs` applies to each step of the upload, and `expiresIn` counts from its start. A failed upload deletes its parts, and cannot be
+ * resumed. After `ERR_OUTCOME_UNKNOWN`, compare the `sha256` of the stored file to learn whether it is the new one.
+ */
 export interface FilePutOptions extends CallOptions, ValueOptions, ExpiryOptions {
   /** A value of up to 64 KiB, such as a media type, which `get` and `list` return without reading the file. */
   readonly meta?: Exclude<Value, bigint> | object | undefined

@@ -21,6 +21,7 @@ import { fetchRecord, logTimeOf } from '../trust/stored-command.ts'
 import type { ProvenPut } from './proven-put.ts'
 import { factsOf, readFrom, type OpenedContent, type Read, type ReadContext, type Reader } from './reader.ts'
 
+/** A history omits erased values, and includes those that have expired since. So does `get` with `at`. */
 export interface HistoryOptions extends CallOptions {
   /**
    * Returns only versions up to and including this position, which can be the `position` of any read or write. A

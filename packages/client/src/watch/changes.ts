@@ -38,7 +38,11 @@ export interface Appended<T = Value> extends ChangeFacts, Pick<WatchEntry, 'tags
   readonly value: T
 }
 
-/** Options of `changes`. `offsets`, `standby`, `takeoverMs` and `finishOnAbort` need `consumer`. */
+/**
+ * Options of `changes`. `offsets`, `standby`, `takeoverMs` and `finishOnAbort` need `consumer`, which follows the rules of `ConsumeOptions`.
+ * It continues the offset of a `consume` with the same name. If no replica has kept a log from before a restore, the stream fails with
+ * `ERR_TRAIL_NOT_HERE`, and `from: 1` begins with the newest generation.
+ */
 export interface ChangeOptions extends Omit<
   ConsumeOptions,
   'namespace' | 'waitForNamespace' | 'proven' | 'skipUnreadable' | 'places'

@@ -19,6 +19,9 @@ import { watchOptionKinds, withLosses, type WatchOptions } from './watch.ts'
 
 /**
  * Options of `consume`. `from`, `after` and `since` apply only to the first run. Later runs start at the stored offset.
+ * The offset is stored within a second, and by `close`. An entry comes again if its handler throws, leaves the loop or is running at
+ * `close`. A restore sets the offset back. If it has removed the offset's entry, one start fails with `ERR_POLICY_RESTORED`.
+ * To give up a value before which the consumer stops, delete its name in `offsets`, and start it after `details.resume` of the error.
  */
 export interface ConsumeOptions extends WatchOptions {
   /** The `kv` namespace that stores the offsets of consumers, each under its consumer's name. Required. */

@@ -19,7 +19,11 @@ import { countWatch } from './watch-limit.ts'
 
 export type { CaughtUp } from './follow-log.ts'
 
-/** By default the iteration begins with the oldest command, and does not end. */
+/**
+ * By default the iteration begins with the oldest command, and does not end. Without a quorum it waits. A stream that begins in the past
+ * reads the heads of all namespaces in its logs from there, so pass `since` or `after` if you start many. After a restore, connect again
+ * and continue after the last entry. If the restore has removed that entry, `ERR_POLICY_RESTORED` has the cursor `details.goOnAfter`.
+ */
 export interface WatchOptions extends LogRange, LossOptions {
   /** Only commands of this namespace, which must exist. */
   readonly namespace?: string | undefined

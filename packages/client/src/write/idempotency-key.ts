@@ -10,7 +10,16 @@ import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { WriteTarget } from './write.ts'
 import type { Writer } from './writer.ts'
 
-/** Options of every write. */
+/**
+ * Options of every write. The `put`, `delete`, `append` and `atomic` calls of one connection are applied in the order of the calls, within
+ * one log. With indexes or a circuit, that holds only for each name. A later write to another name, or a later append, can also overtake a
+ * write that must be sent again: one that met a lock, a just erased subject, a just replaced key of another keyset, or a split or a
+ * competing claim of its idempotency key. Sums, votes, updates, erasures, transactions, calls of machines, and the first write to a
+ * namespace that is newer than the connection have no order.
+ *
+ * While a write waits for an answer that it needs, later writes wait too, so give independent work its own connection. With groups, a
+ * new idempotency key costs a request to each group of the namespace, and a condition such as `ifAbsent` does not.
+ */
 export interface WriteOptions extends CallOptions {
   /**
    * A name that you choose for this command, such as the id of the event that it records: 1 to 1,024 bytes of UTF-8.
