@@ -1,10 +1,6 @@
 /**
  * Reads the definitions that a key event names (docs/internals/design.md "Field indexes").
  *
- * Their id is the bytes `idx`, a count, and 12 bytes of their hash (label `index-definitions`) without the progress of the scans. The
- * count says how many leading indexes are exposed: a former reader knows their keys, or release 0.2.0 stored them under a random id.
- * A rebuild gives an index a new key and moves it to the end.
- *
  * Every writer of the namespace can replace the stored value. Definitions of its choice would make other writers publish hashes
  * of any field under a key that it knows. Invariant: only definitions that match the id in the event are returned.
  */
