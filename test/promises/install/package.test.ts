@@ -181,7 +181,7 @@ test('the bundle of a node has no module that can decrypt, and imports none', as
 
 test('the manual lists exactly the libraries that a node bundles', async () => {
   const modules = await readFile(join(app, 'node_modules/cipherlog/dist/node-bundle/MODULES.txt'), 'utf8')
-  const page = await readFile(join(root, 'docs/reference/sdk.md'), 'utf8')
+  const page = await readFile(join(root, 'docs/reference/schema.md'), 'utf8')
   const table = page.split('\n\n').find((block) => block.startsWith('| a node uses them for |'))!
   const bundled = new Set(modules.match(/(?<=^node_modules\/)(?:@[^/]+\/)?[^/]+/gm))
   expect(new Set(Array.from(table.matchAll(/`(.+?)`/g), ([, name]) => name))).toEqual(bundled)
