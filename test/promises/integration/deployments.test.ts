@@ -7,6 +7,7 @@ import type { Cipherlog, CommandFacts, ConsumeOptions } from '@cipherlog/client'
 import { systemClock, timed } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, test } from 'vitest'
+import { defineSchema, open } from '../../../packages/app/src/index.ts'
 import { newestRelease } from '../../released/releases.ts'
 import { unpackSoftware, type ReleasedSoftware } from '../../released/software.ts'
 import { interceptedDial } from '../../support/intercept.ts'
@@ -228,4 +229,74 @@ describe.concurrent('a standby', () => {
     const standby = log.consume('typo', { namespace: 'tpyo', offsets: 'orders', standby: true })
     await expect(standby.next()).rejects.toMatchObject({ code: 'ERR_POLICY_NAMESPACE' })
   })
+})
+
+test('a service rolls forward and back without a changed answer or a lost mail', async ({ expect }) => {
+  const schema = defineSchema({
+    namespaces: {
+      calendar: { machine: 'log' },
+      confirmed: { machine: 'log' },
+      snapshots: { machine: 'files', keep: 'newest' },
+      offsets: { machine: 'kv', keep: 'newest' },
+      mails: { machine: 'kv' },
+    },
+  })
+  await using app = await open(schema, { temporary: true })
+  const log: Cipherlog = app
+
+  async function startInstance(version: number, hasLimit: (governing: number) => boolean) {
+    const db = await log.sql(['mails'])
+    const calendar = await log.log<{ slot: string; patient: string }>('calendar').replicate(
+      {
+        version,
+        hashVersion: 2,
+        keyLifeMs: 3_600_000,
+        initial: () => new Map<string, string>(),
+        load: (data) => data as Map<string, string>,
+        apply(slots, { slot, patient }, facts) {
+          if (slots.has(slot)) return 'taken'
+          if (hasLimit(facts.version) && [...slots.values()].includes(patient)) return 'one each'
+          slots.set(slot, patient)
+          return 'booked'
+        },
+      },
+      { snapshots: 'snapshots' },
+    )
+    const stop = new AbortController()
+    const consumer = { consumer: 'mailer', offsets: 'offsets', standby: true, signal: stop.signal, finishOnAbort: true }
+    const mailing = (async () => {
+      for await (const { value } of log.log<string>('confirmed').changes(consumer))
+        await log.kv('mails').put(value, 'sent')
+    })()
+    return {
+      async book(slot: string, patient: string) {
+        const idempotencyKey = `${slot} ${patient}`
+        const result = await calendar.propose({ slot, patient }, { idempotencyKey })
+        if (result === 'booked') await log.log('confirmed').append(slot, { idempotencyKey })
+        return result
+      },
+      mails: () => db.query('select name from mails order by name'),
+      async close() {
+        stop.abort()
+        await Promise.all([mailing, calendar.close(), db.close()])
+      },
+    }
+  }
+
+  const first = await startInstance(1, () => false)
+  await first.book('09:00', 'ada')
+  expect(await first.book('10:00', 'ada')).toBe('booked')
+
+  const second = await startInstance(2, (governing) => governing >= 2)
+  await first.close()
+  expect(await second.book('10:00', 'ada')).toBe('booked')
+  expect(await second.book('11:00', 'ada')).toBe('one each')
+
+  // A rollback is a further version, which keeps the limit for the commands of version 2.
+  const third = await startInstance(3, (governing) => governing === 2)
+  await second.close()
+  expect(await third.book('11:00', 'ada')).toBe('one each')
+  expect(await third.book('12:00', 'ada')).toBe('booked')
+  await expect.poll(third.mails, wait).toEqual([{ name: '09:00' }, { name: '10:00' }, { name: '12:00' }])
+  await third.close()
 })
