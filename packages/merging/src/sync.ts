@@ -8,6 +8,10 @@ import type { Mergeable } from './mergeable.ts'
  * Merges a local copy into the value of a name, and returns the merged state. The log keeps it for the other writers,
  * who merge it into their own copies. If others write concurrently, the merge is retried. To read only, pass the empty
  * state.
+ *
+ * Prefer `createCopy`, which names its own writer. If you choose the writers' names, save the state after each change and before you
+ * sync it, and never continue from an older one. A reused name loses changes: a set or map notices only some reuses, a tally or
+ * balance keeps the larger count without an error, and a register can miss a conflict.
  * @param type - the type of the copy, such as `merging.set`.
  * @param options - as for `Kv.update`: the value keeps its subject and its expiry unless others are given.
  * @throws CipherlogError `ERR_WRITER_REUSED` if the type sees that two copies have used one writer name. Nothing is written.

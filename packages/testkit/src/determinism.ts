@@ -42,7 +42,8 @@ const sources: readonly Source[] = [
 /**
  * Applies the calls to one name in order, and then runs each again on the same state, in reverse order. It reports calls
  * that use a clock, randomness, the locale or the time zone, calls whose two outcomes differ, and states that JSON changes.
- * It sees only the code that these calls reach.
+ * It sees only the code that these calls reach. It runs without isolation, so it hangs in an endless loop, and it does not report a
+ * throw, a refusal or the use of Node's globals.
  * @returns a sentence for each problem.
  * @throws RangeError if a call names no operation of the machine.
  */

@@ -21,7 +21,11 @@ export interface CommandFacts {
 /** The body of `apply` sees the facts of any caller, and a direct call those of `test`. A test may pass no version. */
 type FactsByCaller = Record<string, CommandFacts> & { test: Omit<CommandFacts, 'version'> & Partial<CommandFacts> }
 
-/** A state machine that runs in each instance of an application. Its functions must be deterministic and synchronous. */
+/**
+ * A state machine that runs in each instance of an application. Its functions must be deterministic and synchronous. State and
+ * results can contain plain objects, arrays, `Map`, `Set`, `Date`, `Uint8Array` and all primitives but symbols. A snapshot keeps
+ * the order of elements and shared references. The namespace must not declare a subject, because no erasure reaches the state.
+ */
 export interface ReplicatedMachine<State extends object, Command, Result> {
   /** A whole number from 1. Raise it whenever the same commands would give another state. Older instances then stop. */
   readonly version: number
@@ -41,7 +45,10 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
   apply<Caller extends string = 'test'>(state: State, command: Command, facts: FactsByCaller[Caller]): Result
   /** The positions of records to leave out, after one has stopped the machine. Every instance needs the same list. */
   readonly skip?: readonly string[] | undefined
-  /** Turns a state with instances of classes, functions or cycles into plain data. Requires `load`. */
+  /**
+   * Turns a state with instances of classes, functions or cycles into plain data. Requires `load`. The machine stops if `load`
+   * does not return what was saved, but that check cannot see private fields.
+   */
   save?(state: State): unknown
   /**
    * Makes a state from the data of a snapshot.
@@ -53,11 +60,19 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
 
 /** Options of `replicate`. `timeoutMs` and `signal` apply to the start only, which has no time limit by default. */
 export interface ReplicateOptions extends CallOptions {
-  /** The `kv` namespace that stores encrypted snapshots as files. Without one, each start replays all commands. */
+  /**
+   * The `kv` namespace that stores encrypted snapshots as files. Without one, each start replays all commands.
+   *
+   * A log with a retention time needs snapshots, and gets one at least after each tenth of that time. Ten older ones are kept, in
+   * case a single group is restored. After all instances were killed, or after a restore, start one before the retention drops
+   * the commands since the last snapshot. A new version must then `load` an older snapshot, because it cannot replay.
+   */
   readonly snapshots?: string | undefined
   /**
    * After this many commands, the instances compare their states and store a snapshot. By default they compare after 10,000,
-   * and store a snapshot only if the commands since the last one are larger than it.
+   * and store a snapshot only if the commands since the last one are larger than it. They also compare at each start and close,
+   * and about a minute after a command. The first hash on the log decides, so raise `version` if that hash was the faulty one.
+   * Hashing blocks the event loop for a time that grows with the state.
    */
   readonly every?: number | undefined
   /**

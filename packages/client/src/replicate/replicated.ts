@@ -1,4 +1,4 @@
-/** The handle that `AppendLog.replicate` returns (docs/coding/replicate.md). */
+/** The handle that `AppendLog.replicate` returns (docs/coding/state-machines.md). */
 import { CipherlogError } from '@cipherlog/core'
 import { checkArgument, checkOptions } from '@cipherlog/value/arguments'
 import type { Value } from '@cipherlog/value/content'
@@ -80,7 +80,7 @@ export class Replicated<State, Command, Result> {
 
   /**
    * Waits for the proposals that are under way, compares the state a last time, stores a snapshot, and stops the instance. It
-   * stops even if that work fails. Does nothing if the instance has stopped before.
+   * stops even if that work fails. Does nothing if the instance has stopped before. Closing the connection stores no snapshot.
    */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions('close', options, callOptionKinds)

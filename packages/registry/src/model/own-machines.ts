@@ -41,12 +41,24 @@ export interface MachineOperation<State> {
   apply(state: State | undefined, args: never, facts: CallFacts): MachineOutcome<State>
 }
 
-/** The default export of a machine's module. `State` must survive `JSON.stringify`. */
+/**
+ * The default export of a machine's module. `State` must survive `JSON.stringify`. A client that calls the machine must be a reader,
+ * because each call seals the value again. Names stay blinded with the name key of the namespace's creation.
+ *
+ * In isolation, each call begins with the module's initial variables, and may recurse about 300 levels. `Buffer` lacks `base64url`
+ * and the methods for 64-bit integers. Versions of Node may strip types differently, so ship JavaScript if a call can use up its
+ * memory. Never pass arguments to `eval` or `Function`, which would run the callers' code.
+ *
+ * A machine that needs other parts of Node needs `--no-isolation` or `isolated: false`. Only the caller's trial run then protects the
+ * replicas. A nondeterministic state makes its name unusable, and a nondeterministic verdict makes audits and later backups fail.
+ */
 export interface MachineDefinition<State = unknown> {
+  /** Lowercase letters, digits and dashes. */
   readonly name: string
   readonly version: number
   /** The reasons for which operations refuse a call. The first has verdict 65, the second 66, and so on. */
   readonly refusals: readonly string[]
+  /** Named as a machine is, but not `envelope`, `erase`, `read`, `rekey`, `transact` or `check`. */
   readonly operations: Readonly<Record<string, MachineOperation<State>>>
 }
 

@@ -29,6 +29,35 @@ interface OutOptions extends BrokerOptions {
   readonly skipUnreadable?: true
 }
 
+const aboutIn = `
+Each value has the fields sequence, time, subject, headers and data (bytes), and
+missedBefore after a gap. The name offset holds the progress, so skip it in a
+watch. Messages have no subject for erasure; erase their names or the partition.
+A header that is not UTF-8 is sealed with U+FFFD, and causes a warning.
+
+The client needs the grants put and read. The stream needs the retention policy
+limits; make a work queue take that stream as its source, and not the reverse.
+The bridge acknowledges and deletes nothing. It publishes only to
+$JS.API.STREAM.INFO.<stream>, $JS.API.STREAM.MSG.GET.<stream>, and below
+$JS.API.CONSUMER for a temporary consumer.
+
+With --json, each line has an event: connected, progress, gap, problem, warning,
+retrying or stopped. If the cluster is down at the start, the exit code is 69.
+`
+
+const aboutOut = `
+Each message has the position, logTime, client, namespace, op, partition, name,
+value and transaction of a proven entry. Bytes are hex, and integers above 2^53
+are text. An entry that is erased, unreadable or too large for the stream has an
+error code as its problem, instead of a value.
+
+Nats-Msg-Id is the position, followed by a hash if the stream may have seen that
+id with another message. After a crash, about a second of entries is published
+again. A second bridge takes over from the first. The order holds within each
+group. Messages that the broker loses are not repeated, and those of writes that
+a restore loses are not withdrawn.
+`
+
 export function addBridge(program: CliCommand): void {
   const bridge = program.command('bridge').description('connect a namespace to a NATS JetStream stream')
   const withServer = (command: CliCommand): CliCommand =>
@@ -42,6 +71,7 @@ export function addBridge(program: CliCommand): void {
     .option('--expires-in <duration>', 'each sealed message expires after this time, such as 90d')
     .option('--skip-gaps', 'continue if the stream has deleted messages before they were sealed, and record that')
     .option('--once', 'end when no message is pending, and do not wait for a broker or cluster that is down')
+    .addHelpText('after', aboutIn)
     .handle(bridgeIn)
   withServer(bridge.command('out'))
     .description('publish each applied command of a namespace as JSON, at least once, until Ctrl-C')
@@ -50,6 +80,7 @@ export function addBridge(program: CliCommand): void {
     .requiredOption('--offsets <namespace>', 'another kv namespace, which stores how far the bridge has come')
     .option('--accept-loss <position>', acceptLossHelp, collect)
     .option('--skip-unreadable', 'publish an entry whose key or grant this client lacks without its value')
+    .addHelpText('after', aboutOut)
     .handle(bridgeOut)
 }
 
