@@ -338,6 +338,8 @@ describe.each(byForm([], ['with the installed prover']))('%s', () => {
     npx cipherlog up --detach --nodes 1 --base-port 0 --mode development
     trap 'npx cipherlog down' EXIT
     ${codeOf('sh')}
+    npx cipherlog circuits register stock
+    npx cipherlog namespaces create stock --machine kv --circuit stock --parameter 50
     node stock.mts`)
     expect(out).toMatch(outputPattern([/\/\/ → (.*)/.exec(codeOf('ts'))![1]!]))
   })
