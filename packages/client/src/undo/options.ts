@@ -58,7 +58,10 @@ export interface NameNotUndone {
   readonly message: string
 }
 
-/** The work of an undo. */
+/**
+ * The work of an undo. A restored value keeps its earlier subject and expiry, or the present subject if it had none. A name is deleted if
+ * its earlier value is erased or has expired by now. The records of files stay unchanged.
+ */
 export interface UndoPlan {
   readonly changes: readonly UndoneName[]
   /** The number of names that are as they were already, for example through an undo that was interrupted. */

@@ -1,4 +1,10 @@
-/** Presents the plan of a rescue, and refuses one with gaps that the operator has not accepted. */
+/**
+ * Presents the plan of a rescue, and refuses one with gaps that the operator has not accepted (docs/operating/restore.md "If something
+ * cannot be made whole").
+ *
+ * Two kinds of gap go beyond that page. If no source has a change of cosigners or operators, or the restore of a group, each log ends before
+ * that change. Missing wrapped keys fail even with `--force`, as does any part of a leaf, other than a value, from before an earlier restore.
+ */
 import type { RescuePlan } from '../rescued-logs/index.ts'
 import { CipherlogError } from '@cipherlog/core'
 import type { Display } from '../display.ts'

@@ -39,6 +39,21 @@ interface TestOptions {
   readonly acceptLoss?: readonly string[]
 }
 
+const aboutBackups = `
+If no quorum confirms that the source is up to date, the command ends with 69.
+With --keep, it fails unless the new backup extends the previous one.
+
+With groups, the command appends a key event that gives all logs one backup point.
+With --node, the node signs that event, at most once in ten minutes. If several
+operators must sign key events, they must run the command without --node.
+
+--node with a stopped node saves all that its disk holds. Only \`restore\` and
+\`backup test\` accept such a folder, or a folder of --follow.
+
+You can delete the folder of --store between runs. It holds no values and no keys.
+\`restore\` and \`backup test\` never use it.
+`
+
 export function addBackup(program: CliCommand): void {
   const backup = program
     .command('backup')
@@ -71,6 +86,7 @@ export function addBackup(program: CliCommand): void {
       parseLongDuration,
     )
     .option('--once', 'with --follow: end as soon as the folder has caught up')
+    .addHelpText('after', aboutBackups)
     .handle((context, folder: string, options: BackupOptions) => backUp(context, resolve(folder), options))
   backup
     .command('test')

@@ -36,6 +36,14 @@ interface EraseOptions extends ErasureOptions {
   readonly status?: readonly string[]
 }
 
+const aboutErasing = `
+The exit code is 69 while a replica has not confirmed the erasure. It is 1 if the
+name or the partition has never had data, often because --partition is missing.
+
+--list skips the erasures that the log has, and repeats no revocation. Each
+erasure that it repeats also removes later writes to its name or subject.
+`
+
 /** The limits of an erasure. They are shown before the prompt, so that the user can weigh them. */
 const outOfReach =
   'This cannot be undone. Copies elsewhere stay: older backups, exported files, and what readers have kept.'
@@ -68,6 +76,7 @@ export function addErase(program: CliCommand): void {
     )
     .option('--from <folder>', 'with --export: read a backup or the folder of a node; default: the local nodes')
     .option('--status <position...>', 'show the progress of earlier erasures, by the positions that they printed')
+    .addHelpText('after', aboutErasing)
   withErasureOptions(erase).handle(
     async (context, namespace: string | undefined, name: string | undefined, options: EraseOptions) => {
       const { subject, wholePartition, list, status, timeout, export: exported, from } = options

@@ -273,7 +273,7 @@ export function rewrappedText({
       : [
           isPermanent
             ? `New readers can open ${keys(unconfirmed)} too. A permanent log also keeps the old wraps, which former readers can open if they get them.`
-            : `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open. New readers can open the values already. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
+            : `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open. New readers can open the values already. A recovery kit counts as a reader: see docs/operating/backup.md.`,
         ]),
     ...(lacking === 0
       ? []

@@ -28,6 +28,11 @@ valid offline. Their secrets are then on the log, encrypted to each reader, and
 
 If several operators must sign, each of them creates a kit. Run the command again
 with the same file to finish an interrupted call, or to bring the kit up to date.
+That also removes the secrets of destroyed key versions from the file.
+
+A kit cannot open a keyset that has no room for another reader, such as one of
+bfv-8192, so keep a reader's keyring too. If your operator key is in a token, keep
+the token. Without it, remove \`token\` from a recovered cipherlog.toml to read.
 `
 
 export function addKit(program: CliCommand): void {
@@ -170,7 +175,7 @@ async function recover(
   )
   const decrypt = identity === undefined ? '' : ` --identity ${shown(identity)}`
   output.note(
-    `If the nodes are lost too, run \`cipherlog restore BACKUP${decrypt}\`. Then follow "After a recovery" in docs/operating/recovery-kit.md.`,
+    `If the nodes are lost too, run \`cipherlog restore BACKUP${decrypt}\`. Then follow "Every machine is lost" in docs/operating/disasters.md.`,
   )
   if (kits.length > 1 && made.operatorKeys > 1) {
     output.note('This keyring holds the keys of several operators. Replace those keys afterwards.')

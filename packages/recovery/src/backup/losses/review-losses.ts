@@ -1,4 +1,12 @@
-/** Decides what the sealed values that a new backup lacks mean for it. */
+/**
+ * Decides what the sealed values that a new backup lacks mean for it. Erasure and retention leave zeros, and so can a failing disk, so a
+ * value counts as lost unless the log explains its zeros.
+ *
+ * A backup with lost values first tries the other replicas, and with `--keep` the older backups that are not encrypted. If a value is still
+ * missing, the command keeps the copy that lacks the fewest, removes no older backup, and fails with `ERR_BACKUP_GAPS`. Once a quorum reports
+ * that operators have accepted the loss, the command warns and succeeds. A restore still needs `--force`, because nobody signs a backup's
+ * list of losses.
+ */
 import { parsePosition, splitOrigin } from '@cipherlog/format'
 import { readManifest } from '@cipherlog/storage/backup-folder'
 import { UnusableBackupError } from '../rebuild-backup.ts'

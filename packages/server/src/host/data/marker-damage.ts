@@ -1,6 +1,17 @@
 /**
- * Finds the damaged marker files of a data directory (docs/reference/storage.md "Files of a node"). `node fsck` lists them, and a
- * starting node repairs the same list before it opens any of them.
+ * Finds the damaged marker files of a data directory. `node fsck` lists them, and a starting node repairs the same list before it opens
+ * any of them. Most are removed, which has these costs:
+ *
+ * - `apply-note`: the replica tries the entry at which it stopped again.
+ * - `erasure-note`, `scrub-note`, `sweep-progress`: erasures are checked again, and the trails are read again.
+ * - `trail-open`: the trail is checked again, and operators must accept its losses again. Deleting it on a stopped node forces that check.
+ * - `trail-from`, `trail-held`: the trail begins again from a snapshot or a peer.
+ * - `base-statements`, `join-notes`: they return with the next snapshot, or from the policy chain.
+ * - `backups`, `followed`: the node cannot report late backups until it has seen new ones.
+ * - `ceremonies/HASH`: the proving key is fetched from a peer. A single node needs a new upload.
+ *
+ * `left` has a copy, and the higher readable number counts. If neither is readable, that group cannot move back to this node. `restored-end`
+ * is not checked here, and is fetched from a peer or a seed. A marker without a checksum counts as damaged only if it does not parse.
  */
 import { hash } from 'node:crypto'
 import { basename, dirname, join, relative } from 'node:path'

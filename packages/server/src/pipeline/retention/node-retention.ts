@@ -1,6 +1,12 @@
 /**
  * Retention in all logs of a node (docs/reference/retention.md). It runs their sweeps, gives a quiet log the entry that its sweeps
  * wait for, and removes the copies of dropped bodies from snapshots and from the write-ahead log.
+ *
+ * Snapshots must have the same bytes on all replicas, so each has zeros for the bodies whose retention ended at least an hour before it,
+ * even on a node with `storage.pause_retention`. The copies go once the log has fewer than 256 leaves from the last hour, and otherwise after
+ * a day. That takes a snapshot, so the node also waits an hour for each full 16 MiB of its last one, but at most a day. The copies stay while
+ * a voter is not connected, because it continues from the write-ahead log, and while the disk has no room for a snapshot. A quiet log without a
+ * quorum, or a quiet group that cannot reach the root log, drops nothing further, because it could have missed a longer retention.
  */
 import { doubledPause, errorCode, type Clock } from '@cipherlog/core'
 import { agreedNow } from '../cluster-time.ts'
