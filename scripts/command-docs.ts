@@ -1,7 +1,6 @@
-/** Writes docs/reference/commands.md and agent.openapi.json from the sources of `cipherlog`: `npm run command-docs`. */
+/** Writes docs/reference/commands.md from the sources of `cipherlog`: `npm run command-docs`. */
 import { writeFileSync } from 'node:fs'
 import type { Command } from 'commander'
-import { openApi } from '../packages/services/src/agent/openapi.ts'
 import { examples } from '../packages/cli/src/help/examples.ts'
 import { groupsOf, pathOf, sentenceOf, visibleTree } from '../packages/cli/src/help/format-help.ts'
 import { createProgram } from '../packages/cli/src/program.ts'
@@ -13,7 +12,7 @@ const fenced = (language: string, lines: readonly string[]): string => ['```' + 
 const subcommandsAmong = (members: readonly Command[]): Command[] => members.filter((each) => each.name() !== 'help')
 
 /** Escapes the characters that Markdown would interpret, outside of code spans. */
-const escaped = (text: string): string =>
+export const escaped = (text: string): string =>
   text.replaceAll(/`[^`]*`|[*<[|]/g, (found) => (found.length > 1 ? found : `\\${found}`))
 
 function table(title: string, rows: readonly (readonly [string, string])[]): string[] {
@@ -83,7 +82,4 @@ export function commandsPage(): string {
   return `${blocks.join('\n\n')}\n`
 }
 
-if (import.meta.main) {
-  writeFileSync(commandsFile, commandsPage())
-  writeFileSync(new URL('agent.openapi.json', commandsFile), `${JSON.stringify(openApi(), undefined, 2)}\n`)
-}
+if (import.meta.main) writeFileSync(commandsFile, commandsPage())

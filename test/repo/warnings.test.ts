@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { warnings as ofQueries } from '../../packages/sql/src/parameters/draft.ts'
+import { dataKinds, warningCodes } from '../../scripts/reference-docs/warnings.ts'
 import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -76,10 +77,8 @@ const sentences = {
 }
 
 /** Finds the text of a `code`, and the members of a type that lists the values of a field. */
-const codesIn = (text: string, field = 'code'): string[] =>
-  [...text.matchAll(new RegExp(`\\b${field}:((?:\\s*\\|? '[a-z-]+')+)`, 'g'))].flatMap(([, all]) =>
-    all!.match(/[a-z-]+/g)!,
-  )
+const codesIn = (text: string): string[] =>
+  [...text.matchAll(/\bcode:((?:\s*\|? '[a-z-]+')+)/g)].flatMap(([, all]) => all!.match(/[a-z-]+/g)!)
 
 test('each warning of the sources has one class, and each listed warning exists', () => {
   const exclude = [
@@ -92,7 +91,7 @@ test('each warning of the sources has one class, and each listed warning exists'
     ...globSync('packages/*/src/**/*.ts', { cwd: root, exclude }).flatMap((path) => codesIn(read(path))),
     ...Object.keys(ofQueries),
     // The check of a schema gives the kind of a finding as the code of its warning.
-    ...codesIn(read('packages/app/src/data/findings.ts'), 'kind'),
+    ...dataKinds.map(({ name }) => name),
   ])
   expect([...made].toSorted()).toEqual(listed.toSorted())
 })
@@ -108,10 +107,6 @@ test('each sentence with which a data command warns has a reason, and each liste
   expect(parts.filter((part) => !said.some((text) => text.includes(part)))).toEqual([])
 })
 
-test('the manual describes no other warning', () => {
-  const rows = read('docs/reference/warnings.md').matchAll(/^\| (`.+?`) \| (?:warning|info|either) \|/gm)
-  const described = [...rows].flatMap(([, codes]) => codes!.match(/[a-z-]+/g)!)
-  expect(described.length).toBeGreaterThanOrEqual(39)
-  expect(described).toEqual(expect.arrayContaining(['keys-unknown', 'source-read']))
-  expect(described.filter((code) => !listed.includes(code))).toEqual([])
+test('the manual describes each listed warning, and no other', () => {
+  expect([...warningCodes, ...dataKinds].map(({ name }) => name).toSorted()).toEqual(listed.toSorted())
 })

@@ -37,8 +37,20 @@ export function traced<T>(
   return traces.run({ name, kind: 'server', ...(traceparent === '' ? {} : { parent: traceparent }) }, work)
 }
 
+/** `npm run reference-docs` publishes these comments. */
+type SpanName =
+  /** The span lasts from the application's call until its answer. */
+  | 'cipherlog.command'
+  /** The span lasts while the bundle with the command is in flight, and links the callers that share the bundle. */
+  | 'cipherlog.bundle'
+  /** The span lasts until the leader has its answer, and contains the stages `admitted`, `committed` and `applied`. */
+  | 'cipherlog.propose'
+  /** The span lasts while a replica applies the command. Each replica has its own span. */
+  | 'cipherlog.apply'
+  | (string & {})
+
 export interface TracedWork {
-  readonly name: string
+  readonly name: SpanName
   readonly kind?: 'client' | 'server' | undefined
   /** The `traceparent` of the parent span; default: the caller's active span. */
   readonly parent?: string | undefined

@@ -1,4 +1,7 @@
-/** Refuses unknown options at any depth (docs/reference/warnings.md "Unknown options"), because an ignored one may be a restriction. */
+/**
+ * Refuses unknown options at any depth, because an ignored one may be a restriction. Values, key material and objects with methods,
+ * such as a keyring or a clock, are not searched.
+ */
 import type { Codec } from './codec.ts'
 import { describeUnknownOption } from './nearest.ts'
 

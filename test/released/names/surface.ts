@@ -241,34 +241,17 @@ function codes(): void {
   }
   const wanted = (kind: string, inRelease: () => string[]): string[] =>
     then?.filter(([each]) => each === kind).map(([, name]) => name) ?? inRelease()
-  const findings = (): string[] =>
-    [
-      ...read(filesOf('docs/operating/monitoring.md'))
-        .split('## Alerts')[0]!
-        .matchAll(/(?<=^\| (?:`[a-z-]+`, )?`)[a-z-]+(?=`)/gm),
-    ].map(([code]) => code)
-  for (const code of wanted('finding', findings)) if (words.has(code)) say('finding', code)
-  const warnings = (): string[] =>
-    [
-      ...read(filesOf('docs/reference/warnings.md')).matchAll(
-        /(?<=^\| (?:`[a-z-]+`, )?`|the warning `)[a-z]+-[a-z-]+(?=`)/gm,
-      ),
-    ].map(([code]) => code)
-  for (const code of wanted('warning', warnings)) if (words.has(code)) say('warning', code)
-  const variables = (): string[] =>
-    [
-      'DIR',
-      'PASSPHRASE',
-      'NEW_PASSPHRASE',
-      'TOKEN',
-      'PIN',
-      'NATIVE',
-      'KIT_PASSPHRASE',
-      'MACHINES_DIR',
-      'SECRET',
-      'SECRET_FILE',
-      'PORT_RANGE',
-    ].map((name) => `CIPHERLOG_${name}`)
+  /** The names in the first column of the tables of a generated page whose first column has this title. */
+  const listed = (page: string, title: string) => (): string[] => {
+    const tables = read(filesOf(`docs/reference/${page}`)).split('\n\n')
+    const rows = tables.filter((table) => table.startsWith(`| ${title} |`)).join('\n')
+    const names = [...rows.matchAll(/^\| `([\w-]+)` \|/gm)].map(([, name]) => name!)
+    if (names.length === 0) throw new Error(`docs/reference/${page} lists no ${title}.`)
+    return names
+  }
+  for (const code of wanted('finding', listed('telemetry.md', 'finding'))) if (words.has(code)) say('finding', code)
+  for (const code of wanted('warning', listed('warnings.md', 'code'))) if (words.has(code)) say('warning', code)
+  const variables = listed('configuration.md', 'variable')
   for (const name of wanted('variable of programs', variables)) if (words.has(name)) say('variable of programs', name)
 }
 

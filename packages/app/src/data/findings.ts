@@ -8,20 +8,35 @@ import { counted } from '@cipherlog/core'
 /** The records of one namespace that have the same fault. */
 export interface DataFinding {
   readonly kind:
+    /** A field does not fit the schema. */
     | 'misfit'
+    /** A field fits the schema only after the backfill, so the new version could not update the record until then. */
     | 'misfit-until-backfill'
+    /** A record has no partition, although the namespace is `partitioned`. */
     | 'partition-missing'
+    /** Two records have the same value in a unique index. */
     | 'duplicate'
+    /** An index would need more entries than a record can have. */
     | 'too-many-values'
+    /** This client cannot open a value. */
     | 'unreadable'
+    /** The backfill function fails for a record. */
     | 'backfill-fails'
+    /** The result of the backfill was refused. */
     | 'write-refused'
+    /** A record lacks the declared subject, so `eraseSubject` misses it. */
     | 'subject-missing'
+    /** A record has another subject than the declared one. */
     | 'subject-differs'
+    /** The function `subject` fails for a record. */
     | 'subject-fails'
+    /** A record lacks the declared expiry, and stays until a put replaces it. */
     | 'expiry-missing'
+    /** No record has the fields of an index or a column, which may be misspelled. */
     | 'field-absent'
+    /** The cluster has a namespace of this name, but of another kind. */
     | 'other-machine'
+    /** A namespace was not checked, for the reason in the message. */
     | 'not-checked'
   readonly namespace: string
   /** The path of the field, the name of the index, or the cause. */

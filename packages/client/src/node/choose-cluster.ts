@@ -10,8 +10,14 @@ import { CipherlogError, decodeFileText, toHex } from '@cipherlog/core'
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** Programs rely on the order that their entry has always had. A sidecar takes the folder if that holds a cluster. */
-export type ClusterOrder = 'folder first' | 'sidecar' | 'secret first'
+/** Programs rely on the order that their entry has always had. */
+export type ClusterOrder =
+  /** `open` takes the option `secret`, then the secret of the environment, then the option `local`, and then `.cipherlog`. */
+  | 'secret first'
+  /** Most commands and `Cipherlog.open` take the folder that `--dir` or the argument names, then `CIPHERLOG_DIR`, and then `.cipherlog`. */
+  | 'folder first'
+  /** `agent`, `bridge`, `keys rewrap` and `keys rekey` take that folder if it holds a cluster, or else the secret, unless `--dir` is given. */
+  | 'sidecar'
 
 export interface ClusterSources {
   /** An argument of the caller, which comes before the environment. */

@@ -86,7 +86,9 @@ export interface NodeOptions extends NodeListeners {
   readonly machines?: readonly StateMachine[]
   /**
    * Ranks the nodes for a new member of a group, instead of the setting `placement.choice`. The key is the group's id in hex.
-   * If it throws, returns anything but its nodes, or takes more than half a second for one plan, rendezvous hashing is used.
+   * Automatic placement moves no group to a node that the ranking leaves out. The function blocks the node while it runs. If it
+   * throws, returns anything but its nodes, or takes more than half a second for one plan, the node uses rendezvous hashing, which
+   * leaves no node out, and tries the function again after a minute. `placement.choice` must not be `ring` or `jump` beside it.
    */
   readonly placementChoice?: Choice
   /** Default: the clock of this host. */

@@ -5,10 +5,12 @@ import { callQuery, position, present, route } from './route.ts'
 
 const query = z.strictObject(callQuery)
 const target = z.strictObject({
-  partition: z.string().min(1),
+  partition: z.string().min(1).describe('The partition, such as a tenant.'),
   namespaces: z.array(z.string()).min(1).describe('The `log` and `kv` namespaces, including those of files.'),
 })
-const erased = z.strictObject({ positions: z.array(position).min(1) })
+const erased = z.strictObject({
+  positions: z.array(position).min(1).describe('The positions that identify an erasure.'),
+})
 
 const eraseSubject = route({
   id: 'eraseSubject',
@@ -17,7 +19,7 @@ const eraseSubject = route({
   summary: 'Erase everything that was written with a subject permanently; repeat the call after an error',
   query,
   body: z.strictObject({
-    subject: z.string().min(1),
+    subject: z.string().min(1).describe('The person or thing whose records are erased.'),
     namespaces: target.shape.namespaces
       .optional()
       .describe('The `log` and `kv` namespaces. Default: all, which requires the grant `erase` in all.'),
@@ -65,6 +67,7 @@ const status = route({
   method: 'POST',
   path: '/v1/erasures/status',
   summary: 'Show which replicas have signed that erased records are gone from their disks',
+  description: 'With groups, a node has several rows, so wait for the outer `isDone`.',
   query,
   body: erased,
   answer: z.strictObject({

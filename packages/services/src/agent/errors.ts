@@ -19,6 +19,20 @@ export class RequestError extends CipherlogError {
 /** A restored cluster has a new generation, and its nodes have new keys. */
 export const afterRestore: ReadonlySet<unknown> = new Set(['ERR_POLICY_GENERATION', 'ERR_POLICY_ENDPOINT'])
 
+/** The OpenAPI description publishes these. */
+export const statusMeanings: Readonly<Record<string, string>> = {
+  '400, 401, 405, 413, 415, 416, 431': 'The request is wrong, as the message says. Nothing was stored.',
+  403: "The agent's client lacks a grant or a key, or is revoked.",
+  404: 'The value, the namespace, the index or the path does not exist.',
+  '409, 412, 422': 'A conflict, a condition or another rule has rejected the write. Nothing was changed.',
+  500: 'The agent has an internal error, or is configured wrongly.',
+  502: "A replica's data has failed a check. Tell an operator.",
+  503: 'The cluster or the agent cannot answer now. Nothing was written, although an erasure may be partly done. Try again.',
+  504:
+    'The write may have been applied, as may a write whose connection breaks. Repeat it only with the same idempotency key or ' +
+    'condition. With `details.committed`, a transaction has committed, and only the order of its appends is unknown.',
+}
+
 const statusOfCode: Readonly<Record<string, number>> = {
   ERR_SQL: 400,
   ERR_KEY_MISSING: 403,

@@ -27,6 +27,9 @@ const get = route({
   method: 'GET',
   path: '/v1/files/{namespace}/{name}',
   summary: 'Stream a file, whose position is the ETag; a later failure breaks the connection',
+  description:
+    '`Repr-Digest` has the SHA-256 of the file. Resume a download with `Range` and `If-Range`. The agent reads the ' +
+    'bytes before a range too. It proves each part, and checks the hash if the range reaches the last part.',
   query: z.strictObject({ ...scope, confirmed, timeoutMs }),
   headers: ['range', 'if-range'],
   answer: fileAnswer,

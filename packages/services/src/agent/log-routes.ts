@@ -159,6 +159,7 @@ function sumRoutes<Amount>(machine: 'counter' | 'vector', amount: z.ZodType<Amou
     method: 'POST',
     path,
     summary: `Add to a ${machine}`,
+    description: `The body is ${machine === 'counter' ? 'a whole number' : 'an array of whole numbers'}.`,
     query: z.strictObject({ cell, ...writeQuery }),
     headers: ['idempotency-key'],
     body: amount,

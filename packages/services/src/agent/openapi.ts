@@ -1,8 +1,9 @@
-/** The OpenAPI 3.1 description of the agent. `npm run command-docs` writes it to docs/reference/agent.openapi.json. */
+/** The OpenAPI 3.1 description of the agent. `npm run reference-docs` writes docs/reference/agent.md and agent.openapi.json from it. */
 import type { Value } from '@cipherlog/client'
 import { z } from 'zod'
 import { digestHeaders } from './content-digest.ts'
 import { erasureRoutes } from './erasure-routes.ts'
+import { statusMeanings } from './errors.ts'
 import { fileRoutes } from './file-routes.ts'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
@@ -56,7 +57,7 @@ function contentOf(schema: Route['answer'], io: 'input' | 'output'): object {
   return schema === anyValue ? { ...json, [mediaTypes.text]: { schema: { type: 'string' } }, ...bytes } : json
 }
 
-function operationOf({ id, path, summary, query, headers = [], body, answer }: Route): object {
+function operationOf({ id, path, summary, description: more, query, headers = [], body, answer }: Route): object {
   const text = { type: 'string' }
   const etag = { description: 'The position of the value, in quotes.', schema: text }
   const inPath = Object.entries(pathParameters).filter(([name]) => path.includes(`{${name}}`))
@@ -71,6 +72,7 @@ function operationOf({ id, path, summary, query, headers = [], body, answer }: R
   return {
     operationId: id,
     summary,
+    ...(more !== undefined && { description: more }),
     parameters: [
       ...inPath.map(([name, description]) => ({ name, in: 'path', required: true, description, schema: text })),
       ...Object.entries(properties).map(([name, { description, ...schema }]) => ({
@@ -92,6 +94,19 @@ function operationOf({ id, path, summary, query, headers = [], body, answer }: R
   }
 }
 
+const conventions = [
+  'The API of `cipherlog agent` needs a bearer token on a port, and none on a Unix socket. Each GET also takes HEAD. ' +
+    'Percent-encode namespaces and names in a path, also their slashes (`%2F`), because HTTP clients resolve `../` there.',
+  'A call refuses a parameter or a body that it does not take, and a body that differs from its `Content-Digest` or `Repr-Digest`. ' +
+    'A write also refuses a condition that it cannot check. A read ignores such a header, and names it in `Cipherlog-Warning`.',
+  'Lists, events and transactions have a value in the field `value`, or in `bytes` as base64 if it is bytes. Whole numbers keep all ' +
+    '64 bits. In a value that the SDK has written, dates appear in ISO 8601, and bytes inside an object or array in hex.',
+]
+
+const failures = Object.entries(statusMeanings)
+  .toSorted()
+  .map(([status, meaning]) => `- ${status}: ${meaning}`)
+
 export function openApi(): object {
   const paths: Record<string, Record<string, object>> = {}
   for (const each of routes) (paths[each.path] ??= {})[each.method.toLowerCase()] = operationOf(each)
@@ -100,14 +115,18 @@ export function openApi(): object {
     info: {
       title: 'Cipherlog agent',
       version: '1',
-      description:
-        'The API of `cipherlog agent`. On a Unix socket it needs no token; on a port it does. Each GET also takes HEAD.',
+      description: conventions.join('\n\n'),
     },
     security: [{}, { token: [] }],
     paths,
     components: {
       securitySchemes: { token: { type: 'http', scheme: 'bearer' } },
-      responses: { Error: { description: 'The call has failed.', content: contentOf(failure, 'output') } },
+      responses: {
+        Error: {
+          description: ['The call has failed.', '', ...failures].join('\n'),
+          content: contentOf(failure, 'output'),
+        },
+      },
     },
   }
 }

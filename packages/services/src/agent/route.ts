@@ -55,6 +55,8 @@ export interface Route<Query = unknown, Body = unknown> {
   /** `{name}` is the rest of the path, with its slashes. */
   readonly path: string
   readonly summary: string
+  /** Further sentences, in Markdown. */
+  readonly description?: string
   readonly query: z.ZodType<Query> & z.ZodObject
   readonly headers?: readonly HeaderName[]
   /** {@link anyValue} also takes text and bytes. */

@@ -151,6 +151,9 @@ const get = route({
   method: 'GET',
   path: '/v1/kv/{namespace}/{name}',
   summary: 'Read the newest value of a name',
+  description:
+    'The answer is JSON, or the stored bytes if the value is bytes. With `Accept: text/plain`, a string is sent as ' +
+    'the text itself.',
   query: z.strictObject({ ...scope, confirmed, early, ...callQuery }),
   answer: anyValue,
   async handle({ log, namespace, name, query: { partition, withoutPartition, ...options } }) {
@@ -165,6 +168,9 @@ const put = route({
   method: 'PUT',
   path: get.path,
   summary: 'Store a value under a name',
+  description:
+    '`application/json` stores the JSON value, `text/plain` a string, and `application/octet-stream` bytes. JSON that' +
+    ' would lose something, such as further digits or a repeated field, is refused.',
   query: z.strictObject({ ...scope, ...replacing, ...attribution, ...writeQuery }),
   headers: ['if-match', 'if-none-match', 'idempotency-key'],
   body: anyValue,
@@ -324,7 +330,8 @@ const transactionBody = z.strictObject({
       }),
     )
     .max(256)
-    .default([]),
+    .default([])
+    .describe('The position that each of these names must still have.'),
   writes: z
     .array(
       z.discriminatedUnion('op', [
@@ -343,7 +350,8 @@ const transactionBody = z.strictObject({
         z.strictObject({ op: z.literal('append'), ...target, tags, ...valueFields, ...about }).refine(...hasOneValue),
       ]),
     )
-    .max(256),
+    .max(256)
+    .describe('The writes, whose `op` is `put`, `delete` or `append`.'),
 })
 
 async function run(tx: Transaction, log: Cipherlog, { conditions, writes }: z.infer<typeof transactionBody>) {

@@ -33,6 +33,13 @@ interface RemoteOptions {
   readonly force?: boolean
 }
 
+const aboutColumns = `
+The column state is the leader's view: replicate is normal, probe means that it
+searches for the last matching entry, and snapshot that the replica waits for a
+snapshot. The column match is the last entry that the replica is known to hold.
+A number above 0 under trail from means that it is still fetching the older
+trail. The last 8 digits of its id increase when its disk is replaced.`
+
 export function addCluster(program: CliCommand): void {
   const cluster = program.command('cluster').description('manage replicas, groups and the rules version')
 
@@ -40,6 +47,7 @@ export function addCluster(program: CliCommand): void {
     .command('status')
     .description('show the Raft state and disk health of each replica')
     .option('--wait', 'first wait until every replica is ready and has its whole history, so that one can be stopped')
+    .addHelpText('after', aboutColumns)
     .onClosedPipe('stop')
     .handle(async (context, { wait }: { wait?: boolean }) => {
       if (wait === true) {

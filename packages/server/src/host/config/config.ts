@@ -15,6 +15,7 @@ import { z } from 'zod'
 import { ConfigError } from '../config-error.ts'
 import { logFileBytesMax } from '../telemetry/log-file.ts'
 import { logLevels, type LoggerOptions } from '../telemetry/logging.ts'
+import { othersVariables } from './variables.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
 export { ConfigError } from '../config-error.ts'
@@ -94,7 +95,7 @@ const peer = z
   })
   .readonly()
 
-const schema = z.strictObject({
+export const settingsSchema = z.strictObject({
   data_dir: path,
   keys_file: path,
   token: z.string().min(1).optional(),
@@ -429,7 +430,7 @@ export async function readConfig(sources: ConfigSources): Promise<ReadConfig> {
     if (entry === undefined) throw new ConfigError('flags', path, unknownKey(path, [...knownKeys.keys()]))
     set(entry, text, entry.flag)
   }
-  const result = schema.refine(...enoughWitnesses).safeParse(merged, { reportInput: true })
+  const result = settingsSchema.refine(...enoughWitnesses).safeParse(merged, { reportInput: true })
   const { data, error } = result
   return {
     config: data && toNodeConfig(data),
@@ -597,18 +598,6 @@ function unknownKey(path: string, known: readonly string[]): string {
   return guess === undefined ? 'no such key; the example file lists all' : `no such key; did you mean ${guess}?`
 }
 
-/** Variables of the `cipherlog` command, which often runs in the same shell. */
-const othersVariables = [
-  'CIPHERLOG_PASSPHRASE',
-  'CIPHERLOG_PIN',
-  'CIPHERLOG_NEW_PASSPHRASE',
-  'CIPHERLOG_DIR',
-  'CIPHERLOG_SECRET',
-  'CIPHERLOG_SECRET_FILE',
-  'CIPHERLOG_NATIVE',
-  'CIPHERLOG_PORT_RANGE',
-]
-
 function unknownVariables(env: Readonly<Record<string, string | undefined>>): string[] {
   const known = configKeys.map((entry) => entry.variable)
   return Object.keys(env)
@@ -619,7 +608,7 @@ function unknownVariables(env: Readonly<Record<string, string | undefined>>): st
     })
 }
 
-function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
+function toNodeConfig(data: z.infer<typeof settingsSchema>): NodeConfig {
   const { tuning } = data
   return {
     dataDir: data.data_dir,

@@ -6,7 +6,7 @@ import { configKeys, type NodeConfig } from './config.ts'
 import { valueAt } from './toml-lines.ts'
 
 /** These settings are not agreed with other replicas, and no file depends on them. */
-const liveSettings: ReadonlySet<string> = new Set([
+export const liveSettings: ReadonlySet<string> = new Set([
   'log.level',
   'peers',
   'advertise.api',

@@ -139,7 +139,7 @@ export class DiskSpaceMonitor implements DiskUse {
     scrapedGauge(
       registry,
       'cipherlog_disk_free_bytes',
-      'Bytes of that file system that this node can still use.',
+      'Bytes that this node can still use on the file system of its data.',
       async () => (await this.#measure())?.freeBytes,
     )
     scrapedGauge(

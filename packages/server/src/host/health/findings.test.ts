@@ -1,9 +1,8 @@
-import { readFile } from 'node:fs/promises'
 import { Registry } from 'prom-client'
 import { expect, test } from 'vitest'
 import type { LogFields } from '@cipherlog/core'
 import type { NodeApi } from '../../node-api.ts'
-import { problemCodes, type Problem } from '../../problem.ts'
+import type { Problem } from '../../problem.ts'
 import { Findings } from './findings.ts'
 
 const begin = 1_700_000_000_000
@@ -143,9 +142,4 @@ test('many findings with one code do not hide another code from the metrics', as
   const metrics = await registry.metrics()
   expect(metrics.match(/no-leader/g)).toHaveLength(100)
   expect(metrics).toContain('clock-wrong')
-})
-
-test('the manual explains every code', async () => {
-  const manual = await readFile(new URL('../../../../../docs/operating/monitoring.md', import.meta.url), 'utf8')
-  for (const code of problemCodes) expect(manual).toMatch(new RegExp(`^\\| [^|]*\`${code}\``, 'm'))
 })

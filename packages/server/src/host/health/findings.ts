@@ -139,7 +139,7 @@ export class Findings {
     }
     new Gauge({
       name: 'cipherlog_finding',
-      help: '1 while this replica finds that something is wrong; /findings explains it.',
+      help: '1 while this replica finds that something is wrong; /findings explains it. Beyond the worst 100, each code has one series.',
       labelNames: ['code', 'severity', 'subject'],
       registers: [registry],
       collect() {

@@ -10,8 +10,9 @@ const sampleEveryMs = 10_000
 export const samplesMax = 3_600_000 / sampleEveryMs
 
 interface Totals {
-  /** Commands. */
+  /** The commands that the node has applied, in all its logs. An entry without commands, such as a key event, counts as one. */
   readonly applied: number
+  /** The commands that it has rejected. */
   readonly rejected: number
   /** Bytes written to the write-ahead log. */
   readonly walBytes: number
@@ -23,16 +24,18 @@ interface Totals {
 export interface HistorySample extends Totals {
   /** The end of the interval, in milliseconds since the Unix epoch. */
   readonly at: number
+  /** The length of the interval. */
   readonly durationMs: number
-  /** Undefined if the disk does not answer. */
+  /** The free space on the disk of the data. It is absent if the disk does not answer. */
   readonly diskFreeBytes: number | undefined
 }
 
 export interface HistoryAnswer {
+  /** The node's time, in milliseconds since the Unix epoch. */
   readonly now: number
-  /** In seconds. */
+  /** The upper bounds of the latency buckets, in seconds. */
   readonly latencyBounds: readonly number[]
-  /** Oldest first. */
+  /** One sample for every 10 seconds, the oldest first. */
   readonly samples: readonly HistorySample[]
 }
 

@@ -26,23 +26,28 @@ export type CountedLeaf = Pick<AppliedEntry, 'leafIndex' | 'logTime' | 'heads' |
 export type CountedTrail = Pick<TrailReader, 'size' | 'trailFrom' | 'isArchived' | 'readEntry' | 'readSigned'>
 
 export interface NamespaceFigures {
+  /** A namespace with applied commands in this log. */
   readonly name: string
+  /** The number of those commands, including the ones that store key envelopes. */
   readonly commands: number
-  /** The total length of their ciphertexts. */
+  /** The total length of their ciphertexts. It includes values that were later replaced or erased, so it is not the space on a disk. */
   readonly bytes: number
-  /** An estimate for the last minute. */
+  /** Their rate, as an estimate for the last minute. */
   readonly commandsPerSecond: number
 }
 
 export interface LogFigures {
+  /** The name of the log. */
   readonly origin: string
+  /** The number of its leaves on this node. */
   readonly leaves: number
-  /** The number of oldest leaves that the figures do not include. */
+  /** The number of oldest leaves that the figures do not include. The node never counts leaves in its archive. */
   readonly uncountedLeaves: number
-  /** Whether the node can read more of those. */
+  /** True while the node is reading more of those, as after a restart. Repeat the request until it is false. */
   readonly isCounting: boolean
-  /** The largest first. */
+  /** The 1,000 largest namespaces, the largest first. */
   readonly namespaces: readonly NamespaceFigures[]
+  /** The number of further namespaces. */
   readonly omittedNamespaces: number
 }
 

@@ -57,14 +57,18 @@ export function createMetrics() {
   /** At the leader of the root log, which runs the placement driver. */
   const ofPlacement = <const L extends string = never>(name: string, help: string, labelNames: readonly L[] = []) =>
     new Gauge<L>({ name: `cipherlog_placement_${name}`, help, labelNames, registers })
-  const proposalsRefused = counter('proposals_refused_total', 'Proposals refused without a leaf.', ['code'])
+  const proposalsRefused = counter(
+    'proposals_refused_total',
+    'Proposals that were refused before they reached the log.',
+    ['code'],
+  )
   for (const code of refusals) proposalsRefused.inc({ code }, 0)
   const proposalsRejected = counter('proposals_rejected_total', 'Commands rejected by a verdict.', ['verdict'])
   for (const verdict of Object.keys(verdicts)) if (verdict !== 'applied') proposalsRejected.inc({ verdict }, 0)
   return {
     registry,
-    hasLeader: gauge('has_leader', '1 if this replica knows a leader.'),
-    isLeader: gauge('is_leader', '1 if this replica leads.'),
+    hasLeader: gauge('has_leader', '1 if this replica knows a leader of the root log.'),
+    isLeader: gauge('is_leader', '1 if this replica leads the root log.'),
     leaderChangesSeen: counter(
       'leader_changes_seen_total',
       'Changes to a different leader. A re-elected leader is not counted: see leaders_seen_total.',
@@ -85,7 +89,10 @@ export function createMetrics() {
       'proposals_committed_total',
       'Proposals that this replica has applied or rejected; for committed entries see log_commit_index.',
     ),
-    proposalsApplied: counter('proposals_applied_total', 'Commands applied, verdict 0. A proposal has up to 256.'),
+    proposalsApplied: counter(
+      'proposals_applied_total',
+      'Commands that were applied and not rejected. A proposal has up to 256.',
+    ),
     proposalsRefused,
     proposalsRejected,
     proposalsPending: gauge('proposals_pending', 'Proposals without an answer yet.'),
@@ -99,15 +106,15 @@ export function createMetrics() {
     peerReceivedBytes: counter('peer_received_bytes_total', 'Bytes of frames received from a peer.', ['peer']),
     peerDroppedFrames: counter('peer_dropped_frames_total', 'Frames dropped: not connected or queue full.', ['peer']),
     peerUnknownFrames: counter('peer_unknown_frames_total', 'Frames of unknown kind, ignored.', ['peer']),
-    peerRoundTripTime: histogram('peer_round_trip_time_seconds', 'Ping to a peer and back.', ['peer']),
-    treeSize: gauge('tree_size', 'Leaves of the tree.'),
+    peerRoundTripTime: histogram('peer_round_trip_time_seconds', 'Time of a ping to a peer and back.', ['peer']),
+    treeSize: gauge('tree_size', 'Leaves of the root log.'),
     publishedSize: gauge('published_size', 'Size of the newest published checkpoint.'),
     applyDuration: histogram('apply_duration_seconds', 'Time to apply one log entry.'),
     stageDuration: histogram('stage_duration_seconds', 'Time that commands spend before a stage.', ['stage']),
     peerStrayFrames: counter('peer_stray_frames_total', 'Frames of groups that do not run here, ignored.', ['peer']),
-    voters: gauge('voters', 'Voters of the group, as this replica knows.'),
-    learners: gauge('learners', 'Learners of the group, as this replica knows.'),
-    joint: gauge('membership_joint', '1 while the configuration is joint.'),
+    voters: gauge('voters', 'Voters of the root log, as far as this replica knows.'),
+    learners: gauge('learners', 'Learners of the root log, as far as this replica knows.'),
+    joint: gauge('membership_joint', '1 while a change of members is under way (joint consensus).'),
     compactedIndex: gauge('log_compacted_index', 'Entries up to this index have been removed from the log.'),
     damagedEntries: gauge('log_damaged_entries', 'Entries whose payload is damaged and not fetched yet.'),
     payloadsRepaired: counter('log_payloads_repaired_total', 'Damaged payloads fetched from peers.'),
@@ -116,7 +123,9 @@ export function createMetrics() {
     snapshotBytes: gauge('snapshot_bytes', 'Size of the newest snapshot taken here.'),
     snapshotsInstalled: counter('snapshots_installed_total', 'Snapshots of others installed here.'),
     snapshotReceivedBytes: counter('snapshot_received_bytes_total', 'Bytes of snapshots fetched from peers.'),
-    snapshotsDiscarded: counter('snapshots_discarded_total', 'Snapshots, or parts, that were wrong.', ['problem']),
+    snapshotsDiscarded: counter('snapshots_discarded_total', 'Snapshots, or parts of them, that failed a check.', [
+      'problem',
+    ]),
     trailFrom: gauge('trail_from', 'First leaf whose trail files are here.'),
     trailMissingLeaves: gauge('trail_missing_leaves', 'Leaves of all trails here that have yet to be fetched.'),
     trailDamagedTiles: gauge('trail_damaged_tiles', 'Runs of 256 leaves with damage that is not repaired yet.'),
@@ -133,7 +142,7 @@ export function createMetrics() {
     mirrorFailures: counter('mirror_failures_total', 'Updates of the mirror of the trail that have failed.'),
     groupHasLeader: ofGroup('has_leader', '1 if this replica knows a leader of the group.'),
     groupIsLeader: ofGroup('is_leader', '1 if this replica leads the group.'),
-    groupTreeSize: ofGroup('tree_size', 'Leaves of the tree of the group.'),
+    groupTreeSize: ofGroup('tree_size', 'Leaves of the log of the group.'),
     groupPublishedSize: ofGroup('published_size', 'Size of the newest published checkpoint of the group.'),
     groupTrailFrom: ofGroup('trail_from', 'First leaf of the group whose trail files are here.'),
     groupLoad: ofGroup('load', 'Part of a processor core that the group takes here.'),
