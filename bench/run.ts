@@ -7,6 +7,9 @@
  *
  * The tables go to stdout as Markdown, to be pasted. With --json, stdout gets one JSON document instead, and the
  * tables go to stderr with the progress: `npm run --silent bench -- costs --json > costs.json`.
+ *
+ * A bench starts its own processes on loopback, and writes below TMPDIR. `--release VERSION` adds the newest release as a
+ * further side, and `--checkout FOLDER` another checkout. Sides alternate within a run, so compare no figures across runs.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { loadavg, tmpdir } from 'node:os'

@@ -2,6 +2,9 @@
  * Sealed puts and reads against etcd's plain ones: rate, latency and CPU at several numbers of concurrent callers,
  * which share one signing key or have many. Both systems run at the same time, three server processes each, and take
  * turns. If there are several etcd programs, the warm-up chooses the fastest for each workload.
+ *
+ * The reads are the best case, because the same values are read repeatedly while nobody writes. All identities share one
+ * process, which verifies the signature of answers that arrive together once.
  */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,5 +1,8 @@
 /**
  * The cost of many logs: puts, more nodes, groups that sleep, pauses when they are split and merged, and starts.
+ *
+ * Callers share a bundle only within a group. Closing a batch costs each replica signatures and more than ten synced writes, so
+ * the groups of a node close idle batches one at a time.
  */
 import { join } from 'node:path'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'

@@ -1,4 +1,9 @@
-/** The cost of rules 8: a put reads the value that it replaces, and an append raises a counter. */
+/**
+ * The cost of rules 8: a put reads the value that it replaces, and an append raises a counter.
+ *
+ * A replica skips that read if the put states both its subject and its expiry. It also skips it in a namespace that was created
+ * under rules 8, until a value there gets a subject or an expiry.
+ */
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { partitionErasuresSince } from '@cipherlog/registry'

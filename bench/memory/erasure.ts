@@ -1,4 +1,9 @@
-/** What the erasure of one person costs a node among many others, and the share of its time that rounds take. Linux only. */
+/**
+ * What the erasure of one person costs a node among many others, and the share of its time that rounds take. Linux only.
+ *
+ * Each round writes a whole snapshot, and rewrites the state's files around the erased envelopes. The first round after a
+ * start, a split or a merge rewrites all envelopes, so it is measured apart.
+ */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connectAs, readProfile } from '@cipherlog/cluster'

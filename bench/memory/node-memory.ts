@@ -1,4 +1,9 @@
-/** The memory of one node with default settings: under a burst beside a release, and over an hour of mixed load. Linux only. */
+/**
+ * The memory of one node with default settings: under a burst beside a release, and over an hour of mixed load. Linux only.
+ *
+ * Memory rises and falls by about 100 MB, because V8 returns garbage only every few minutes. So the hour is judged by the peaks
+ * of its last two quarters, without mapped files.
+ */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,4 +1,8 @@
-/** Calls on more records than a client can cache the bundles of: the checkout, a release and etcd, in short alternating slices. */
+/**
+ * Calls on more records than a client can cache the bundles of: the checkout, a release and etcd, in short alternating slices.
+ *
+ * The clients have met each bundle before they are measured. A new client first receives every bundle that it reads from.
+ */
 import { join } from 'node:path'
 import type { Kv } from '@cipherlog/client'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'

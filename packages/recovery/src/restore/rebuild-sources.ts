@@ -27,7 +27,7 @@ import { ledgerOptions } from '../ledger-options.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 import { RestoreProgress } from './restore-progress.ts'
 
-/** A replay takes about this long for a leaf (docs/reference/limits.md). */
+/** A replay takes about this long for a leaf (docs/reference/performance.md "A year of writes"). */
 const replayMsPerLeaf = 0.4
 const worthMentioningMs = 3 * 60_000
 
