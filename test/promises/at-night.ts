@@ -8,6 +8,7 @@ export const atNight: readonly string[] = [
   'test/promises/bank.test.ts',
   'test/promises/checked-backups.test.ts',
   'test/promises/coding-guide.test.ts',
+  'test/promises/command-pages.test.ts',
   'test/promises/groups.test.ts',
   'test/promises/install/git-url.test.ts',
   'test/promises/integration/accepted-losses.test.ts',
