@@ -1,4 +1,4 @@
-/** `cipherlog bridge` against a real broker: the commands of docs/coding/bridge.md, credentials, and streams that lose messages. */
+/** `cipherlog bridge` against a real broker: the commands of docs/coding/agent.md, credentials, and streams that lose messages. */
 import { execFileSync } from 'node:child_process'
 import { cp, rm, writeFile } from 'node:fs/promises'
 import { createConnection } from 'node:net'
@@ -60,8 +60,12 @@ test('the commands of the manual seal a stream and feed one, across a restart of
     await manager.streams.add({ name: 'CHANGES', subjects: ['changes.>'], max_msg_size: 2000 })
     await manager.jetstream().publish('orders.größe', data, { headers: given })
   })
-  const blocks = (await codeBlocksOf('docs/coding/bridge.md')).filter(({ language }) => language === 'sh')
+  const blocks = (await codeBlocksOf('docs/coding/agent.md', 'Connect NATS JetStream')).filter(
+    ({ language }) => language === 'sh',
+  )
   const lines = blocks.flatMap(({ code }) => code.match(/(?<=^npx cipherlog ).+/gm) ?? [])
+  for (const name of ['orders', 'customers', 'consumers'])
+    await expectEnd(start(broker, `namespaces create ${name} --machine kv`), 0, '')
   const running: ReturnType<typeof start>[] = []
   for (const line of lines) {
     const command = start(broker, line)

@@ -1,5 +1,5 @@
 /**
- * Counters in production, as docs/operating/ceremony.md sets them up: its lines are run word for word, on two machines that stand in
+ * Counters in production, as docs/coding/circuits.md sets them up: its lines are run word for word, on two machines that stand in
  * folders of their own. The file goes from one to the other after each contribution. Takes minutes: the powers of tau are new.
  */
 import { execFile } from 'node:child_process'
@@ -34,7 +34,7 @@ async function cipherlog(machine: string, line: string, user = machine): Promise
 }
 
 test('a production cluster made by two people with a ceremony adds proven amounts', async () => {
-  const page = await readFile(join(root, 'docs/operating/ceremony.md'), 'utf8')
+  const page = await readFile(join(root, 'docs/coding/circuits.md'), 'utf8')
   const lines = /<!-- ceremony -->\n```\n([^`]*)```/.exec(page)![1]!.trim().split('\n')
   expect(lines.length).toBeGreaterThan(7)
   const [port] = await freePorts(1)
@@ -62,7 +62,7 @@ test('a production cluster made by two people with a ceremony adds proven amount
 }, 1_800_000)
 
 test("a production cluster enforces an application's rule with keys from finished powers of tau", async () => {
-  const page = await readFile(join(root, 'docs/operating/ceremony.md'), 'utf8')
+  const page = await readFile(join(root, 'docs/coding/circuits.md'), 'utf8')
   const lines = /<!-- own-circuit -->\n```\n([^`]*)```/.exec(page)![1]!.trim().split('\n')
   // The public file is not in the repository, so these powers stand in for it, and everybody has to trust them by their hash.
   const powers = join(root, 'circuits/artifacts/powers-of-tau-12.ptau')

@@ -1,5 +1,5 @@
 /**
- * One program with the packed package in each runtime of the table in docs/coding/runtimes.md, and in Next.js. Firefox is Debian's
+ * One program with the packed package in each runtime that docs/coding/runtimes.md names, and in Next.js. Firefox is Debian's
  * (`apt-get install firefox-esr`). The others are installed from npm into the application alone.
  */
 import { spawn } from 'node:child_process'

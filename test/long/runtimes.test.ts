@@ -32,7 +32,10 @@ beforeAll(async () => {
   await write('package.json', '{ "type": "module" }')
   await shell(`npm install --no-audit --no-fund ../cipherlog/cipherlog-[0-9]*.tgz deno@2 esbuild@0.28 jest@30 vite@8 vitest@5
     npx cipherlog up --detach --base-port 0`)
-  for (const { language, code } of blocks) if (language === 'js') await write(/^\/\/ (\S+)/.exec(code)![1]!, code)
+  for (const { code } of blocks) {
+    const name = /^\/\/ (\S+)\n/.exec(code)?.[1]
+    if (name !== undefined) await write(name, code)
+  }
   env['CIPHERLOG_SECRET'] = (await shell(`${makeSecret}echo "$CIPHERLOG_SECRET"`)).trim().split('\n').at(-1)
   return application.remove
 }, 600_000)
@@ -56,11 +59,12 @@ test('a secret fits into the environment of a serverless function, and has only 
     console.log(await log.kv('orders').delete('a').catch((error) => error.code))
     await log.close()`,
   )
-  expect(await shell('node delete.mjs')).toBe('ERR_POLICY_GRANT\n')
+  const narrow = 'export CIPHERLOG_SECRET=$(npx cipherlog clients add narrow --secret --read --grant orders:put)'
+  expect(await shell(`${narrow}\nnode delete.mjs`)).toBe('ERR_POLICY_GRANT\n')
 })
 
 test('programs bundled by esbuild and Vite can write with only the secret, and a repeated call writes once', async () => {
-  await shell(`${bundle}npx esbuild function.mjs --bundle --platform=node --format=cjs --outfile=esbuild/function.cjs`)
+  await shell(`${bundle}npx esbuild function.js --bundle --platform=node --format=cjs --outfile=esbuild/function.cjs`)
   const positions = new Set<string>()
   for (const file of ['esbuild/function.mjs', 'esbuild/function.cjs', 'vite/function.js']) {
     positions.add(await invoke(file, { name: 'order-1', value: 1 }))
@@ -113,7 +117,7 @@ else:
   await shell('python3 orders.py write')
 
   const all = '500 600 700\n'
-  expect(await shell(runDeno.replace('script.mjs', 'read.mjs'))).toBe(all)
+  expect(await shell(runDeno.replace('script.js', 'read.mjs'))).toBe(all)
   await shell('npx esbuild read.mjs --bundle --platform=node --format=esm --outfile=esbuild/read.mjs')
   expect(await invoke('esbuild/read.mjs', {})).toBe(all)
   expect(await shell('python3 orders.py read')).toBe(all)
@@ -131,10 +135,23 @@ test('with certificates from a CA on the nodes, Deno says that it needs the CA, 
   await shell('npx cipherlog up --detach')
   await expect(shell(runDeno)).rejects.toThrow('in Deno, set `ca`')
   await appendFile(join(app, '.cipherlog/cipherlog.toml'), `ca = "${app}/api.crt"\n`)
-  expect(await shell(`${makeSecret.split('\n')[1]!.replace('checkout', 'second')}\n${runDeno}`)).toBe('500\n')
+  const second = 'export CIPHERLOG_SECRET=$(npx cipherlog clients add second --secret --read --grant orders)'
+  expect(await shell(`${second}\n${runDeno}`)).toBe('500\n')
 })
 
 test('a test with a cluster passes under Jest and under Vitest', async () => {
+  await write(
+    'cluster.test.mjs',
+    `import { connectToNewCluster, startTestCluster } from 'cipherlog/testing'
+    test('a value comes back', async () => {
+      const cluster = await startTestCluster()
+      const log = await connectToNewCluster(cluster, { orders: 'kv' })
+      await log.kv('orders').put('order-42', { total: 1999 })
+      expect((await log.kv('orders').get('order-42')).value).toEqual({ total: 1999 })
+      await log.close()
+      await cluster.stop()
+    }, 60_000)`,
+  )
   const out = await shell(`exec 2>&1; export NO_COLOR=1\n${runTests}`)
   expect(out).toMatch(/^Tests: +1 passed, 1 total$/m)
   expect(out).toMatch(/Tests +1 passed \(1\)/)

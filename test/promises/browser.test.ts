@@ -30,6 +30,29 @@ declare const openBrowserStore: typeof sdk.openBrowserStore
 /** The duration of the poll. It leaves enough time to vote under load, and the other tests run while it is open. */
 const pollSeconds = 20
 
+const verifyProgram = `import { decodeTrustPolicy, verifyReceipt } from 'cipherlog/verify'
+
+const bytesOf = async (path) => (await fetch(path)).bytes()
+const { head } = verifyReceipt({
+  trustPolicy: decodeTrustPolicy(await bytesOf('/trust-policy.cbor')),
+  receipt: await bytesOf('/deed.receipt'),
+  bundle: await bytesOf('/deed.bundle'),
+  command: 0,
+})
+console.log(head.namespace, head.op)`
+
+/** Offers the download in the way that docs/coding/runtimes.md "Browsers" describes. */
+const uploadProgram = `const picker = document.body.appendChild(Object.assign(document.createElement('input'), { type: 'file' }))
+picker.onchange = async () => {
+  const [picked] = picker.files
+  await log.files('notes').put(picked.name, picked)
+
+  const stored = await log.files('notes').get(picked.name)
+  const blob = new Blob(await Array.fromAsync(stored.stream()), { type: 'application/octet-stream' })
+  const href = URL.createObjectURL(blob)
+  document.body.append(Object.assign(document.createElement('a'), { href, download: stored.name, text: 'Save' }))
+}`
+
 describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
   let app: string
   let browser: Browser
@@ -177,9 +200,9 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
     }
 
     beforeAll(async () => {
-      const [kv, verify] = (await codeBlocksOf('docs/coding/browsers.md')).filter(({ language }) => language === 'js')
+      const [kv] = await codeBlocksOf('docs/coding/runtimes.md', 'Browsers')
       await buildPage('kv', `${kv!.code}\nObject.assign(globalThis, { log, openBrowserStore })`)
-      await buildPage('verify', verify!.code)
+      await buildPage('verify', verifyProgram)
       server = await serve()
       stops.push(() => server.close())
       origin = new URL(server.resolvedUrls!.local[0]!).origin
@@ -270,8 +293,7 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
 
     test('upload a picked file and save it again, and refuse what would lose its bytes', async () => {
       const [[tab], bytes] = [tabs as [Page], randomBytes(1_200_000)]
-      const upload = (await codeBlocksOf('docs/coding/browsers.md')).filter(({ language }) => language === 'js')[2]!
-      await tab.addScriptTag({ type: 'module', content: upload.code })
+      await tab.addScriptTag({ type: 'module', content: uploadProgram })
       await tab.locator('input').setInputFiles({ name: 'scan.html', mimeType: 'text/html', buffer: bytes })
       const [saved] = await Promise.all([tab.waitForEvent('download'), tab.getByText('Save').click()])
       expect([saved.suggestedFilename(), (await readFile(await saved.path())).equals(bytes)]).toEqual([
