@@ -1,20 +1,18 @@
 /**
  * Commands of docs/operating for a cluster on one machine, run word for word in their order. The test causes the faults
- * that the pages describe. docs/internals/tests-of-promises.md names the tests of the other procedures.
+ * that the pages describe.
  */
-import { readFileSync } from 'node:fs'
 import { mkdtemp, open, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { run as runCommand } from '@cipherlog/cli'
 import { listNodes, type NodeFiles } from '@cipherlog/cluster'
 import { walSegmentHeaderBytes } from '@cipherlog/format/wal-record'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { codeBlocksOf } from '../support/manual.ts'
+import { disasterSteps } from '../support/procedures.ts'
 import { entriesOnDisk, flipBit } from '../support/wal-files.ts'
-
-const root = fileURLToPath(new URL('../../', import.meta.url))
 
 let folder: string
 beforeAll(async () => {
@@ -60,12 +58,10 @@ async function shell(line: string): Promise<string> {
   return out
 }
 
-/** The commands in a section of a page, without comments and output. @param block - which of its blocks, from 0. */
-function commandsOf(file: string, heading: string, block = 0): string[] {
-  const page = readFileSync(join(root, 'docs/operating', file), 'utf8')
-  const section = page.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`))
-  const [, language, text] = [...section!.matchAll(/```(\w*)\n([^]*?)```/g)][block]!
-  const lines = text!.split('\n').filter((line) => (language === 'sh' ? line !== '' : /^\w*\$ /.test(line)))
+/** The commands of the first block under a heading, without comments and output. */
+async function commandsOf(file: string, heading: string): Promise<string[]> {
+  const { language, code } = (await codeBlocksOf(`docs/operating/${file}`, heading))[0]!
+  const lines = code.split('\n').filter((line) => (language === 'sh' ? line !== '' : /^\w*\$ /.test(line)))
   return lines.map((line) => line.replace(/^\w*\$ /, '').replace(/\s+#.*$/, ''))
 }
 
@@ -83,7 +79,7 @@ async function healed(): Promise<void> {
 }
 
 test('Damaged disks: an entry that is lost comes from the others', async () => {
-  const [down, fsck, up, again] = commandsOf('disks.md', 'Repair a damaged disk')
+  const [down, fsck, up, wait] = await disasterSteps('A node has damaged files')
   await shell(down!)
   const last = (await entriesOnDisk(await node(2))).at(-1)!
   await flipBit(last)
@@ -95,9 +91,9 @@ test('Damaged disks: an entry that is lost comes from the others', async () => {
   // If the node has handed over its leadership, the last entry is the new leader's, which has no payload.
   const problem = last.header.bytes > 0 ? 'the payload of entry \\d+ is damaged' : 'a header or checksum of a record'
   expect(found.out).toMatch(new RegExp(`wal +\\d+\\.wal +\\d+ +start it +${problem}`))
-  await shell(up!)
+  await shell(`${up!} && ${wait!}`)
   await healed()
-  expect(await shell(again!)).toContain('No damage found.')
+  expect(await shell(`${down!} && ${fsck!}`)).toContain('No damage found.')
   await shell('cipherlog up --detach')
 })
 
@@ -130,22 +126,30 @@ async function loseEnd({ dataDirectory }: NodeFiles): Promise<void> {
 }
 
 test('Disk space: a namespace can forget old content', async () => {
-  for (const command of commandsOf('disk-space.md', 'Set retention')) await shell(command)
+  for (const command of await commandsOf('erasure.md', 'Set retention')) await shell(command)
   await shell('cipherlog put prices tea 1 && cipherlog put prices tea 2')
   expect(await shell('cipherlog get prices tea')).toBe('2\n')
 })
 
 test('Erasing: values of a name and of a person are gone', async () => {
-  const [put, ...erase] = commandsOf('erasure.md', 'Erase a name or a subject')
+  const [put, ...erase] = await commandsOf('erasure.md', 'Erase a name or a subject')
   await shell(put!)
   // A person at a terminal is asked.
   for (const command of erase) expect(await shell(`${command} --yes`)).toMatch(/replica|erased|gone/i)
   expect((await run('cipherlog get customers ada')).code).not.toBe(0)
 })
 
+test('Erasing: the records of a tenant are gone after the erasure, and not after its dry run', async () => {
+  const [put, dryRun, erase] = await commandsOf('erasure.md', 'Erase a tenant')
+  const get = 'cipherlog get customers eve --partition tenant-7f3a'
+  await shell(`${put!} && ${dryRun!} && ${get}`)
+  await shell(`${erase!} --yes`)
+  expect((await run(get)).code).not.toBe(0)
+})
+
 test('New software: each node rests in turn while the log goes on', async () => {
-  const commands = commandsOf('upgrade.md', 'Upgrade the nodes')
-  expect(commands[0]).toBe('cipherlog cluster transfer 2')
+  const commands = await commandsOf('upgrade.md', 'Upgrade the nodes')
+  expect(commands).toContain('cipherlog down --node 1')
   for (const command of commands) {
     await shell(command)
     await shell('cipherlog put orders meanwhile 1')
@@ -154,8 +158,9 @@ test('New software: each node rests in turn while the log goes on', async () => 
 })
 
 test('A quorum that is lost: the last replica becomes the next generation', async () => {
-  const [status, ...restore] = commandsOf('restore.md', 'Recover from a lost quorum')
-  await shell('cipherlog backup backups --keep 1 && cipherlog down --node 1 && cipherlog down --node 3')
+  const [status, ...restore] = await commandsOf('restore.md', 'Recover from a lost quorum')
+  for (const command of await commandsOf('backup.md', 'Make a backup')) await shell(command)
+  await shell('cipherlog down --node 1 && cipherlog down --node 3')
   expect((await shell(status!)).match(/no answer/g)).toHaveLength(2)
   for (const command of restore) await shell(command)
   expect(await shell('cipherlog get orders a')).toBe('1\n')

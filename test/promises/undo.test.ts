@@ -1,4 +1,4 @@
-/** The commands and the program of docs/operating/undo.md run word for word, apart from their times and the name of a backup. */
+/** The commands of docs/operating/restore.md that leave the cluster running work word for word, apart from their times and the name of a backup. */
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -13,8 +13,18 @@ import { codeBlocksOf, linkPackage } from '../support/manual.ts'
 import { quickenKeyring } from '../support/quick-keyring.ts'
 
 const passphrase = 'of the tests'
-const blocks = (await codeBlocksOf('docs/operating/undo.md')).map(({ code }) => code)
-const [exportBefore, undo, program, separate, importTenant] = blocks
+const blocksUnder = async (heading: string) =>
+  (await codeBlocksOf('docs/operating/restore.md', heading)).map(({ code }) => code)
+const [undo, exportBefore] = await blocksUnder('Undo a bad import')
+const [separate, importTenant] = await blocksUnder('Recover an erased tenant')
+const program = `import { Cipherlog } from 'cipherlog'
+
+const log = await Cipherlog.open()
+const [since, until] = process.argv.slice(2).map((time) => Temporal.Instant.from(time).epochMilliseconds)
+const { changes } = await log.undo('orders', { since, until })
+console.log(changes.length, 'names are undone')
+await log.close()
+`
 const folder = await mkdtemp(join(tmpdir(), 'cipherlog-undo-'))
 const machine = machineAt(folder, passphrase)
 let log: Cipherlog
@@ -79,17 +89,17 @@ test('a bad import is undone: changed names get their values back, and added nam
   // The earlier value of `brief` has expired by the time of the undo.
   await sleep(2000)
   expect(await machine.shell(dryRun!)).toMatch(/^delete +brief$[^]*would restore 3 names, and delete 6\./m)
-  await expect(machine.shell(forReal!.replace(' --yes', ''))).rejects.toThrow('add --yes')
-  await expect(machine.shell(`TZ=America/New_York ${forReal!.replace('Z ', ' ')}`)).rejects.toThrow('has no zone')
+  await expect(machine.shell(forReal!)).rejects.toThrow('add --yes')
+  await expect(machine.shell(`TZ=America/New_York ${forReal!.replace('Z ', ' ')} --yes`)).rejects.toThrow('has no zone')
   expect(await orders()).toEqual(bad)
-  await machine.shell(forReal!)
+  await machine.shell(`${forReal!} --yes`)
   expect(await orders()).toEqual({ ruined: { due }, repaired: { total: 2 }, later: { total: 4 } })
   expect(await orders('zenith')).toEqual({ ruined: { total: 3 } })
   const { subjectId, expiresAt } = ruined!
   expect(await log.kv('orders').get('ruined')).toMatchObject({ subjectId, expiresAt })
 
   await linkPackage(folder)
-  await writeFile(join(folder, 'undo.js'), program!)
+  await writeFile(join(folder, 'undo.js'), program)
   expect(await machine.shell(`node undo.js ${began} ${ended}`)).toBe('0 names are undone\n')
   const exporting = exportBefore!.replace('2026-12-24T18:00Z', began).trim()
   await expect(machine.shell(exporting)).rejects.toThrow('is erased')

@@ -1,6 +1,6 @@
 /**
  * The worst day, on real processes: after a year of rotations, a backup and a revocation, all nodes and keyrings are lost.
- * The `sh` blocks of docs/operating/recovery-kit.md run word for word, and bring the cluster back from the kit and the backup.
+ * The commands of docs/operating/backup.md and disasters.md run word for word, and bring the cluster back from the kit and the backup.
  */
 import { cp, mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -10,6 +10,7 @@ import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, onTestFinished, test } from 'vitest'
 import { machineAt } from '../support/manual-machine.ts'
 import { codeBlocksOf } from '../support/manual.ts'
+import { disasterSteps } from '../support/procedures.ts'
 import { quickenKeyring } from '../support/quick-keyring.ts'
 
 test('a kit and a backup bring back all data, and a revoked client stays out', async () => {
@@ -21,9 +22,12 @@ test('a kit and a backup bring back all data, and a revoked client stays out', a
     for (const machine of [before, after]) await machine.stop()
     await rm(folder, { recursive: true, force: true })
   })
-  const [make, check, recover, afterwards] = (await codeBlocksOf('docs/operating/recovery-kit.md')).map(
-    ({ code }) => code,
-  )
+  const [kit] = await codeBlocksOf('docs/operating/backup.md', 'Make a recovery kit')
+  const [make, check] = kit!.code.split('\n')
+  const [list] = await codeBlocksOf('docs/operating/backup.md', 'Keep a list of erasures')
+  const exportList = list!.code.replace('erasures.txt', join(safe, 'erasures.txt'))
+  const steps = await disasterSteps('Every machine is lost')
+  const [recover, afterwards] = [steps.slice(0, 3).join('\n'), steps.slice(3).join('\n')]
 
   await before.cipherlog('init', '--name', 'example.test/worst-day', '--base-port', '0')
   await quickenKeyring(before.directory, 'forgotten')
@@ -54,14 +58,14 @@ test('a kit and a backup bring back all data, and a revoked client stays out', a
   }
   await before.shell(check!)
   await before.cipherlog('backup', join(safe, 'backups'), '--keep', '14')
-  await before.cipherlog('erase', '--export', join(safe, 'erasures.txt'))
+  await before.shell(exportList)
   await before.cipherlog('clients', 'revoke', 'former', '--reason', 'left', '--yes')
-  await before.cipherlog('erase', '--export', join(safe, 'erasures.txt'))
+  await before.shell(exportList)
 
   await before.cipherlog('down')
   await rm(lost, { recursive: true })
 
-  const [, client] = /Its client is (\w+)/.exec(await after.shell(recover!))!
+  const [, client] = /Its client is (\w+)/.exec(await after.shell(recover))!
   const readAll = async (): Promise<void> => {
     const log = await Cipherlog.open(after.directory, { passphrase: 'a new one' })
     onTestFinished(() => log.close())
@@ -87,7 +91,7 @@ test('a kit and a backup bring back all data, and a revoked client stays out', a
     code: expect.stringMatching(/^ERR_(KEY_MISSING|POLICY_REVOKED)$/) as string,
   })
 
-  await after.shell(afterwards!.replace('CLIENT', client!))
+  await after.shell(afterwards.replace('CLIENT', client!))
   await after.cipherlog('put', 'orders', 'operated', '14')
   await after.cipherlog('kit', 'check', join(safe, 'new.kit'))
   await after.cipherlog('cluster', 'add', '--backup', join(safe, 'backups'))

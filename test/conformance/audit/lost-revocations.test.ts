@@ -1,5 +1,4 @@
 /** The plan with which a restore repeats the key events that took a right away after its backup. */
-import { readFileSync } from 'node:fs'
 import { toHex } from '@cipherlog/core'
 import { keyOperation, roles, type Grant, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf } from '@cipherlog/registry'
@@ -13,6 +12,7 @@ import { lostEvents } from '../../../packages/recovery/src/restore/revocations/l
 import { rewrapWarnings } from '../../../packages/recovery/src/restore/revocations/lost-rewraps.ts'
 import { planRevocations } from '../../../packages/recovery/src/restore/revocations/plan.ts'
 import * as example from '../../../packages/registry/src/example-cluster.fixture.ts'
+import { sectionOf } from '../../support/manual.ts'
 
 const { activate, addClient, addKeyVersion, cluster, idOf, keyOf, memberKeysVersion, memberOf, seedOf } = example
 const first = memberKeysVersion('first', [0, 1])
@@ -153,12 +153,46 @@ test('an event list with a damaged event is refused with its line number', () =>
   expect(() => parseChanges('subject 07\nevent AAAA log/0#3\n')).toThrow('Line 2 ')
 })
 
-test('every type of key event has a fate, and the manual states the same one', () => {
+/** The words under which the manual lists each type of key event. */
+const wordsOfManual: Record<KeyOperation['type'], string> = {
+  addClient: 'new readers',
+  addReader: 'new readers',
+  setGrants: 'narrowed grants',
+  revokeClient: 'revoked clients',
+  changeClientKey: 'replaced signing keys',
+  addKeyVersion: 'rotations',
+  activateKeyVersion: 'rotations',
+  replaceNameKey: 'rotations',
+  compromiseKeyVersion: 'revoked key versions',
+  setOperators: 'removed or refused operators',
+  refuseOperators: 'removed or refused operators',
+  setRetention: 'longer retentions',
+  extendPermanence: 'longer retentions and terms',
+  declare: 'declarations of schemas',
+  setKeyRules: 'rotation policies',
+  nodes: 'retired nodes',
+  endKeyVersion: 'retired key versions',
+  setIndexes: 'changed indexes',
+  setRules: 'raised rules',
+  groups: 'settings of groups',
+  announceOperators: 'announced operators',
+  createKeyset: 'new namespaces and keysets',
+  createNamespace: 'new namespaces and keysets',
+  cosignerSet: 'events about replicas and backups',
+  backup: 'events about replicas and backups',
+  announceBackup: 'events about replicas and backups',
+  restoreGroup: 'events about replicas and backups',
+  listErasures: 'events about replicas and backups',
+}
+
+test('every type of key event has a fate, and the manual states the same one', async () => {
   const { shape } = keyOperation
   expect(Object.keys(eventFates).sort()).toEqual(shape.kind === 'choice' && shape.cases.map(({ name }) => name).sort())
-  const manual = readFileSync(new URL('../../../docs/reference/lost-events.md', import.meta.url), 'utf8')
-  const stated = [...manual.matchAll(/\| (`[^|]+`) \| (repeated|named|harmless) \|/g)].flatMap(([, types, fate]) =>
-    types!.match(/\w+/g)!.map((type) => [type, fate]),
+  const section = await sectionOf('docs/operating/restore.md', 'Erasures and revocations after the backup')
+  const fates: Record<string, string> = { repeats: 'repeated', reports: 'named', drops: 'harmless' }
+  const rows = [...section.matchAll(/^\| (repeats|reports|drops) them \| (.*)$/gm)]
+  const stated = Object.entries(wordsOfManual).flatMap(([type, words]) =>
+    rows.filter(([, , changes]) => changes!.includes(words)).map(([, verb]) => [type, fates[verb!]]),
   )
   expect(Object.fromEntries(stated)).toEqual(eventFates)
 })
