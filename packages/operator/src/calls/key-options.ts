@@ -14,6 +14,7 @@ export interface NewKeysetOptions extends CallOptions {
 
 /** Options of `rotateKey`. */
 export interface KeyRotationOptions extends CallOptions {
+  /** The keyset's id. That of a namespace is `(await log.view.refresh()).registry.namespace(name)?.keyset`. */
   readonly keyset: Uint8Array
   readonly readers: readonly Keyring[]
   readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])

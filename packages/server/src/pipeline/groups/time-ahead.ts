@@ -18,7 +18,7 @@ export function timeAheadProblems({ group, logTime, hasEnded, registry }: Ledger
     severity: 'warning',
     subject: 'cluster',
     says: `${ahead}, and nothing expires until they reach it`,
-    action: 'correct the clocks if they are behind; otherwise wait, or follow docs/operating/clocks.md',
+    action: 'correct the clocks if they are behind; otherwise wait, or follow "Clocks" in docs/operating/deploy.md',
   }
   if (equalBytes(group, group0)) return [problem]
   // Its successors have its time.
