@@ -1,7 +1,7 @@
-/** The sources that an entry loads, and how they differ from those that docs/reference/audit-scope.md lists for it. */
+/** The sources that an entry loads, which docs/reference/audit-scope.md lists for the offline verifiers. */
 import { posix } from 'node:path'
 import ts from 'typescript'
-import { pathsIn, type Sources } from './audit-scope.ts'
+import type { Sources } from './audit-scope.ts'
 
 type Targets = string | Readonly<Record<string, string>>
 
@@ -24,22 +24,6 @@ export function loadedBy(entry: string, sources: Sources, manifestOf: (name: str
       for (const target of resolve(from, path, manifestOf)) loaded.add(target)
   }
   return [...loaded].toSorted()
-}
-
-/** How the table under a heading differs from the loaded files. A link to a folder lists all its sources, also in subfolders. */
-export function differencesInList(
-  page: string,
-  heading: string,
-  loaded: readonly string[],
-  sources: Sources,
-): string[] {
-  const section = page.split(`\n### ${heading}\n`)[1]?.split('\n#')[0] ?? ''
-  const links = pathsIn(section.replaceAll(/^[^|].*/gm, ''))
-  const listed = [...sources.keys()].filter((file) => links.some((link) => `${file}/`.startsWith(`${link}/`)))
-  return [
-    ...loaded.filter((file) => !listed.includes(file)).map((file) => `add ${file}`),
-    ...listed.filter((file) => !loaded.includes(file)).map((file) => `remove ${file}`),
-  ]
 }
 
 function specifiersIn(path: string, text: string): string[] {

@@ -3,12 +3,21 @@
  * exist, and its sizes are about right.
  */
 import { existsSync, readFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { publicEntries } from '../../scripts/pack/entries.ts'
 import { globSync } from '../support/glob.ts'
-import { differencesInList, loadedBy, type Manifest } from './audit-scope-graph.ts'
-import { isNearEnough, pagePath, pathsIn, rounded, sizesIn, unnamedSources, type Sources } from './audit-scope.ts'
+import { loadedBy, type Manifest } from './audit-scope-graph.ts'
+import {
+  countLines,
+  isNearEnough,
+  pagePath,
+  pathsIn,
+  rounded,
+  sizesIn,
+  unnamedSources,
+  type Sources,
+} from './audit-scope.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
@@ -76,26 +85,25 @@ describe('the page lists exactly the files behind an offline verdict', () => {
   const manifestOf = (name: string) => JSON.parse(read(`packages/${name}/package.json`)) as Manifest
   const sourceOf = (entry: string) => publicEntries.find(({ name }) => name === entry)!.source
   const ofVerify = loadedBy(sourceOf('./verify'), sources, manifestOf)
-  const verifyHeading = 'Files of `cipherlog/verify`'
 
-  test('of cipherlog/verify', () => {
-    expect(differencesInList(page, verifyHeading, ofVerify, sources)).toEqual([])
+  /** `vitest --update` writes the list again. */
+  async function expectListed(name: string, files: readonly string[]): Promise<void> {
+    const list = `audit-files/${name}.txt`
+    await expect(`${files.join('\n')}\n`).toMatchFileSnapshot(join(root, dirname(pagePath), list))
+    const stated = Number(/^, about ([\d,]+) lines/.exec(page.split(`](${list})`)[1]!)![1]!.replaceAll(',', ''))
+    const counted = countLines(files, sources)
+    expect(isNearEnough({ stated, counted }), `write ${rounded(counted)} beside ${list}`).toBe(true)
+  }
+
+  test('of cipherlog/verify', async () => {
+    await expectListed('verify', ofVerify)
   })
 
-  test('of cipherlog/audit, which loads those of cipherlog/verify except its entry', () => {
+  test('of cipherlog/audit, which loads those of cipherlog/verify except its entry', async () => {
     const ofAudit = loadedBy(sourceOf('./audit'), sources, manifestOf)
     expect(ofVerify.filter((file) => !ofAudit.includes(file))).toEqual([sourceOf('./verify')])
     const further = ofAudit.filter((file) => !ofVerify.includes(file))
-    expect(differencesInList(page, 'Further files of `cipherlog/audit`', further, sources)).toEqual([])
-  })
-
-  test('and the rule finds a loaded file that the page lacks, and a listed file that is not loaded', () => {
-    const [loaded, inListedFolder] = ['packages/raft/src/raft.ts', 'packages/merkle/src/verify/unused.ts']
-    const among = new Map([...sources, [inListedFolder, '']])
-    expect(differencesInList(page, verifyHeading, [...ofVerify, loaded], among)).toEqual([
-      `add ${loaded}`,
-      `remove ${inListedFolder}`,
-    ])
+    await expectListed('audit', further)
   })
 
   const loadedWith = (text: string): string[] => {

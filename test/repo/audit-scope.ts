@@ -87,7 +87,7 @@ export function sizesIn(page: string, sources: Sources): Size[] {
 }
 
 /** A size may be wrong by a quarter or by 50 lines, so that an ordinary commit need not touch the page. */
-export function isNearEnough({ stated, counted }: Size): boolean {
+export function isNearEnough({ stated, counted }: Omit<Size, 'line'>): boolean {
   return counted > 0 && Math.abs(stated - counted) <= Math.max(50, stated / 4)
 }
 
@@ -96,7 +96,8 @@ export function rounded(lines: number): string {
   return Math.max(10, Number((Math.round(lines / 10) * 10).toPrecision(2))).toLocaleString('en-US')
 }
 
-function countLines(paths: readonly string[], sources: Sources): number {
+/** The lines of the sources that are among these files, or in these folders. */
+export function countLines(paths: readonly string[], sources: Sources): number {
   let lines = 0
   for (const [file, text] of sources) {
     if (paths.some((path) => file === path || file.startsWith(`${path}/`))) lines += text.split('\n').length - 1
