@@ -12,14 +12,13 @@ import { atNight } from '../promises/at-night.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
 import config from '../../vitest.config.ts'
 import { globSync } from '../support/glob.ts'
+import { testsOfAttacks, testsOfGuarantees, testsOfPromises } from './guarantee-tests.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 const find = (patterns: string[], exclude = ['**/node_modules/**']) => globSync(patterns, { cwd: root, exclude })
 const projects = config.test!.projects as { test: { name: string; include: string[]; exclude?: string[] } }[]
 const filesOf = (some: typeof projects) => some.flatMap(({ test: { include, exclude } }) => find(include, exclude))
-const testsIn = (row: string): string[] => row.match(/(?<=\(\.\.\/\.\.\/)[^)]+\.test\.ts/g) ?? []
-const testsOfPromises = read('docs/internals/tests-of-promises.md')
 
 /** The files of the projects that the npm scripts in `.ci/run` name. */
 function filesOfCi(): string[] {
@@ -50,37 +49,41 @@ test('.ci/run runs each file of test/promises once, unless it is left to the nig
   expect([...inCi, ...atNight].toSorted()).toEqual(find(['test/promises/**/*.test.ts']).toSorted())
 })
 
-/** The rows of a page's table of guarantees, by their first cell. */
-function guaranteesIn(page: string): Map<string, string> {
+/** The first cells of a page's table of guarantees. */
+function guaranteesIn(page: string): string[] {
   const [table] = /^\| guarantee \|.*(?:\n\|.*)+/m.exec(page)!
   const rows = table.split('\n').slice(2)
-  return new Map(rows.map((row) => [row.split('|')[1]!.trim(), row]))
+  return rows.map((row) => row.split('|')[1]!.trim())
 }
 
-/** The guarantees of a page that name no test, or one that is not among the files. */
+/** The guarantees of a page that have no test, or one that is not among the files. */
 function unguarded(page: string, files: readonly string[]): string[] {
-  const rows = guaranteesIn(testsOfPromises)
-  return [...guaranteesIn(page).keys()].filter((name) => {
-    const tests = testsIn(rows.get(name) ?? '')
+  return guaranteesIn(page).filter((name) => {
+    const tests = testsOfGuarantees[name] ?? []
     return tests.length === 0 || tests.some((file) => !files.includes(file))
   })
 }
 
 test('each guarantee names tests that .ci/run runs', () => {
   const [page, inCi] = [read('docs/concepts/guarantees.md'), filesOfCi()]
+  expect(guaranteesIn(page).toSorted()).toEqual(Object.keys(testsOfGuarantees).toSorted())
   expect(unguarded(page, inCi)).toEqual([])
   expect(unguarded(page.replace('| Erasure |', '| Speed | | |\n$&'), inCi)).toEqual(['Speed'])
   const fewer = inCi.filter((file) => file !== 'test/promises/erasures.test.ts')
   expect(unguarded(page, fewer)).toEqual(['Erasure'])
 })
 
+const namedTests = [testsOfGuarantees, testsOfPromises, testsOfAttacks].flatMap((table) => Object.entries(table))
+
+test('each test that is named for a guarantee, a promise or an attack exists', () => {
+  expect(namedTests.flatMap(([, files]) => files).filter((file) => !existsSync(join(root, file)))).toEqual([])
+})
+
 /** The parts of promises and the attacks for which `.ci/run` has no test any more once it leaves out these files. */
 function untestedWithout(left: readonly string[]): string[] {
-  const sections = testsOfPromises.split(/^## /m)
-  const rows = sections.filter((section) => !section.startsWith('Operating')).flatMap((section) => section.split('\n'))
-  return rows.flatMap((row) => {
-    const short = testsIn(row).filter((file) => !file.includes('/long/'))
-    return short.length > 0 && short.every((file) => left.includes(file)) ? [row.split('|')[1]!.trim()] : []
+  return namedTests.flatMap(([name, files]) => {
+    const short = files.filter((file) => !file.includes('/long/'))
+    return short.length > 0 && short.every((file) => left.includes(file)) ? [name] : []
   })
 }
 
