@@ -1,4 +1,19 @@
-# Three replicas, and a pod for the command `cipherlog`. docs/operating/containers.md says how to start them.
+# Three replicas, and a pod for the command `cipherlog`. For a cluster that can grow, use the Helm chart (docs/operating/kubernetes.md).
+# Build the image (see Containerfile), and load it into Kubernetes, or push it to your registry and change both `image:` names here.
+# Each replica waits until its folder has been copied to it. Choose your own passphrase, and run:
+#
+#   $ kubectl create secret generic cipherlog --from-literal=passphrase=correct-horse
+#   $ kubectl apply -f kubernetes.yaml
+#   $ alias admin='kubectl exec -i cipherlog-admin-0 --'
+#   $ admin cipherlog init --hosts cipherlog-0.cipherlog,cipherlog-1.cipherlog,cipherlog-2.cipherlog --base-port 7443
+#   $ move() { admin tar c -C .cipherlog/hosts/$1 genesis.cbor node.keys node.toml | kubectl exec -i $2 -c folder -- tar x -C /data; }
+#   $ move 1 cipherlog-0 && move 2 cipherlog-1 && move 3 cipherlog-2
+#   $ admin rm -r .cipherlog/hosts
+#   $ admin cipherlog up
+#   $ admin cipherlog status
+#
+# These host names resolve only in the replicas' namespace. For applications elsewhere, give `init` the names
+# cipherlog-0.cipherlog.NAMESPACE.svc and so on. A replica's keys exist only on its volume, so replace a replica whose volume is lost.
 apiVersion: v1
 kind: Service
 metadata: { name: cipherlog, labels: { app: cipherlog } }

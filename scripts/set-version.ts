@@ -14,8 +14,8 @@ const locations: readonly (readonly [files: string, at: RegExp])[] = [
   ['packages/server/src/host/node.ts', after(`nodeVersion: string = '`)],
   ['docs/reference/api/cipherlog.server.md', after(`nodeVersion: string = '`)],
   ['deploy/helm/cipherlog/Chart.yaml', after('^(?:version|appVersion): ')],
-  ['{deploy/Containerfile,deploy/kubernetes.yaml,docs/operating/containers.md}', after('cipherlog:')],
-  ['docs/{coding/install.md,operating/README.md}', after('cipherlog-(?:prover-)?')],
+  ['deploy/{Containerfile,kubernetes.yaml}', after('cipherlog:')],
+  ['docs/{coding/install.md,operating/deploy.md}', after('cipherlog-(?:prover-)?')],
 ]
 
 function* files(): Generator<{ readonly file: string; readonly text: string; readonly at: RegExp }> {

@@ -1,5 +1,5 @@
 /**
- * The lines of docs/operating/containers.md for containers and for Kubernetes, run without either. Each container is a network namespace
+ * The commands of docs/operating/deploy.md for Compose, and of deploy/kubernetes.yaml, run without either. Each container is a network namespace
  * with the name, the folder and the arguments that the files in `deploy` give it. `docker` and `kubectl` are small programs
  * that do what these lines ask of the real ones.
  */
@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { describeUnless } from '@cipherlog/testkit/skipping'
 import { afterEach, expect, test } from 'vitest'
 import { Machines } from '../support/machines.ts'
+import { sectionOf } from '../support/manual.ts'
 import { noNamespaces } from '../support/namespaces.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
@@ -45,11 +46,9 @@ describeUnless(reason)(`containers (as network namespaces)`, () => {
     await chmod(file, 0o755)
   }
 
-  /** Runs the lines of a section as one script. @returns what it printed. */
-  async function runSection(heading: string): Promise<string> {
-    const page = await readFile(join(root, 'docs/operating/containers.md'), 'utf8')
-    const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`))!
-    const lines = [.../```\n([^]*?)```/.exec(section)![1]!.matchAll(/^\$ (.*)$/gm)].map(([, line]) => line!)
+  /** Runs the lines that begin with a prompt, also in a comment, as one script. @returns what it printed. */
+  async function runLines(text: string): Promise<string> {
+    const lines = [...text.matchAll(/^(?:# +)?\$ (.*)$/gm)].map(([, line]) => line!)
     const env = {
       ...process.env,
       PATH: `${join(folder, 'bin')}:${process.env['PATH']}`,
@@ -78,7 +77,8 @@ describeUnless(reason)(`containers (as network namespaces)`, () => {
     const start = replicas.map((i) => `${on(`replica${i}`)} cipherlog-node run --config '${volumes[i]}/node.toml' &`)
     // compose run --rm cipherlog COMMAND, and compose up -d
     await program('docker', `[ $2 = up ] && { ${start.join(' ')} exit; }\n${on('admin')} cipherlog "\${@:5}"`)
-    expect(await runSection('Docker Compose')).toMatch(/https:\/\/node1:7443 +(leader|follower)/)
+    const section = await sectionOf('docs/operating/deploy.md', 'Run in containers')
+    expect(await runLines(section)).toMatch(/https:\/\/node1:7443 +(leader|follower)/)
   })
 
   test('In Kubernetes: each replica waits for its folder', async () => {
@@ -100,6 +100,6 @@ pod=$3; shift 3; while [ $1 != -- ]; do shift; done; shift
 [ $pod = cipherlog-admin-0 ] && exec ${on('admin')} "$@"
 cd ../$pod && exec "\${@//\\/data/.}"`,
     )
-    expect(await runSection('Kubernetes')).toMatch(/https:\/\/cipherlog-1\.cipherlog:7443 +(leader|follower)/)
+    expect(await runLines(manifest)).toMatch(/https:\/\/cipherlog-1\.cipherlog:7443 +(leader|follower)/)
   })
 })

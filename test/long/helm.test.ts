@@ -3,12 +3,12 @@
  * image runs this checkout. The tests share one cluster, and each continues from the one before it.
  */
 import { nodeVersion } from '@cipherlog/server'
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { NodeInfo } from '@cipherlog/operator'
 import { describeUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Kubernetes, noKubernetes, root } from '../support/kubernetes/kubernetes.ts'
+import { sectionOf } from '../support/manual.ts'
 
 const namespaces = ['a', 'b', 'c']
 const patiently = { timeout: 120_000, interval: 2_000 }
@@ -21,8 +21,7 @@ const setZone = (zone: string) => shell(`kubectl label --overwrite node machine 
 
 /** Runs the commands of a section. Questions are answered, and the pods ask for no more than one machine has. */
 async function follow(heading: string): Promise<string> {
-  const page = await readFile(join(root, 'docs/operating/kubernetes.md'), 'utf8')
-  const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`))!
+  const section = await sectionOf('docs/operating/kubernetes.md', heading)
   const lines = [...section.matchAll(/^\$ (?!chart=)(.*)$/gm)].map(([, line]) =>
     line!
       .replace(/^cipherlog (kubernetes|cluster groups on|restore).*/, '$& --yes')

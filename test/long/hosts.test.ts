@@ -3,7 +3,7 @@
  * with a folder. One name has an IPv6 address only, and one leads to a router before its host. `scp` copies between the folders.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
-import { mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -11,6 +11,7 @@ import { promisify } from 'node:util'
 import { describeUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Machines } from '../support/machines.ts'
+import { codeBlocksOf } from '../support/manual.ts'
 import { noNamespaces } from '../support/namespaces.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
@@ -91,12 +92,11 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     })
   }
 
-  /** Runs the lines between `<!-- name -->` and its end. @returns what each command printed the last time. */
-  async function runLines(file: string, name: string): Promise<Map<string, string>> {
-    const page = await readFile(join(root, 'docs/operating', file), 'utf8')
-    const [, block] = new RegExp(`<!-- ${name} -->\\n\`\`\`\\n([^\`]*)\`\`\``).exec(page)!
+  /** Runs the first block of a section. @returns what each command printed the last time. */
+  async function runLines(file: string, heading: string): Promise<Map<string, string>> {
+    const [block] = await codeBlocksOf(`docs/operating/${file}`, heading)
     const answers = new Map<string, string>()
-    for (const line of block!.trim().split('\n')) {
+    for (const line of block!.code.trim().split('\n')) {
       const [, machine, command] = /^(\w+)\$ (.*)$/.exec(line)!
       if (command!.startsWith('cipherlog-node run ')) await startNode(machine!, command!)
       else answers.set(command!, await shell(machine!, command!))
@@ -124,7 +124,7 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     'the commands in docs/operating/deploy.md set up a cluster that stores and returns a value',
     longTest,
     async () => {
-      const answers = await runLines('deploy.md', 'hosts')
+      const answers = await runLines('deploy.md', 'Three hosts')
       expect(answers.get('cipherlog get orders order-42')).toBe('{"total":1999}\n')
       expect(answers.get('cipherlog cluster status')).not.toContain('no answer')
       await expectAllConnected([1, 2, 3])
@@ -142,7 +142,7 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
   })
 
   test('the commands of the manual add a fourth host, and replace one that has lost its disk', longTest, async () => {
-    const added = await runLines('members.md', 'host4')
+    const added = await runLines('members.md', 'Add a replica')
     expect(added.get(`cipherlog cluster add --host ${nameOf(4)}`)).toMatch(
       /^Replica \w+ \(https:\/\/node4\.example\.org:7443\) takes part and votes/,
     )

@@ -2,7 +2,7 @@
  * docs/operating/keys.md on a cluster of real processes: every command of the page, in its order, while programs write and read.
  * What people type there in capitals comes from what the commands before have printed.
  */
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,9 +10,9 @@ import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { codeBlocksOf } from '../support/manual.ts'
 
 const pasted = { LINE: 'cipherlog-operator:', REQUEST: 'cipherlog-request:', INVITATION: 'cipherlog-invitation:' }
-const page = new URL('../../docs/operating/keys.md', import.meta.url)
 
 let folder: string
 let address: string
@@ -47,11 +47,13 @@ interface Line {
   readonly words: readonly string[]
 }
 
-/** The commands of the page: `olga$  cipherlog keys rotate orders   # why`. */
+/** The commands of the page, and those that add a person: `olga$  cipherlog keys rotate orders   # why`. */
 async function commands(): Promise<Line[]> {
-  const text = await readFile(page, 'utf8')
-  const blocks = [...text.matchAll(/^```\w*\n([\s\S]*?)^```$/gm)]
-  const lines = blocks.flatMap(([, block]) => block!.split('\n'))
+  const blocks = [
+    ...(await codeBlocksOf('docs/operating/keys.md')),
+    ...(await codeBlocksOf('docs/operating/access.md', 'Add a person')),
+  ]
+  const lines = blocks.flatMap(({ code }) => code.split('\n'))
   return lines.flatMap((line) => {
     const [, person, rest] = /^(\w+)\$ +cipherlog (.*?)(?: +#.*)?$/.exec(line) ?? []
     if (person === undefined) return []

@@ -1,6 +1,6 @@
-/** An operator with a recovery kit leaves. The `sh` blocks of docs/operating/access.md run word for word. */
+/** Clients come and go, and an operator with a recovery kit leaves. The `sh` blocks of docs/operating/access.md run word for word. */
 import { execFile } from 'node:child_process'
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -11,11 +11,17 @@ import { errorCode } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { root } from '../../scripts/pack/entries.ts'
-import { codeBlocksOf } from '../support/manual.ts'
+import { codeBlocksOf, linkPackage } from '../support/manual.ts'
 import { quickenKeyring } from '../support/quick-keyring.ts'
 
 const passphrase = 'only for this test'
 const env = { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_KIT_PASSPHRASE: 'in the safe' }
+const page = 'docs/operating/access.md'
+
+async function scriptOf(heading: string): Promise<string> {
+  const blocks = await codeBlocksOf(page, heading)
+  return blocks.flatMap(({ language, code }) => (language === 'sh' ? [code] : [])).join('')
+}
 
 test('after the procedure of the manual, neither the keyring nor the kit of a former operator opens a new value', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-leaving-'))
@@ -34,7 +40,7 @@ test('after the procedure of the manual, neither the keyring nor the kit of a fo
     promisify(execFile)('sh', ['-ec', script], { cwd: join(folder, 'olga'), env: { PATH, ...env } })
   const operatorKeys = async () =>
     (JSON.parse(await as('olga', 'operators', 'list', '--json')) as { operators: { keys: string[] } }).operators.keys
-  for (const person of ['olga', 'otto', 'home']) await mkdir(join(folder, person))
+  for (const person of ['olga', 'otto', 'home', 'alice']) await mkdir(join(folder, person))
   await as('olga', 'init', '--name', 'example.test/leaving', '--nodes', '1', '--base-port', '0')
   onTestFinished(async () => {
     await as('olga', 'down')
@@ -72,13 +78,7 @@ test('after the procedure of the manual, neither the keyring nor the kit of a fo
   expect(await as('home', 'get', 'people', 'ada')).toContain('ada@example.org')
   expect(await triesOfOtto()).toEqual(new Set(['opens']))
 
-  const blocks = (await codeBlocksOf('docs/operating/access.md')).filter(({ language }) => language === 'sh')
-  await shell(
-    blocks
-      .map(({ code }) => code)
-      .join('\n')
-      .replace('KEY', ottosKey),
-  )
+  await shell((await scriptOf('When a person leaves')).replace('KEY', ottosKey))
 
   await olga.kv('people').put('ada', { email: 'new@example.org' })
   expect(await triesOfOtto()).toEqual(new Set(['ERR_KEY_MISSING']))
@@ -90,4 +90,14 @@ test('after the procedure of the manual, neither the keyring nor the kit of a fo
   }
   expect(await as('olga', 'find', 'people', 'email', 'new@example.org')).toContain('ada')
   await as('olga', 'kit', 'check', join(folder, 'olga.kit'))
+
+  const [schema] = await codeBlocksOf(page, 'Add a service')
+  await linkPackage(join(folder, 'olga'))
+  await writeFile(join(folder, 'olga/schema.mjs'), schema!.code)
+  await shell(await scriptOf('Add a service'))
+  await as('olga', 'namespaces', 'create', 'notes', '--machine', 'kv')
+  const alicesRequest = await as('alice', 'join', olga.replicas.preferred)
+  await as('alice', 'join', await as('olga', 'clients', 'add', 'alice', '--read', '--grant', 'orders', alicesRequest))
+  for (const heading of ['Change what a client may read', 'Revoke a client']) await shell(await scriptOf(heading))
+  await shell((await codeBlocksOf('docs/operating/monitoring.md', 'Check a cluster by hand'))[0]!.code)
 }, 600_000)

@@ -1,5 +1,5 @@
 /**
- * A node mirrors its trails to a real object store, as docs/operating/mirror.md describes. The command and the page audit them
+ * A node mirrors its trails to a real object store, as docs/operating/audit.md describes. The command and the page audit them
  * there: under writes, with groups, and after the store was down.
  */
 import { appendFile, readdir, readFile } from 'node:fs/promises'
@@ -19,7 +19,7 @@ import { openAuditor } from '../support/browser-audit.ts'
 import { hasBrowser, startBrowser } from '../support/browser.ts'
 import { codeBlocksOf } from '../support/manual.ts'
 
-const manual = await codeBlocksOf('docs/operating/mirror.md')
+const manual = await codeBlocksOf('docs/operating/audit.md', 'Mirror the trail to a bucket')
 const blockOf = (wanted: string): string => manual.find(({ language }) => language === wanted)!.code
 
 testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors verify a mirror', async () => {

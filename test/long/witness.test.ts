@@ -1,5 +1,5 @@
 /**
- * Outside witnesses, as docs/operating/witnesses.md sets them up: its lines are run word for word. Then a Go program that shares no
+ * Outside witnesses, as docs/operating/audit.md sets them up: its lines are run word for word. Then a Go program that shares no
  * code with this project verifies the live log, and takes the place of the witness.
  */
 import { execFile, spawn, spawnSync, type ChildProcess } from 'node:child_process'
@@ -17,6 +17,7 @@ import { parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
 import { freePorts } from '@cipherlog/server'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { codeBlocksOf } from '../support/manual.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 const command = join(root, 'packages/cli/bin/cipherlog.js')
@@ -73,10 +74,10 @@ async function signersOf(file: string): Promise<string[]> {
   return parseNote(parseTlogProof(tlogProof).checkpoint).signatures.map(({ name }) => name)
 }
 
-test('the commands in docs/operating/witnesses.md lead to receipts that a witness has signed', async () => {
-  const page = await readFile(join(root, 'docs/operating/witnesses.md'), 'utf8')
+test('the commands in docs/operating/audit.md lead to receipts that a witness has signed', async () => {
+  const [block] = await codeBlocksOf('docs/operating/audit.md', 'Outside witnesses')
   const [port] = await freePorts(1)
-  const lines = /<!-- witnesses -->\n```\n([^`]*)```/.exec(page)![1]!.replaceAll('10.0.0.9:7300', `127.0.0.1:${port}`)
+  const lines = block!.code.replaceAll('10.0.0.9:7300', `127.0.0.1:${port}`)
   const asked = lines.trim().split('\n')
   expect(asked.length).toBeGreaterThan(6)
   for (const line of asked) {
@@ -87,6 +88,7 @@ test('the commands in docs/operating/witnesses.md lead to receipts that a witnes
       await promisify(execFile)('bash', ['-euc', shell], { cwd: folder, env })
     }
   }
+  await cipherlog('receipt', 'verify', 'order.receipt')
   expect(await signersOf('order.receipt')).toContain('witness.example/w1')
 })
 

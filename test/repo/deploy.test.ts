@@ -60,10 +60,9 @@ test('starting a pod changes no file permissions, so that only the node can read
   expect(policies).toEqual(['OnRootMismatch', 'OnRootMismatch'])
 })
 
-test('pods have the names, ports and probes of the nodes that the manual makes for them', () => {
+test('pods have the names, ports and probes of the nodes that the manifest's commands make for them', () => {
   const [service, , set] = manifests() as [Service, unknown, StatefulSet]
-  const manual = readFileSync(new URL('../../docs/operating/containers.md', import.meta.url), 'utf8')
-  const [, init] = /admin cipherlog (init --hosts cipherlog-0\..*)/.exec(manual)!
+  const [, init] = /admin cipherlog (init --hosts cipherlog-0\..*)/.exec(text)!
   const names = Array.from(
     { length: set.spec!.replicas! },
     (_, i) => `${set.metadata!.name}-${i}.${service.metadata!.name}`,

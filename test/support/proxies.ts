@@ -1,4 +1,4 @@
-/** A real nginx or HAProxy on loopback, with the configuration of docs/operating/proxies.md. */
+/** A real nginx or HAProxy on loopback, with the configuration in the folder `deploy`. */
 import { execFile, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
@@ -9,7 +9,6 @@ import { promisify } from 'node:util'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, onTestFinished } from 'vitest'
 import { freePorts } from '../../packages/server/src/host/net/listen.ts'
-import { codeBlocksOf } from './manual.ts'
 
 async function createFolder(program: string): Promise<string> {
   if (spawnSync(program, ['-v']).error !== undefined)
@@ -24,11 +23,10 @@ async function createFolder(program: string): Promise<string> {
   return folder
 }
 
-async function documentedFor(program: string, idle: string): Promise<string[]> {
-  const blocks = await codeBlocksOf('docs/operating/proxies.md')
-  const texts = blocks.filter(({ language }) => language === program).map(({ code }) => code)
-  expect(texts[0], `the manual's configuration of ${program}`).toContain(' 1h')
-  return texts.map((text) => text.replaceAll(' 1h', ` ${idle}`))
+async function documented(file: string, idle: string): Promise<string> {
+  const text = await readFile(new URL(`../../deploy/${file}`, import.meta.url), 'utf8')
+  expect(text, file).toContain(' 1h')
+  return text.replaceAll(' 1h', ` ${idle}`)
 }
 
 /**
@@ -42,11 +40,13 @@ export async function startNginx(
   idle = '1h',
 ) {
   const folder = await createFolder('nginx')
-  const [whole, location] = await documentedFor('nginx', idle)
-  const documented = directive === 'grpc_pass' ? whole! : whole!.replace(/ +location [^}]+\}\n/, location!)
+  const whole = await documented('nginx.conf', idle)
+  // The file has the location for proxy_pass as a comment.
+  const location = /^ +# location [^}]+\}\n/m.exec(whole)![0].replaceAll('# ', '')
+  const chosen = directive === 'grpc_pass' ? whole : whole.replace(/^ +location [^}]+\}\n/m, location)
   const ports = await freePorts(upstreams.length)
   const servers = upstreams.map((nodes, i) =>
-    documented
+    chosen
       .replace(/( +server 10\.\S+\n)+/, nodes.map((url) => `server ${new URL(url).host};\n`).join(''))
       .replace('listen 443', `listen 127.0.0.1:${ports[i]!}`)
       .replaceAll(/(upstream |:\/\/)cipherlog/g, `$1cipherlog${i}`)
@@ -69,10 +69,9 @@ export async function startHaproxy(nodes: readonly string[], idle = '1h') {
   const folder = await createFolder('haproxy')
   const pem = await Promise.all(['crt', 'key'].map((kind) => readFile(join(folder, `cipherlog.${kind}`), 'utf8')))
   await writeFile(join(folder, 'cipherlog.pem'), pem.join(''))
-  const [documented] = await documentedFor('haproxy', idle)
   const ports = await freePorts(1)
   const file = join(folder, 'haproxy.cfg')
-  const text = documented!
+  const text = (await documented('haproxy.cfg', idle))
     .replace(/( +server node.*\n)+/, nodes.map((url, i) => `server node${i} ${new URL(url).host}\n`).join(''))
     .replace('bind :443', `bind 127.0.0.1:${ports[0]!}`)
     .replace('/etc/haproxy', folder)
