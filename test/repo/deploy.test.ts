@@ -60,7 +60,7 @@ test('starting a pod changes no file permissions, so that only the node can read
   expect(policies).toEqual(['OnRootMismatch', 'OnRootMismatch'])
 })
 
-test('pods have the names, ports and probes of the nodes that the manifest's commands make for them', () => {
+test('pods have the names, ports and probes of the nodes that the commands in the manifest make for them', () => {
   const [service, , set] = manifests() as [Service, unknown, StatefulSet]
   const [, init] = /admin cipherlog (init --hosts cipherlog-0\..*)/.exec(text)!
   const names = Array.from(
