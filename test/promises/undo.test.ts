@@ -75,7 +75,9 @@ test('a bad import is undone: changed names get their values back, and added nam
   await log.kv('orders').put('erased', { total: 6 })
   const began = await now()
   await writeFile(join(folder, 'bad.csv'), 'id,total\nruined,0\nrepaired,0\nbrief,0\nadded,0\nerased,0\n')
-  for (const words of [[], ['--partition', 'zenith']])
+  // Without these options, the log would reject the import over a value with a subject and an expiry.
+  const stripping = ['--without-subject', '--without-expiry']
+  for (const words of [stripping, ['--partition', 'zenith']])
     await machine.cipherlog('import', 'orders', join(folder, 'bad.csv'), '--name-field', 'id', ...words)
   const ended = await now()
   await log.kv('orders').put('later', { total: 4 })
