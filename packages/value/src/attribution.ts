@@ -1,10 +1,11 @@
-/** The author and the reason of a write (docs/coding/history.md). */
+/** The author and the reason of a write (docs/coding/tenants.md "Record who has changed a value"). */
 import type { ClientEntry, Registry } from '@cipherlog/registry'
 import type { OptionKinds } from './arguments.ts'
 
 /**
  * Both texts are sealed with the value, and erased with it. Each has 1 to 1,024 bytes of UTF-8. They are the claim of the client that
  * signs the write, and a later write never inherits them. Requires rules 8.
+ * A write in a transaction takes each text that it lacks from the transaction, except the `reason` of another `by`.
  */
 export interface Attribution {
   /** The person for whom the client writes. Prefer a staff number to a name, because the erasure of that person does not reach it. */

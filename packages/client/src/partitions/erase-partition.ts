@@ -1,5 +1,5 @@
 /**
- * `log.erasePartition` and `log.countPartition` (docs/reference/partition-erasure.md).
+ * `log.erasePartition` and `log.countPartition` (docs/coding/tenants.md "Erase a tenant").
  *
  * Invariant: every namespace is checked, and its files and index entries are read, before the first command is sent.
  */
@@ -35,7 +35,14 @@ export interface PartitionErasureOptions<Name extends string = string> extends C
   readonly namespaces: readonly Name[]
 }
 
-/** As {@link PartitionErasureOptions}, or with all namespaces. */
+/**
+ * As {@link PartitionErasureOptions}, or with all namespaces. Besides `erase`, the client needs `read` in a `kv` namespace that is not
+ * public, and `delete` and `envelope` in one with indexes.
+ *
+ * After the erasure, the partition's names are absent, and its appends have the problem `ERR_ERASED`. Idempotency keys stay used, and
+ * running uploads fail. A replicated machine of the partition stops permanently. Its snapshots are in the partition
+ * `replicate/NAMESPACE/PARTITION_ID` of their own namespace, which you must erase too. A partition without records is no error.
+ */
 export interface PartitionScope<Name extends string = string> extends CallOptions {
   /** `all` means every namespace of the cluster that can have partitions, whether a schema declares it or not. */
   readonly namespaces: readonly Name[] | 'all'

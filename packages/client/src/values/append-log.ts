@@ -46,6 +46,8 @@ interface TagOptions {
   /**
    * Up to four names with a text each, such as `{ actor: 'user-17' }`. A read or watch returns the records that have all of
    * its tags. Servers see which records of a partition share a tag, even after an erasure. Requires rules 5.
+   * Two common tags that rarely occur together can make a read scan the whole partition. Bound it with `since` and `until`, or write
+   * one tag that combines both.
    */
   readonly tags?: Tags | undefined
 }

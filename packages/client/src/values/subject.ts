@@ -40,6 +40,8 @@ export interface SubjectErasureOptions<Name extends string = string> extends Cal
   /**
    * The `kv` and `log` namespaces in which the subject is erased, including those of files. The client then needs the grant
    * `erase` only there. Default: all namespaces with sealed values. A permanent log has no subjects.
+   * Namespaces that share a keyset must be named together. With groups, or with more than 256 commands, a second pass erases the
+   * copies that transactions have made during the first. Stop the work on the subject first, because a later copy stays.
    */
   readonly namespaces?: readonly Name[] | undefined
 }
