@@ -4,7 +4,7 @@ import { chmod, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cluster'
 import { cosignatureKeyType, formatVkey } from '@cipherlog/merkle/verify'
@@ -59,7 +59,7 @@ test('encrypted backups of a running cluster are tested and rotated, and the new
   const customers = cluster.log.kv('customers')
   for (const name of ['ada', 'bob', 'eve']) await customers.put(name, `about ${name}`)
   await (await customers.put('ada', 'again')).receipt({ published: true })
-  const identity = await generateIdentity()
+  const identity = await generateX25519Identity()
   const keyFile = join(folder, 'key.txt')
   await writeFile(keyFile, `# created: today\n${identity}\n`)
   const to = join(folder, 'backups')
@@ -103,7 +103,7 @@ test('encrypted backups of a running cluster are tested and rotated, and the new
     err: expect.stringContaining('--identity') as string,
   })
   const wrong = join(folder, 'wrong.txt')
-  await writeFile(wrong, await generateIdentity())
+  await writeFile(wrong, await generateX25519Identity())
   expect(await cipherlog('backup', 'test', to, '--identity', wrong)).toMatchObject({ code: 78 })
 
   // The nodes are lost. The newer backup knows what the older one must not bring back.

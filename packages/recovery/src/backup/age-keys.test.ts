@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { generateIdentity } from 'age-encryption'
+import { generateX25519Identity } from 'age-encryption'
 import { expect, onTestFinished, test } from 'vitest'
 import { decrypterWith, encrypterTo } from './age-keys.ts'
 
@@ -17,7 +17,7 @@ async function shownOf(failing: Promise<unknown>): Promise<string> {
 test('errors never show a secret key that is damaged or given as a public key', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-age-keys-'))
   onTestFinished(() => rm(folder, { recursive: true }))
-  const key = await generateIdentity()
+  const key = await generateX25519Identity()
   const file = join(folder, 'key.txt')
   await writeFile(file, `# a note\r\n${key.slice(0, -3)}\r\n`)
   const secret = key.slice(16, 40)

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeNew } from '@cipherlog/common/files'
 import { utf8 } from '@cipherlog/core'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished, test } from 'vitest'
 import { encryptedFolder } from './encrypted-backup.ts'
 import { withDecrypted } from './decrypted-backup.ts'
@@ -16,7 +16,7 @@ test('a damaged backup that was not selected does not prevent the restore of an 
     string,
     string,
   ]
-  const key = await generateIdentity()
+  const key = await generateX25519Identity()
   await writeNew(identity, key)
   const encryptedTo = [await identityToRecipient(key)]
   const files = encryptedFolder(backup, encryptedTo)
@@ -43,7 +43,7 @@ test('a damaged backup that was not selected does not prevent the restore of an 
 test('a damaged header is a gap if the key opens other files, and a key that opens none is refused', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-decrypted-'))
   onTestFinished(() => rm(folder, { recursive: true }))
-  const [backup, identity, key] = [join(folder, 'backup'), join(folder, 'key.txt'), await generateIdentity()]
+  const [backup, identity, key] = [join(folder, 'backup'), join(folder, 'key.txt'), await generateX25519Identity()]
   const files = encryptedFolder(backup, [await identityToRecipient(key)])
   for (const name of ['a', 'genesis.cbor', 'long']) await files.write(name, [new Uint8Array(100_000).fill(1)])
   const bytes = await readFile(join(backup, 'a.age'))
@@ -55,7 +55,7 @@ test('a damaged header is a gap if the key opens other files, and a key that ope
     withDecrypted(backup, { identity, scratch: folder, onDamage: (text) => damaged.push(text) }, (copy) =>
       readdir(copy),
     )
-  await writeFile(identity, await generateIdentity())
+  await writeFile(identity, await generateX25519Identity())
   await expect(found()).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
   await writeFile(identity, key)
   expect(await found()).toEqual(['genesis.cbor'])
